@@ -1,7 +1,7 @@
-"""Reads control groups of version 1 and 2: what a group of processes uses, and what it may. Blocking, but only of /sys.
+"""Reads the usage and limits of cgroups, v1 and v2. Blocking, but only on /sys and /proc.
 
-``ControlGroup.of(pid)`` is the group of a process; ``ControlGroup.whole_host()`` the one at the top of what this host
-sees, which on a host inside another (a container, a virtual server's slice) has limits of its own. Source: Linux,
+``ControlGroup.of(pid)`` is a process's cgroup. ``ControlGroup.whole_host()`` is the root cgroup visible to this host,
+which has limits of its own if the host is nested (a container, or a slice of a virtual server). Source: Linux,
 cgroup-v1/memory.rst, cgroup-v1/cpuacct.rst, cgroup-v2.rst.
 """
 
@@ -14,11 +14,11 @@ import msgspec
 
 ROOT = Path("/sys/fs/cgroup")
 _READ_BYTES = 8192
-_UNLIMITED = 1 << 60  # version 1 writes "no limit" as the largest number of whole pages
+_UNLIMITED = 1 << 60  # cgroup v1 reports "no limit" as the largest page-aligned number
 
 
 class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds a control group's folder in each hierarchy; it is the same one three times in version 2."""
+    """A cgroup's directory in each hierarchy. In cgroup v2 all three are the same."""
 
     memory: Path
     cpu: Path
@@ -26,7 +26,7 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, pid: int) -> ControlGroup | None:
-        """Return the group of a process; None when it is gone."""
+        """Return the cgroup of a process, or None if the process has exited."""
         try:
             lines = kernel_text(f"/proc/{pid}/cgroup").splitlines()
         except OSError:
@@ -44,53 +44,53 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def whole_host(cls) -> ControlGroup:
-        """Return the group at the top of what this host sees."""
+        """Return the root cgroup visible to this host."""
         if is_unified():
             return cls.at(ROOT)
         return cls(memory=ROOT / "memory", cpu=ROOT / "cpuacct", pids=ROOT / "pids")
 
     @classmethod
-    def at(cls, folder: Path) -> ControlGroup:
-        return cls(memory=folder, cpu=folder, pids=folder)
+    def at(cls, directory: Path) -> ControlGroup:
+        return cls(memory=directory, cpu=directory, pids=directory)
 
     def memory_used(self) -> int | None:
-        """Return the working set in bytes: without file pages that nobody used lately. None: unknown here."""
-        used = _number(self.memory, "memory.usage_in_bytes") or _number(self.memory, "memory.current")
+        """Return the working set (usage minus inactive file pages) in bytes, or None if it is unavailable."""
+        used = _read_number(self.memory, "memory.usage_in_bytes") or _read_number(self.memory, "memory.current")
         if used is None:
             return None
-        stat = _table(self.memory, "memory.stat")
+        stat = _read_counters(self.memory, "memory.stat")
         inactive = stat.get("total_inactive_file", stat.get("inactive_file", 0))
         return max(used - inactive, 0)
 
     def memory_limit(self) -> int | None:
-        """Return the limit in bytes; None: no limit."""
-        limit = _number(self.memory, "memory.limit_in_bytes") or _number(self.memory, "memory.max")
+        """Return the memory limit in bytes, or None if there is none."""
+        limit = _read_number(self.memory, "memory.limit_in_bytes") or _read_number(self.memory, "memory.max")
         return limit if limit is not None and limit < _UNLIMITED else None
 
     def cpu_nanoseconds(self) -> int | None:
-        """Return the processor time used so far; None: unknown here."""
-        used = _number(self.cpu, "cpuacct.usage")
+        """Return the cumulative CPU time, or None if it is unavailable."""
+        used = _read_number(self.cpu, "cpuacct.usage")
         if used is not None:
             return used
-        microseconds = _table(self.cpu, "cpu.stat").get("usage_usec")
+        microseconds = _read_counters(self.cpu, "cpu.stat").get("usage_usec")
         return microseconds * 1000 if microseconds is not None else None
 
     def processes(self) -> int | None:
-        """Return the number of processes and threads; None: unknown here."""
-        return _number(self.pids, "pids.current")
+        """Return the number of processes and threads, or None if it is unavailable."""
+        return _read_number(self.pids, "pids.current")
 
     def processes_limit(self) -> int | None:
-        """Return the limit of processes and threads; None: no limit."""
-        return _number(self.pids, "pids.max")
+        """Return the limit on processes and threads, or None if there is none."""
+        return _read_number(self.pids, "pids.max")
 
 
 def is_unified() -> bool:
-    """Return whether the host uses control groups of version 2."""
+    """Return whether the host uses cgroup v2."""
     return (ROOT / "cgroup.controllers").exists()
 
 
 def kernel_text(path: str) -> str:
-    """Return a file of /proc or /sys. An idle worker reads a dozen every two seconds: by pathlib at twice the cost."""
+    """Read a file in /proc or /sys at half the cost of pathlib. An idle worker reads a dozen every two seconds."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         data = b""
@@ -101,18 +101,18 @@ def kernel_text(path: str) -> str:
         os.close(descriptor)
 
 
-def _number(folder: Path, name: str) -> int | None:
-    """Read a number; None for a file that is not there, or says ``max``."""
+def _read_number(directory: Path, name: str) -> int | None:
+    """Read a number, or return None if the file is missing or contains ``max``."""
     try:
-        text = kernel_text(f"{folder}/{name}").strip()
+        text = kernel_text(f"{directory}/{name}").strip()
     except OSError:
         return None
     return int(text) if text.isdecimal() else None
 
 
-def _table(folder: Path, name: str) -> dict[str, int]:
+def _read_counters(directory: Path, name: str) -> dict[str, int]:
     try:
-        lines = kernel_text(f"{folder}/{name}").splitlines()
+        lines = kernel_text(f"{directory}/{name}").splitlines()
     except OSError:
         return {}
     pairs = (line.split() for line in lines)

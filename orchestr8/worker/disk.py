@@ -1,4 +1,4 @@
-"""Measures and removes folders, whatever containers made of the files in them. Blocking."""
+"""Measures and removes directory trees with untrusted, container-written contents. Blocking."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ import subprocess
 from pathlib import Path
 
 BLOCK_BYTES = 512  # the unit of st_blocks, stat(2)
-_FILES_MAX = 200_000  # the walk ends there rather than hold a thread for minutes
+_FILES_MAX = 200_000  # cut the walk short rather than block a thread for minutes
 
 
-def disk_bytes(folder: str) -> int:
-    """Return what the files below take on the disk; other file systems mounted there do not count."""
-    total, file_count, folders = 0, 0, [folder]
+def disk_bytes(directory: str) -> int:
+    """Return the disk usage of a directory tree, excluding other file systems mounted in it."""
+    total, file_count, directories = 0, 0, [directory]
     try:
-        device = Path(folder).lstat().st_dev
+        device = Path(directory).lstat().st_dev
     except OSError:
         return 0
-    while folders and file_count < _FILES_MAX:
+    while directories and file_count < _FILES_MAX:
         try:
-            entries = os.scandir(folders.pop())
+            entries = os.scandir(directories.pop())
         except OSError:
-            continue  # removed meanwhile
+            continue  # removed during the walk
         with entries:
             for entry in entries:
                 try:
@@ -34,17 +34,16 @@ def disk_bytes(folder: str) -> int:
                 file_count += 1
                 total += status.st_blocks * BLOCK_BYTES
                 if entry.is_dir(follow_symlinks=False):
-                    folders.append(entry.path)
+                    directories.append(entry.path)
     return total
 
 
-def remove_tree(folder: Path) -> None:
-    """Remove a folder; not there: success. Raises OSError.
+def remove_tree(directory: Path) -> None:
+    """Remove a directory tree if it exists, without crossing mount points. Raises OSError.
 
-    It is done by rm(1), since folders may lie deeper in each other than Python can follow. What is mounted below is
-    left alone.
+    This uses rm(1), because directories may be nested more deeply than Python can recurse.
     """
-    command = ["rm", "--recursive", "--force", "--one-file-system", "--", str(folder)]
+    command = ["rm", "--recursive", "--force", "--one-file-system", "--", str(directory)]
     done = subprocess.run(command, capture_output=True, check=False)
     if done.returncode:
-        raise OSError(errno.EIO, done.stderr.decode(errors="replace").strip()[:500], str(folder))
+        raise OSError(errno.EIO, done.stderr.decode(errors="replace").strip()[:500], str(directory))

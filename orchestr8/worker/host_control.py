@@ -1,4 +1,4 @@
-"""Reboots this host, and starts and stops its roles, when a master asks. systemd does the work."""
+"""Reboots this host, or starts and stops its roles, through systemd at a master's request."""
 
 from __future__ import annotations
 
@@ -46,26 +46,26 @@ class _StopWorker(_Action, frozen=True, tag="stop-worker"):
 
 
 async def run_with_systemd(command: Sequence[str], stdin: str) -> None:
-    """Run a command that asks systemd for something. Raises Conflict with its last words."""
+    """Run a systemd command. If it fails, raise Conflict with the end of its output."""
     if not await trio.Path(config.SYSTEMD_DIR).is_dir():
-        raise Conflict("systemd does not run on this host")
+        raise Conflict("systemd is not running on this host")
     with trio.move_on_after(_COMMAND_SECONDS):
         options: dict[str, Any] = {"capture_stdout": True, "stderr": subprocess.STDOUT, "check": False}
         done = await trio.run_process(command, stdin=stdin.encode(), **options)
         if done.returncode:
             raise Conflict(done.stdout.decode(errors="replace").strip()[-_OUTPUT_CHARACTERS:])
         return
-    raise Conflict(f"{command[0]} has not ended within {_COMMAND_SECONDS} s")
+    raise Conflict(f"{command[0]} timed out after {_COMMAND_SECONDS} s")
 
 
 def host_control_service(worker: config.WorkerSection, run: RunCommand = run_with_systemd) -> RpcService:
-    """Return the service by which masters ask."""
+    """Return the ``host.control`` RPC service."""
 
     async def control(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         action = msgspec.convert(params, _Reboot | _StartMaster | _StopMaster | _StopWorker)
-        get_logger().info("a master asks this host to act", action=params["action"])
+        get_logger().info("received a host control request from a master", action=params["action"])
         try:
-            await _carry_out(action, worker, run)
+            await _perform(action, worker, run)
         except OSError as error:
             raise Conflict(f"{error.filename}: {error.strerror}") from error
         await stream.send({})
@@ -73,7 +73,7 @@ def host_control_service(worker: config.WorkerSection, run: RunCommand = run_wit
     return RpcService(streams={"host.control": control}, roles=(MASTERS,))
 
 
-async def _carry_out(action: _Action, worker: config.WorkerSection, run: RunCommand) -> None:
+async def _perform(action: _Action, worker: config.WorkerSection, run: RunCommand) -> None:
     match action:
         case _Reboot(boot_id):
             if boot_id == (await trio.Path(_BOOT_ID).read_text()).strip():
@@ -89,14 +89,17 @@ async def _carry_out(action: _Action, worker: config.WorkerSection, run: RunComm
 
 
 def _join_command(worker: config.WorkerSection, address: str) -> list[str]:
-    """Return the command that joins as a master, in a unit of its own: the worker's has too few rights."""
+    """Return the command that joins as a master. It runs in its own unit, as the worker's is too restricted."""
     own = [f"--own-address={worker.address}"] if worker.address else []
     join = ["orchestr8", "join", "--master", "--start", f"--name={worker.name}", *own, "--", address]
     return ["systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--setenv=HOME=/root", *join]
 
 
 async def _stop_master(members: Sequence[str], run: RunCommand) -> None:
-    """Stop this host's master and delete its state, which holds the cluster's keys. Raises Conflict for a member."""
+    """Stop this host's master and delete its state, which holds the cluster's keys.
+
+    Raises Conflict if the master is still a member.
+    """
     master = (await trio.to_thread.run_sync(config.load_master)).master
     if master.name in members:
         raise Conflict(f"master {master.name} is still a member: orchestr8 master remove {master.name}")

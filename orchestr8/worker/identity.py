@@ -1,4 +1,4 @@
-"""Keeps a worker's own certificate and the CAs that it trusts, in its key folder and for its connections."""
+"""Manages a worker's certificate and trusted CAs, both in its key directory and for its connections."""
 
 from __future__ import annotations
 
@@ -18,37 +18,41 @@ from orchestr8.rpc.service import PeerCertificate
 
 
 class WorkerIdentity:
-    """Provides the ``network`` to the masters. ``known_masters()`` returns their addresses and may block."""
+    """Provides the TLS ``network`` to the masters. ``known_masters()`` returns their addresses and may block."""
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         identity: TlsIdentity,
         known_masters: Callable[[], tuple[str, ...]],
         clock: Clock,
-        chance: random.Random,
+        rng: random.Random,
     ) -> None:
         self.network = TlsNetwork(client=tls_contexts.rpc_client(identity.ca_pem, identity))
-        self._folder = folder
+        self._directory = directory
         self._identity = identity
         self._known_masters = known_masters
         self._clock = clock
-        self._chance = chance
-        self._changing = trio.Lock()
+        self._rng = rng
+        self._lock = trio.Lock()
 
     @property
     def certificate(self) -> PeerCertificate:
         return certificates.as_peer(self._identity.certificate_pem)
 
     async def renew_when_due(self) -> None:
-        """Renew the certificate in time, for ever. This also brings back a worker whose certificate ended while it was
-        off: its pods run meanwhile, from its disk."""
-        await join.renew_when_due(self._identity, self._renew, self._clock, self._chance)
+        """Keep renewing the certificate before it expires.
+
+        This also recovers a worker whose certificate expired while it was down. Meanwhile its pods run from the saved
+        assignments.
+        """
+        await join.renew_when_due(self._identity, self._renew, self._clock, self._rng)
 
     async def follow(self, connection: RpcConnection, ca_pem: bytes, signer: str) -> None:
-        """Trust exactly ``ca_pem``, and get a certificate of the CA named ``signer``. Raises OSError and what the
-        master answers."""
-        async with self._changing:
+        """Trust exactly ``ca_pem`` and get a certificate from the CA named ``signer``. Raises OSError and RPC
+        errors.
+        """
+        async with self._lock:
             wanted = self._identity
             if self.certificate.issuer != signer:
                 wanted = await join.renew(connection, wanted)
@@ -56,11 +60,11 @@ class WorkerIdentity:
 
     async def _renew(self, _old: TlsIdentity) -> TlsIdentity:
         masters = await trio.to_thread.run_sync(self._known_masters)
-        async with self._changing:
+        async with self._lock:
             if join.is_expired(self._identity, self._clock.now()):
                 renewed = await join.renew_expired(masters, self._identity)
             else:
-                async with connect(self.network, self._chance.choice(masters)) as connection:
+                async with connect(self.network, self._rng.choice(masters)) as connection:
                     renewed = await join.renew(connection, self._identity)
             await self._use(renewed)
         return renewed
@@ -68,6 +72,6 @@ class WorkerIdentity:
     async def _use(self, identity: TlsIdentity) -> None:
         if identity != self._identity:
             client = tls_contexts.rpc_client(identity.ca_pem, identity)
-            await trio.to_thread.run_sync(files.save_identity, self._folder, identity)
+            await trio.to_thread.run_sync(files.save_identity, self._directory, identity)
             self._identity = identity
             self.network.use(client=client)

@@ -1,8 +1,8 @@
-"""Lets one worker process at a time run on a host, and finds out whether the host shuts down when it is asked to stop.
+"""Ensures that only one worker runs on a host, and detects whether a stop is part of a host shutdown.
 
-A plain stop, restart or upgrade of the worker touches no pod; when the host shuts down its pods are stopped in order
-first. systemd says so itself; where it does not run, `orchestr8 worker stop --shutdown` leaves a mark. Files, below
-the run directory: ``pid`` (locked by the process that lives), ``shutdown`` (the mark).
+Stopping, restarting or upgrading the worker does not affect pods, but on a host shutdown they are stopped gracefully
+first. systemd reports a shutdown itself; without systemd, `orchestr8 worker stop --shutdown` writes a marker. The run
+directory holds ``pid``, locked by the running worker, and the marker ``shutdown``.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 
 _PID, _MARK = "pid", "shutdown"
-ASK_SECONDS = 60.0  # a host that shuts down is busy stopping everything else, and systemd answers late
+SYSTEMD_QUERY_SECONDS = 60.0  # systemd responds slowly while it is stopping everything else
 
 
 @contextmanager
 def only_worker(run_dir: Path) -> Iterator[None]:
-    """Hold ``run_dir`` for this process. Raises ConfigError while another one does. Forgets an old mark."""
+    """Lock ``run_dir`` for this process and clear any old marker. Raises ConfigError if it is already locked."""
     run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     descriptor = os.open(run_dir / _PID, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         if not _lock(descriptor):
-            raise ConfigError(f"a worker runs on {run_dir} already: systemctl stop orchestr8-worker first")
+            raise ConfigError(f"a worker is already running in {run_dir}: run systemctl stop orchestr8-worker first")
         os.truncate(descriptor, 0)
         os.write(descriptor, f"{os.getpid()}\n".encode())
         (run_dir / _MARK).unlink(missing_ok=True)
@@ -41,7 +41,7 @@ def only_worker(run_dir: Path) -> Iterator[None]:
 
 
 def running_pid(run_dir: Path) -> int:
-    """Return the process of the worker that holds ``run_dir``; 0: none does."""
+    """Return the PID of the worker that has locked ``run_dir``, or 0 if there is none."""
     try:
         descriptor = os.open(run_dir / _PID, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -53,23 +53,23 @@ def running_pid(run_dir: Path) -> int:
 
 
 def mark_shutdown(run_dir: Path) -> None:
-    """Note for a host without systemd that it shuts down."""
+    """Record that the host is shutting down, for hosts without systemd."""
     (run_dir / _MARK).touch(mode=0o600)
 
 
-async def host_shuts_down(run_dir: Path, systemd: Path = SYSTEMD_DIR) -> bool:
-    """Return whether it is the host that stops, not only this worker."""
+async def is_host_shutting_down(run_dir: Path, systemd: Path = SYSTEMD_DIR) -> bool:
+    """Return whether the whole host is shutting down, rather than only this worker."""
     if await trio.Path(run_dir / _MARK).exists():
         return True
     if not await trio.Path(systemd).is_dir():
         return False
     try:
-        with trio.fail_after(ASK_SECONDS):
+        with trio.fail_after(SYSTEMD_QUERY_SECONDS):
             done = await trio.run_process(
                 ["systemctl", "is-system-running"], check=False, capture_stdout=True, stderr=subprocess.DEVNULL
             )
     except (OSError, trio.TooSlowError) as error:
-        get_logger().warning("systemd does not say whether the host shuts down: pods are left alone", why=str(error))
+        get_logger().warning("cannot query systemd for a host shutdown; leaving pods running", why=str(error))
         return False
     return bool(done.stdout.strip() == b"stopping")
 

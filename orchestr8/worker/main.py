@@ -1,8 +1,8 @@
 """Runs a worker: its identity, the container runtime, the pod network, and the agent that uses them.
 
-The worker needs no master to start: the last accepted assignments are on its disk. Nor does it need Podman to tell the
-masters that it is there, and that Podman is not. On a stop it only lets go; the containers, their addresses and the
-Service rules stay as they are, unless it is the host that shuts down (lifecycle.py).
+The worker starts without a master, from the last accepted assignments on its disk. It also starts without Podman, and
+then reports to the masters that the runtime is down. When the worker stops, the containers, their addresses and the
+Service rules stay in place, unless the host is shutting down (lifecycle.py).
 """
 
 from __future__ import annotations
@@ -34,27 +34,27 @@ from orchestr8.worker.network import host_address
 from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime.podman import open_podman
 
-_PODMAN_SECONDS = 1.0  # then masters hear from us that it is silent
+_PODMAN_SECONDS = 1.0  # after this, start anyway and report Podman as unresponsive
 
 
 async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
-    """Run a worker of this host until ``lifetime`` stops it. Raises ConfigError if it has not joined."""
+    """Run this host's worker until ``lifetime`` stops it. Raises ConfigError if it has not joined a cluster."""
     worker = settings.worker
-    clock, chance = Clock(), random.SystemRandom()
-    folder = Path(worker.data_dir)
-    identity = await trio.to_thread.run_sync(files.load_identity, folder / "pki")
+    clock, rng = Clock(), random.SystemRandom()
+    directory = Path(worker.data_dir)
+    identity = await trio.to_thread.run_sync(files.load_identity, directory / "pki")
     if identity is None or not worker.masters:
         raise ConfigError(
-            f"this worker has not joined a cluster ({folder}/pki or worker.masters is empty): run"
-            " `orchestr8 token create` on a master, then the `orchestr8 join` line it prints here"
+            f"this worker has not joined a cluster ({directory}/pki or worker.masters is empty): run `orchestr8 token "
+            "create` on a master, then run the `orchestr8 join` command that it prints on this host"
         )
     await trio.to_thread.run_sync(functools.partial(requirements.check, own_podman=not worker.podman_socket))
     run_dir = Path(worker.run_dir)
     towards = "" if worker.address else host_address.route_target(split_address(worker.masters[0])[0])
-    masters = functools.partial(known_masters, folder, worker.masters)
-    own = WorkerIdentity(folder / "pki", identity, masters, clock, chance)
+    masters = functools.partial(known_masters, directory, worker.masters)
+    own = WorkerIdentity(directory / "pki", identity, masters, clock, rng)
     podman = functools.partial(
-        open_podman, worker.podman_socket or f"{worker.run_dir}/podman.sock", patience_seconds=_PODMAN_SECONDS
+        open_podman, worker.podman_socket or f"{worker.run_dir}/podman.sock", wait_seconds=_PODMAN_SECONDS
     )
     with lifecycle.only_worker(run_dir):
         async with trio.open_nursery() as nursery, podman(foreign=bool(worker.podman_socket)) as runtime:
@@ -74,26 +74,26 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                     reserved_cpu_millis=worker.reserved_cpu_millis,
                     reserved_memory_bytes=worker.reserved_memory_bytes,
                     devices=worker.devices,
-                    seccomp_dir=str(folder / "seccomp"),
+                    seccomp_dir=str(directory / "seccomp"),
                     version=f"v{__version__}",
                 ),
                 runtime,
-                KernelNetwork(folder, worker.wireguard_program),
-                DnsServer(chance, lifetime.sockets),
+                KernelNetwork(directory, worker.wireguard_program),
+                DnsServer(rng, lifetime.sockets),
                 own.network,
                 clock,
-                chance,
-                state_dir=folder,
+                rng,
+                state_dir=directory,
                 run_dir=run_dir,
                 instruments=Instruments.of(worker.name, worker=worker),
                 identity=own,
                 host_services=(host_control_service(worker), host_service(Inbox(WORKER))),
             )
             shutdown = await nursery.start(agent)
-            lifetime.ready(f"node {worker.name} runs its pods")
+            lifetime.ready(f"node {worker.name} is running its pods")
             await lifetime.stopping.wait()
-            lifetime.extend_stop(lifecycle.ASK_SECONDS + worker.stop_grace_seconds)
-            if await lifecycle.host_shuts_down(run_dir):
+            lifetime.extend_stop(lifecycle.SYSTEMD_QUERY_SECONDS + worker.stop_grace_seconds)
+            if await lifecycle.is_host_shutting_down(run_dir):
                 lifetime.extend_stop(shutdown.seconds + worker.stop_grace_seconds)
                 await shutdown.run()
             else:
@@ -102,8 +102,8 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
             nursery.cancel_scope.cancel()
 
 
-def known_masters(folder: Path, configured: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the masters' addresses as reported last, then those of the settings. Reads a file: call it in a thread."""
-    file = folder / link.MASTERS_FILE
+def known_masters(directory: Path, configured: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the last reported master addresses, followed by the configured ones. Blocking."""
+    file = directory / link.MASTERS_FILE
     reported = link.load_addresses(file.read_bytes() if file.is_file() else None)
     return tuple(dict.fromkeys((*reported, *configured)))

@@ -1,8 +1,7 @@
-"""Removes what a worker leaves when it is uninstalled for good: its node, network and mounts, and what Podman has of
-it.
+"""Uninstalls a worker: removes its node, network and mounts, and its pods and images in Podman.
 
-The worker's process has ended. Whoever calls this deletes the state directories afterwards, and must not reach what is
-mounted in them: a pod's hostPath volume is the host's own folder, a share somebody else's.
+The worker process has already exited. The caller deletes the state directories afterwards, and must not descend into
+anything mounted there: a hostPath volume or an NFS share holds data that is not ours.
 """
 
 from __future__ import annotations
@@ -33,29 +32,28 @@ from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime import apparmor, pod_groups
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, LABEL_POD_UID
 from orchestr8.worker.runtime.image_store import RegistryTrust
-from orchestr8.worker.runtime.log_folders import LogFolders
+from orchestr8.worker.runtime.log_folders import LogDirectories
 from orchestr8.worker.runtime.registry_files import RegistryFiles
 
-_ASK_SECONDS = 5.0
-_MACHINE_ID = trio.Path("/etc/machine-id")  # as the agent reads it
-_OWN_IMAGES = "localhost/orchestr8-"  # the worker makes them itself
+_CALL_SECONDS = 5.0
+_MACHINE_ID = trio.Path("/etc/machine-id")  # the same file that the agent reads
+_OWN_IMAGES = "localhost/orchestr8-"  # images that the worker builds itself
 
 
 async def leave_cluster(settings: WorkerSettings) -> None:
-    """Remove the node, so that its name is free, unless a new machine has it by now.
+    """Delete the node to free its name, unless a new machine has already taken it.
 
-    Nothing is to do for a host that has not joined. Raises Unavailable when no master answers, and what the last one
-    refuses with.
+    Does nothing if the host has not joined. If no master succeeds, raises the last one's error.
     """
-    folder = Path(settings.worker.data_dir)
-    identity = files.load_identity(folder / "pki")
+    directory = Path(settings.worker.data_dir)
+    identity = files.load_identity(directory / "pki")
     if identity is None:
         return
     machine_id = (await _MACHINE_ID.read_text()).strip() if await _MACHINE_ID.exists() else ""
     network = TlsNetwork(client=tls_contexts.rpc_client(identity.ca_pem, identity))
-    failed: Orchestr8Error = Unavailable("no master is known")
-    for address in known_masters(folder, settings.worker.masters):
-        with trio.move_on_after(_ASK_SECONDS):
+    failed: Orchestr8Error = Unavailable("no master address is known")
+    for address in known_masters(directory, settings.worker.masters):
+        with trio.move_on_after(_CALL_SECONDS):
             try:
                 async with connect(network, address) as connection:
                     await connection.call("node.leave", {"machine_id": machine_id})
@@ -63,7 +61,7 @@ async def leave_cluster(settings: WorkerSettings) -> None:
             except Orchestr8Error as error:
                 failed = error
                 continue
-        failed = DeadlineExceeded(f"{address} does not answer")
+        failed = DeadlineExceeded(f"{address} is not responding")
     raise failed
 
 
@@ -75,7 +73,7 @@ async def remove_network(settings: WorkerSettings) -> None:
 
 
 def _pod_cidrs(state: Path) -> tuple[str, ...]:
-    """Return the node's ranges of pod addresses as the worker knew them last."""
+    """Return the node's pod CIDRs from the saved assignments."""
     identity = files.load_identity(state / "pki")
     if identity is None:
         return ()
@@ -90,20 +88,20 @@ def _pod_cidrs(state: Path) -> tuple[str, ...]:
 
 def unmount(settings: WorkerSettings) -> None:
     """Unmount everything that the worker mounted for pods. Raises OSError."""
-    for folder in (Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir)):
-        for target in reversed(kernel.mounted_below(folder)):
+    for directory in (Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir)):
+        for target in reversed(kernel.mounted_below(directory)):
             kernel.detach(target)
 
 
-def mounted_by_others(settings: WorkerSettings, folders: tuple[Path, ...]) -> list[str]:
-    """Return the places in these folders where the operator, not the worker, has mounted something."""
-    own_folders = (Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir))
-    targets = [target for folder in folders for target in kernel.mounted_below(folder)]
-    return [target for target in targets if not any(Path(target).is_relative_to(each) for each in own_folders)]
+def mounted_by_others(settings: WorkerSettings, directories: tuple[Path, ...]) -> list[str]:
+    """Return the mount points in these directories that the operator, rather than the worker, created."""
+    own_directories = (Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir))
+    targets = [target for directory in directories for target in kernel.mounted_below(directory)]
+    return [target for target in targets if not any(Path(target).is_relative_to(each) for each in own_directories)]
 
 
 def remove_confinement() -> None:
-    """Remove the pods' control groups and AppArmor profile, unless pods are left that still depend on them."""
+    """Remove the pods' cgroups and AppArmor profile, unless remaining pods still depend on them."""
     listing = ["podman", "pod", "ls", "--quiet", "--filter", f"label={LABEL_POD_UID}"]
     with contextlib.suppress(FileNotFoundError):
         pods = subprocess.run(listing, capture_output=True, check=False)
@@ -114,44 +112,48 @@ def remove_confinement() -> None:
 
 
 def forget_registries() -> None:
-    """Remove from Podman's own folders what the ClusterSettings say of registries."""
+    """Remove the ClusterSettings' registry configuration from Podman's directories."""
     RegistryFiles().set(RegistryTrust())
 
 
 @dataclass(frozen=True, slots=True)
 class PodmanLeftovers:
-    """Lists what the worker left to Podman. ``pods`` maps NAMESPACE/NAME to Podman's id. ``images`` has the names of
-    those that this node pulled or made."""
+    """The pods and images that the worker left in Podman.
+
+    ``pods`` maps NAMESPACE/NAME to Podman's ID. ``images`` names the images that this node pulled or built.
+    """
 
     pods: dict[str, str]
     images: list[str]
 
 
 def podman_leftovers(settings: WorkerSettings) -> PodmanLeftovers:
-    """Return what is left to Podman. Call it while the state directory is there: it tells which images are ours.
-    Without Podman there is nothing."""
+    """Return what is left in Podman, if it is installed.
+
+    Call this before deleting the state directory, which records which images are ours.
+    """
     pods = {
         f"{pod['Labels'][LABEL_POD_NAMESPACE]}/{pod['Labels'][LABEL_POD_NAME]}": str(pod["Id"])
-        for pod in _listed("pod", "ls", "--filter", f"label={LABEL_POD_UID}")
+        for pod in _podman_json("pod", "ls", "--filter", f"label={LABEL_POD_UID}")
     }
     file = Path(settings.worker.data_dir) / garbage_collection.FILE
     pulled = pull_records.load(file.read_bytes() if file.is_file() else None).images.values()
     own_names = {name for entry in pulled for name in entry.names}
-    present = {name for image in _listed("images") for name in image.get("Names") or ()}
+    present = {name for image in _podman_json("images") for name in image.get("Names") or ()}
     return PodmanLeftovers(pods, sorted(name for name in present if name in own_names or name.startswith(_OWN_IMAGES)))
 
 
 def remove_from_podman(left: PodmanLeftovers) -> None:
-    """Remove the pods at once with their logs, then the images that nobody else's container uses."""
+    """Force-remove the pods and their logs, then remove the images that no other container uses."""
     if left.pods:
         _podman("pod", "rm", "--force", "--time=0", *left.pods.values())
-    logs = LogFolders()
+    logs = LogDirectories()
     logs.remove_pods(logs.pod_uids())
     for image in left.images:
         _podman("rmi", image)
 
 
-def _listed(*arguments: str) -> list[dict[str, Any]]:
+def _podman_json(*arguments: str) -> list[dict[str, Any]]:
     return json.loads(_podman(*arguments, "--format=json") or "[]") or []
 
 

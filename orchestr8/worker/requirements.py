@@ -1,6 +1,6 @@
-"""Refuses to start a worker on a host that can never run pods, with the command that mends it.
+"""Prevents a worker from starting on a host that can never run pods, and suggests the command that fixes it.
 
-A Podman that only fails at the moment is no reason: the worker then starts, and reports it in the status of its node.
+A temporary Podman failure does not count: the worker starts and reports it in the node status.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from orchestr8.problems import FAILURE
 def check(*, own_podman: bool = True, cgroups: Path = facts.CGROUPS) -> None:
     """Raise ConfigError if this host can never run pods. Blocking.
 
-    ``own_podman``: the worker starts Podman's service itself, so the program must be there; else it may just be on its
-    way.
+    ``own_podman`` means that the worker starts Podman's service itself, so Podman must be installed. An external
+    service may still be starting.
     """
     name, version = host_name(), facts.podman_version()
     podman = host_checks.podman_problem(name, version) if own_podman or version is not None else None

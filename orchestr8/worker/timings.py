@@ -1,4 +1,4 @@
-"""Counts how often and how long a worker does what the kubelet's dashboards show. The counts begin at its start."""
+"""Operation counts and durations since the worker started, for the metrics that kubelet dashboards use."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.exposition import Histogram
 from orchestr8.worker.runtime.base import Runtime
 
-# The upper bounds of the kubelet's buckets, so that nodes of both sorts can be added up.
+# The same bucket bounds as the kubelet's, so that both kinds of nodes can be aggregated.
 _OPERATION_BOUNDS_SECONDS = tuple(0.005 * 2.5**step for step in range(14))
 _POD_START_BOUNDS_SECONDS = (
     *(0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600),
 )
-# The runtime's methods, and what the kubelet calls them.
+# Runtime methods and the kubelet's names for them.
 _OPERATIONS = {
     "create_sandbox": "run_podsandbox",
     "start_sandbox": "run_podsandbox",
@@ -33,7 +33,7 @@ _OPERATIONS = {
 
 
 class Timings:
-    """Holds the counts. Operations are by the kubelet's name for them, evictions by their signal."""
+    """The counters. Operations are keyed by their kubelet name, and evictions by signal."""
 
     def __init__(self) -> None:
         self.pod_starts = Histogram(_POD_START_BOUNDS_SECONDS)
@@ -43,7 +43,7 @@ class Timings:
 
 
 def timed(runtime: Runtime, timings: Timings, clock: Clock) -> Runtime:
-    """Return the runtime with its operations counted in ``timings``."""
+    """Wrap the runtime so that its operations are recorded in ``timings``."""
     return cast(Runtime, _TimedRuntime(runtime, timings, clock))
 
 
@@ -58,11 +58,11 @@ class _TimedRuntime:
         return partial(self._call, _OPERATIONS[name], member) if name in _OPERATIONS else member
 
     async def _call(self, operation: str, method: Callable[..., Awaitable[Any]], /, *args: Any, **named: Any) -> Any:
-        began_at = self._clock.monotonic_seconds()
+        started_at = self._clock.monotonic_seconds()
         try:
             return await method(*args, **named)
         except Orchestr8Error:
             self._timings.failed_operations[operation] += 1
             raise
         finally:
-            self._timings.operations[operation].observe(self._clock.monotonic_seconds() - began_at)
+            self._timings.operations[operation].observe(self._clock.monotonic_seconds() - started_at)

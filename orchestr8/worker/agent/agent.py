@@ -1,19 +1,19 @@
-"""Puts the agent together, the kubelet of this node. ``run_agent`` runs it on this host, ``run_on`` on any host.
+"""Assembles the agent, this node's kubelet. ``run_agent`` runs it on the real host, ``run_on`` on any ``Host``.
 
-Its parts know only those below them (pyproject.toml has the order):
+Each component may import only those listed below it (pyproject.toml enforces the order):
 
-    masters/       sessions with the masters: registration, heartbeats, assignments in, statuses out
-    node/          the node's own network, Services, network policies, status, shutdown, static pods; the kubelet's API
-    eviction/      what happens when the host runs short of something
-    pods/          one task for each pod: sync.py decides, executor.py executes, status.py reports
-    images/        images: pulled, loaded by hand, removed
-    volumes/       the volumes of pods
-    deleted_logs.py  the end of the logs of pods that have left
-    host/          what the agent asks of the host: files, mounts, measurements, probes
+    masters/         sessions with the masters: registration, heartbeats, assignments and status reports
+    node/            node networking, Services, network policies, status, shutdown, static pods, the kubelet API
+    eviction/        node-pressure and local storage eviction
+    pods/            one task per pod: sync.py decides, executor.py executes, status.py reports
+    images/          image pulls, manually loaded images and garbage collection
+    volumes/         pod volumes
+    deleted_logs.py  log tails of deleted pods
+    host/            host access: files, mounts, measurements and probes
 
-The agent needs no master to keep pods running: the assignments accepted last are on the disk. Nor does it need the
-runtime to be in touch with the masters: the node itself reports that it cannot run pods. Pods wait until it is known
-what runs.
+The agent keeps pods running without a master, because the last accepted assignments are saved on disk. It also stays
+connected to the masters while the container runtime is down, and reports that the node cannot run pods. No pod is
+started until the agent knows which containers are already running.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
-from orchestr8.worker.agent.volumes.persistent_folders import FolderCleanup, VolumeTransferService
+from orchestr8.worker.agent.volumes.persistent_folders import VolumeDirectoryCleanup, VolumeTransferService
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
@@ -86,7 +86,7 @@ from orchestr8.worker.runtime.base import Runtime
 from orchestr8.worker.timings import Timings, timed
 
 _LOG_DIR = Path("/var/log")
-_PATIENCE_SECONDS = 1.0  # how long to wait for a silent runtime at the start; masters wait 5 s for a node
+_STARTUP_WAIT_SECONDS = 1.0  # how long startup waits for an unresponsive runtime; masters wait 5 s for a node
 
 
 async def run_on(
@@ -105,8 +105,7 @@ async def run_on(
     instruments: Instruments | None = None,
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Run the agent on any host, as ``main.run_agent`` does on the real one. ``task_status`` gets what stops the pods
-    when the host shuts down."""
+    """Run the agent on any ``Host``. ``task_status`` receives the object that stops the pods on host shutdown."""
     store, outbox = await AssignmentStore.open(host), Outbox()
     assignments, facts = store.assignments, await host.facts()
     timings = Timings()
@@ -129,18 +128,17 @@ async def run_on(
         return link.connection
 
     def offered() -> Mapping[str, str]:
-        """Return what pods may have of this node; the master does not tell a node about itself."""
+        """Return the node's allocatable resources. They are computed here because masters do not send them."""
         return allocatable(facts, settings, assignments().settings().spec.nodes)
 
     def moved() -> None:
-        """Take notice that this host has another address: the old connection would only fall silent, and pods report
-        it, too."""
+        """Handle a change of the node IP: replace the connection, which would hang, and update the pods' status."""
         link.reconnect()
         for task in tasks.values():
             task.update(task.pod)
 
     static_pods = StaticPods(context, connection)
-    store.use_static(await static_pods.read() or {})  # before anything that runs here is taken for a stray
+    store.use_static(await static_pods.read() or {})  # load first, or running static pods would look like orphans
     addresses, gate, devices = (
         Addresses(on_change=services_due.set),
         PolicyGate(),
@@ -183,7 +181,7 @@ async def run_on(
         newest=newest.report,
         woken=status_due,
     )
-    tokens, folders = PodCredentials(host, clock, connection), FolderCleanup(context)
+    tokens, directories = PodCredentials(host, clock, connection), VolumeDirectoryCleanup(context)
     node = NodeResources(
         images=images,
         volumes=PodVolumes(host, runtime, outbox, assignments, offered, tokens),
@@ -201,8 +199,8 @@ async def run_on(
     kubelet_server = KubeletServer(kubelet_paths, connection, clock)
     await image_keeper.load_records()
     await history.load()
-    await pressure.look()  # before the first pod is admitted
-    with trio.move_on_after(_PATIENCE_SECONDS):
+    await pressure.measure()  # before the first pod is admitted
+    with trio.move_on_after(_STARTUP_WAIT_SECONDS):
         await status.list_images()
     await status.refresh()
     async with trio.open_nursery() as nursery:
@@ -214,7 +212,7 @@ async def run_on(
             nursery,
             refusal=pressure.refusal,
             interrupted=shutdown.interrupted_containers(await host.load(shutdown.FILE)),
-            remember=store.remember_end,
+            remember=store.save_final_status,
         )
 
         def set_changed(before: Assignments, confirmed: bool) -> None:
@@ -231,7 +229,7 @@ async def run_on(
             policies.changed()
             names.update(dns_data(assignments(), settings.node_name, network.node_ips(), network.service_cidr))
             pods.reconcile(before=before, confirmed=confirmed)
-            folders.changed()
+            directories.changed()
             static_pods.changed.set()
 
         def use_static(static: Mapping[str, Pod]) -> None:
@@ -296,7 +294,7 @@ async def run_on(
             nursery.start_soon(kubelet_server.run, settings.kubelet_port)
         nursery.start_soon(rotate_logs_periodically, runtime, assignments)
         nursery.start_soon(store.save_changes)
-        nursery.start_soon(folders.run)
+        nursery.start_soon(directories.run)
         nursery.start_soon(static_pods.follow, use_static)
         nursery.start_soon(static_pods.keep_mirrors)
         nursery.start_soon(tokens.run, tasks)
@@ -306,7 +304,7 @@ async def run_on(
         nursery.start_soon(newest.run)
         nursery.start_soon(session.run)
         nursery.start_soon(pods.adopt_running_pods, runtime_health.record_listing)
-        with trio.move_on_after(_PATIENCE_SECONDS):
+        with trio.move_on_after(_STARTUP_WAIT_SECONDS):
             await pods.adopted.wait()
         task_status.started(
             Shutdown(host, outbox, assignments, tasks, pods.stop_starting_pods, status.announce_stop, session.leave)
@@ -329,12 +327,12 @@ async def run_agent(
     instruments: Instruments | None = None,
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Run the agent on this host until it is cancelled; pods stay.
+    """Run the agent on this host until cancelled. Pods keep running afterwards.
 
-    ``task_status`` is started when the pods that are to run here are known and looked after, or when the runtime is
-    silent and they must wait. It gets what stops them when the host shuts down. ``state_dir`` survives a reboot;
-    ``run_dir`` does not, and holds what may never touch a disk. ``host_services`` are offered to the masters
-    beside the agent's own. Raises ConfigError for unreadable settings.
+    ``task_status`` is signalled once the assigned pods have been adopted, or after a short wait if the runtime is
+    unresponsive. It receives the object that stops the pods on host shutdown. ``state_dir`` survives a reboot.
+    ``run_dir`` does not, and holds data that must never be written to disk. ``host_services`` are exposed to the
+    masters in addition to the agent's own RPC services. Raises ConfigError for invalid settings.
     """
     host = await open_host(state_dir, run_dir, random)
     with HeartbeatThread(rpc_network) as thread:

@@ -1,7 +1,7 @@
-"""Holds what the masters want this node to run and to know, as accepted last.
+"""The node's assignments: the pods that the masters want it to run, and the objects that it needs to know.
 
-A set comes whole (perhaps in parts) and then as changes; nothing is acted on before the last part is there. The same
-value is saved on the disk, so that a worker starts its pods with all masters down.
+Masters send a full set, possibly in several parts, followed by incremental changes. Nothing takes effect until the last
+part arrives. The set is also saved to disk, so that a worker can start its pods while all masters are down.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ KINDS = frozenset(
 ObjectKey = tuple[str, str, str]  # kind, namespace, name
 ASSIGNMENTS_FILE = "assignments"
 _SAVE_SECONDS = 0.5
-_SAVE_AGAIN_SECONDS = 10.0  # after a failure, such as a full disk
+_SAVE_RETRY_SECONDS = 10.0  # retry delay after a failure, such as a full disk
 
 
 class _Named(msgspec.Struct, frozen=True):
@@ -72,9 +72,12 @@ _NAMED = msgspec.json.Decoder(_Named)
 
 
 class Assignments(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds one set of assignments. ``pending`` has the parts of a whole set whose last part has not come yet.
-    ``undecodable`` has the objects of the last message that this version does not understand, with the reason.
-    ``static`` has the pods of the node's own files by uid, which are neither from a master nor saved."""
+    """One set of assignments.
+
+    ``pending`` accumulates a full set until its last part arrives. ``undecodable`` maps each object of the last message
+    that this version cannot decode to the reason. ``static`` holds the static pods by uid; they do not come from a
+    master and are not saved.
+    """
 
     revision: int = 0
     objects: Mapping[ObjectKey, Object] = {}
@@ -83,21 +86,21 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     static: Mapping[str, Pod] = {}
 
     def accept(self, message: Mapping[str, Any]) -> Assignments:
-        """Return the assignments after one message of the stream.
+        """Return the assignments that result from applying one stream message.
 
-        An object that does not decode keeps its earlier version: masters may be newer than this node, and what it does
-        not understand must hold up nothing else. Raises BadRequest for an object without readable metadata.
+        An object that fails to decode keeps its previous version: masters may be newer than this node, and one such
+        object must not block the others. Raises BadRequest if an object's metadata is unreadable.
         """
         base = {} if message.get("full") else dict(self.objects if self.pending is None else self.pending)
-        unread: dict[ObjectKey, str] = {}
+        undecodable: dict[ObjectKey, str] = {}
         for item in (*(message.get("objects") or ()), *(message.get("put") or ())):
             if item["kind"] not in KINDS:
                 continue
             try:
                 obj = codec.decode(item["kind"], bytes(item["data"]))
             except BadRequest as error:
-                name, obj = self._before(item["kind"], bytes(item["data"]))
-                unread[name] = error.message
+                name, obj = self._previous_version(item["kind"], bytes(item["data"]))
+                undecodable[name] = error.message
             else:
                 name = (item["kind"], obj.metadata.namespace, obj.metadata.name)
             if obj is None:
@@ -107,12 +110,12 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         for kind, namespace, name in message.get("gone") or ():
             base.pop((kind, namespace, name), None)
         if message.get("more"):
-            return msgspec.structs.replace(self, pending=base, undecodable=unread)
+            return msgspec.structs.replace(self, pending=base, undecodable=undecodable)
         revision = int(message.get("revision") or 0)
-        return Assignments(revision=revision, objects=base, undecodable=unread, static=self.static)
+        return Assignments(revision=revision, objects=base, undecodable=undecodable, static=self.static)
 
-    def _before(self, kind: str, data: bytes) -> tuple[ObjectKey, Object | None]:
-        """Return the name of an object of which no more can be read, and its version known before."""
+    def _previous_version(self, kind: str, data: bytes) -> tuple[ObjectKey, Object | None]:
+        """Return the key of an undecodable object and its previous version, if any."""
         try:
             metadata = _NAMED.decode(data).metadata
         except msgspec.DecodeError as error:
@@ -122,8 +125,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         return name, earlier if earlier is not None and earlier.metadata.uid == metadata.uid else None
 
     def with_status(self, name: PodName, status: PodStatus) -> Assignments:
-        """Replace the status of a pod with what this node reported last. A pod that is no longer assigned changes
-        nothing."""
+        """Return a copy with the pod's status replaced, or ``self`` if the pod is no longer assigned."""
         key = ("Pod", name.namespace, name.name)
         pod = self.objects.get(key)
         if not isinstance(pod, Pod) or pod.metadata.uid != name.uid:
@@ -134,29 +136,29 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     # -- reading ------------------------------------------------------------------------------------------
 
     def pods(self) -> dict[str, Pod]:
-        """Return the pods to run by their uid: static ones in place of their mirrors, with the status of those."""
+        """Return the pods to run, by uid. A static pod replaces its mirror pod and inherits the mirror's status."""
         pods = {
             obj.metadata.uid: obj for obj in self.objects.values() if isinstance(obj, Pod) and not mirrored_uid(obj)
         }
         for uid, pod in self.static.items():
-            mirror = self.mirror_of(uid)
+            mirror = self.mirror_pod(uid)
             stays = mirror is not None and mirror.metadata.deletion_timestamp is None
             pods[uid] = msgspec.structs.replace(pod, status=mirror.status) if mirror and stays else pod
         return pods
 
-    def mirror_of(self, uid: str) -> Pod | None:
-        """Return the mirror of the static pod with this uid; None without one, and for any other pod."""
+    def mirror_pod(self, uid: str) -> Pod | None:
+        """Return the mirror pod of the static pod with this uid, or None if there is no such pod or mirror."""
         pod = self.static.get(uid)
         mirror = pod and self.objects.get(("Pod", pod.metadata.namespace, pod.metadata.name))
         return mirror if isinstance(mirror, Pod) and mirrored_uid(mirror) == uid else None
 
     def api_uid(self, uid: str) -> str:
-        """Return the uid by which the API knows a pod of this node."""
-        mirror = self.mirror_of(uid)
+        """Return the pod's uid in the API, which for a static pod is that of its mirror."""
+        mirror = self.mirror_pod(uid)
         return uid if mirror is None else mirror.metadata.uid
 
     def has_all_mirrors(self) -> bool:
-        """Return whether each static pod has a mirror that is not being deleted, and there is no other mirror."""
+        """Return whether every static pod has a live mirror pod and no other mirror pods exist."""
         mirrors = [obj for obj in self.objects.values() if isinstance(obj, Pod) and mirrored_uid(obj)]
         kept = all(each.metadata.deletion_timestamp is None for each in mirrors)
         return kept and sorted(map(mirrored_uid, mirrors)) == sorted(self.static)
@@ -171,7 +173,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         return [obj for obj in self.objects.values() if isinstance(obj, EndpointSlice)]
 
     def api_endpoints(self) -> EndpointSlice | None:
-        """Return the addresses of the masters' API."""
+        """Return the EndpointSlice of the API servers."""
         endpoints = self.objects.get(("EndpointSlice", *API_SERVICE))
         return endpoints if isinstance(endpoints, EndpointSlice) else None
 
@@ -189,7 +191,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         return [obj for obj in self.objects.values() if isinstance(obj, ClusterTrustBundle)]
 
     def settings(self) -> ClusterSettings:
-        """Return the settings of the whole cluster; all defaults when nothing is set."""
+        """Return the cluster settings, or the defaults if none are set."""
         settings = self.objects.get(("ClusterSettings", "", NAME))
         return settings if isinstance(settings, ClusterSettings) else DEFAULTS
 
@@ -198,7 +200,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         return node if isinstance(node, Node) else None
 
     def namespace_uid(self, name: str) -> str:
-        """Return the uid of a namespace that has a pod here; empty for any other, and under older masters."""
+        """Return the uid of a namespace that has a pod on this node, or "". Older masters never send it."""
         namespace = self.objects.get(("Namespace", "", name))
         return "" if namespace is None else namespace.metadata.uid
 
@@ -233,27 +235,30 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     def volumes(self) -> list[PersistentVolume]:
         return [obj for obj in self.objects.values() if isinstance(obj, PersistentVolume)]
 
-    # -- the disk -----------------------------------------------------------------------------------------
+    # -- persistence --------------------------------------------------------------------------------------
 
     def dump(self) -> bytes:
-        """Encode the assignments for the disk, without Secrets that only serve to pull images: credentials of
-        registries are never left on the node's disk."""
+        """Encode the assignments for saving. Pull-only Secrets are omitted to keep registry credentials off the
+        disk.
+        """
         pods = list(self.pods().values())
-        saved = {name: obj for name, obj in self.objects.items() if not _only_for_pulls(obj, pods)}
+        saved = {name: obj for name, obj in self.objects.items() if not _is_pull_only_secret(obj, pods)}
         objects = [{"kind": name[0], "data": codec.encode(obj)} for name, obj in saved.items()]
         return msgspec.msgpack.encode({"format": 1, "revision": self.revision, "objects": objects})
 
 
-def _only_for_pulls(obj: Object, pods: Iterable[Pod]) -> bool:
-    """Return whether an object is a Secret that only serves to pull images. A pod may use such a Secret as any other:
-    then its volumes and variables need it after a restart."""
+def _is_pull_only_secret(obj: Object, pods: Iterable[Pod]) -> bool:
+    """Return whether the object is a Secret that is used only to pull images.
+
+    A pod may also use a pull secret in a volume or environment variable, and then needs it after a restart.
+    """
     if not isinstance(obj, Secret) or obj.type not in PULL_SECRETS:
         return False
     name = obj.metadata.name
-    return not any(name in _secrets_inside(pod) for pod in pods if pod.metadata.namespace == obj.metadata.namespace)
+    return not any(name in _referenced_secrets(pod) for pod in pods if pod.metadata.namespace == obj.metadata.namespace)
 
 
-def _secrets_inside(pod: Pod) -> set[str | None]:
+def _referenced_secrets(pod: Pod) -> set[str | None]:
     names = {volume.secret.secret_name for volume in pod.spec.volumes if volume.secret is not None}
     for volume in pod.spec.volumes:
         sources = volume.projected.sources if volume.projected is not None else ()
@@ -269,18 +274,20 @@ def _secrets_inside(pod: Pod) -> set[str | None]:
 
 
 def load(data: bytes) -> Assignments:
-    """Read what ``dump`` wrote. Raises CorruptState."""
+    """Decode the output of ``dump``. Raises CorruptState."""
     try:
         saved = msgspec.msgpack.decode(data)
         if saved.get("format") != 1:
-            raise CorruptState(f"the saved assignments have format {saved.get('format')!r}, this version reads 1")
+            raise CorruptState(
+                f"the saved assignments have format {saved.get('format')!r}, but this version supports only format 1"
+            )
         return Assignments().accept({**saved, "full": True})
     except (msgspec.DecodeError, AttributeError, KeyError, TypeError, Orchestr8Error) as error:
-        raise CorruptState(f"the saved assignments cannot be read: {error}") from error
+        raise CorruptState(f"cannot read the saved assignments: {error}") from error
 
 
 class AssignmentStore:
-    """Holds the assignments that were accepted last, and keeps them on the disk for a start without any master."""
+    """The last accepted assignments, saved to disk so that the agent can start without a master."""
 
     def __init__(self, host: Host, assignments: Assignments) -> None:
         self._assignments = assignments
@@ -289,7 +296,7 @@ class AssignmentStore:
 
     @classmethod
     async def open(cls, host: Host) -> Self:
-        """Start with what was saved last, or with nothing when that cannot be read."""
+        """Load the saved assignments, or start with an empty set if they are unreadable."""
         try:
             data = await host.load(ASSIGNMENTS_FILE)
             return cls(host, load(data) if data is not None else Assignments())
@@ -303,11 +310,11 @@ class AssignmentStore:
         return self._assignments
 
     def accept(self, message: Mapping[str, Any]) -> bool:
-        """Take in a message of a master. Return whether a new set is complete, and not parts of it still to come."""
+        """Apply a message from a master. Return whether the set is complete, with no more parts pending."""
         self._assignments = self._assignments.accept(message)
         for (kind, namespace, name), why in self._assignments.undecodable.items():
             get_logger().error(
-                "this version does not understand an object; it goes on with what it knew of it",
+                "cannot decode an object; keeping its previous version",
                 object=f"{kind} {namespace}/{name}",
                 why=why,
             )
@@ -318,20 +325,20 @@ class AssignmentStore:
     def use_static(self, pods: Mapping[str, Pod]) -> None:
         self._assignments = msgspec.structs.replace(self._assignments, static=pods)
 
-    def remember_end(self, pod: PodName, status: PodStatus) -> None:
-        """Keep how a pod has ended: a restart must not start it again, though no master may know of it yet."""
+    def save_final_status(self, pod: PodName, status: PodStatus) -> None:
+        """Save a pod's final status, so that a restarted agent does not rerun it even if no master knows the result."""
         self._assignments = self._assignments.with_status(pod, status)
         self._unsaved.set()
 
     async def save_changes(self) -> None:
-        """Write the assignments to the disk after each change, for ever."""
+        """Save the assignments to disk after every change. Runs until cancelled."""
         while True:
             await self._unsaved.wait()
             try:
                 generation = self._assignments.settings().spec.security.encryption_key_generation or FIRST
                 await self._host.save_encrypted(ASSIGNMENTS_FILE, self._assignments.dump(), generation)
             except VolumeFailed as error:
-                get_logger().error("the assignments cannot be saved; a restart would need a master", why=error.message)
+                get_logger().error("failed to save the assignments; a restart will need a master", why=error.message)
                 self._unsaved.set()
-                await trio.sleep(_SAVE_AGAIN_SECONDS)
+                await trio.sleep(_SAVE_RETRY_SECONDS)
             await trio.sleep(_SAVE_SECONDS)

@@ -1,4 +1,4 @@
-"""Holds the agent's settings, and what most of its parts work with. What only some of them need they get beside it."""
+"""The agent's settings and the dependencies shared by most of its components."""
 
 from __future__ import annotations
 
@@ -18,8 +18,7 @@ from orchestr8.worker.timings import Timings
 
 @dataclass(frozen=True)
 class AgentContext:
-    """Holds what most parts of the agent work with. ``assignments()`` returns what the masters want of this node, as
-    accepted last."""
+    """Dependencies shared by most agent components. ``assignments()`` returns the last accepted assignments."""
 
     settings: AgentSettings
     facts: HostFacts
@@ -32,15 +31,18 @@ class AgentContext:
 
 
 class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the settings that the agent starts with; ``worker/main.py`` makes them from config.WorkerSettings.
+    """The agent's startup settings, built by ``worker/main.py`` from config.WorkerSettings.
 
-    ``node_ip`` is where other nodes reach this one. ``masters`` has host:port of at least one master; the agent learns
-    all others from it. ``towards`` is an address, such as a master's: when ``node_ip`` leaves this host, the one on the
-    route to that address is used instead. With "", ``node_ip`` was given by the operator and is never replaced.
-    ``taints`` are written ``key=value:Effect`` or ``key:Effect`` and set when the node registers for the first time.
-    ``devices`` maps resources to patterns of device files, as pods/devices.py reads them. ``seccomp_dir`` is the folder
-    with the profiles of pods (``localhostProfile``). ``service_cidr`` is used until a master tells the cluster's own.
-    ``kubelet_port`` is where the kubelet's API is served; 0: nowhere. ``static_pod_dir`` has files of pods; "": none.
+    - ``node_ip``: the address at which other nodes reach this one.
+    - ``masters``: host:port of at least one master, from which the agent discovers the others.
+    - ``towards``: a remote address, such as a master's. If the host loses ``node_ip``, the source address of the route
+      to ``towards`` replaces it. "" means that the operator set ``node_ip`` and it is never replaced.
+    - ``taints``: ``key=value:Effect`` or ``key:Effect``, applied when the node first registers.
+    - ``devices``: device file patterns by resource name (see pods/devices.py).
+    - ``seccomp_dir``: the directory of the pods' ``localhostProfile`` files.
+    - ``service_cidr``: used until a master sends the cluster's Service CIDR.
+    - ``kubelet_port``: the port of the kubelet API; 0 disables it.
+    - ``static_pod_dir``: the directory of static pod manifests; "" disables them.
     """
 
     node_name: str

@@ -1,11 +1,11 @@
-"""Makes the environment of a container, and resolves references to fields, resources, ConfigMaps and Secrets. Pure.
+"""Builds a container's environment and resolves references to fields, resources, ConfigMaps and Secrets. Pure.
 
-Later entries win over earlier ones, ``env`` over ``envFrom``, and both over the variables that describe Services.
-``$(NAME)`` stands for a variable defined before and ``$$`` for a dollar sign; an unknown name is left as it is.
+Later entries override earlier ones, ``env`` overrides ``envFrom``, and both override the Service variables. ``$(NAME)``
+expands to a previously defined variable and ``$$`` to a dollar sign; an unknown name is left as is.
 
-Services of the pod's namespace are described unless the pod does not want them (enableServiceLinks), and always the
-masters' API: client libraries find it by KUBERNETES_SERVICE_HOST. They are as they were when the container was made.
-Sources: Kubernetes, EnvVar reference; its Service page, "Environment variables".
+Service variables cover the pod's namespace, unless enableServiceLinks is false, and always the API Service, which
+client libraries find through KUBERNETES_SERVICE_HOST. They reflect the Services at the time the container is created.
+Sources: Kubernetes, EnvVar reference; Service page, "Environment variables".
 """
 
 from __future__ import annotations
@@ -32,22 +32,21 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.limits import KIB, MIB
 
 _REFERENCE = re.compile(r"\$(?:\$|\(([^()$]*)\))")
-# Linux gives no process a longer text, or more of them together. Variables that name each other grow without bound.
-_TEXT_CHARS = 128 * KIB
-_ALL_CHARS = 6 * MIB
+# Linux's limits for one string and for all strings together. Nested references could otherwise grow without bound.
+_MAX_STRING_CHARS = 128 * KIB
+_MAX_TOTAL_CHARS = 6 * MIB
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['([^']+)'\]")
 _API_SERVICE = ("default", "kubernetes")
 
 
 class ConfigMissing(Orchestr8Error):
-    """Raised when a ConfigMap, Secret or key that the pod refers to is not there, or holds no valid configuration;
-    shown as CreateContainerConfigError."""
+    """Raised when a referenced ConfigMap, Secret or key is missing or invalid. Shown as CreateContainerConfigError."""
 
     code = "ConfigMissing"
 
 
 class Lookup(Protocol):
-    """Finds the objects that a pod may refer to; None: not there (yet)."""
+    """Looks up the objects that a pod may reference. Methods return None if the object does not exist (yet)."""
 
     def config_map(self, namespace: str, name: str) -> ConfigMap | None: ...
     def secret(self, namespace: str, name: str) -> Secret | None: ...
@@ -63,26 +62,30 @@ def environment(
     allocatable: Mapping[str, str],
     links: Mapping[str, str],
 ) -> dict[str, str]:
-    """Return the variables of a container by their names. ``allocatable``: what pods may have of the node, for limits
-    that are not set. ``links``: the variables that describe Services. Raises ConfigMissing."""
+    """Return a container's environment variables by name. Raises ConfigMissing.
+
+    ``allocatable`` is the node's allocatable resources, which stand in for unset limits. ``links`` holds the Service
+    variables.
+    """
     variables = dict(links)
     for source in container.env_from:
-        variables |= {f"{source.prefix or ''}{key}": value for key, value in _all_of(pod, source, lookup).items()}
+        variables |= {
+            f"{source.prefix or ''}{key}": value for key, value in _env_from_values(pod, source, lookup).items()
+        }
     chars = 0
     for variable in container.env:
-        value = _value(pod, container, variable, lookup, pod_ips, node_ips, allocatable)
+        value = _resolve_value(pod, container, variable, lookup, pod_ips, node_ips, allocatable)
         if value is not None:
             variables[variable.name] = expand(value, variables) if variable.value_from is None else value
             chars += len(variables[variable.name])
-            _check(chars, _ALL_CHARS, "its variables")
+            _check_length(chars, _MAX_TOTAL_CHARS, "the environment")
     return variables
 
 
 def expand(text: str, variables: Mapping[str, str]) -> str:
-    """Replace ``$(NAME)`` where NAME is known, and ``$$`` by ``$``. Raises ConfigMissing for a text that grows too
-    long."""
+    """Expand each known ``$(NAME)`` and replace ``$$`` with ``$``. Raises ConfigMissing if the result is too long."""
     if "$(" in text:
-        _check(_chars(text, variables), _TEXT_CHARS, f"{text[:40]!r}")
+        _check_length(_expanded_length(text, variables), _MAX_STRING_CHARS, f"{text[:40]!r}")
 
     def replaced(match: re.Match[str]) -> str:
         return "$" if match[1] is None else variables.get(match[1], match[0])
@@ -91,23 +94,23 @@ def expand(text: str, variables: Mapping[str, str]) -> str:
 
 
 def expand_all(texts: Sequence[str], variables: Mapping[str, str]) -> tuple[str, ...]:
-    """Expand each word of a command."""
-    _check(sum(_chars(text, variables) for text in texts), _ALL_CHARS, "its command")
+    """Expand each argument of a command."""
+    _check_length(sum(_expanded_length(text, variables) for text in texts), _MAX_TOTAL_CHARS, "the command")
     return tuple(expand(text, variables) for text in texts)
 
 
-def _chars(text: str, variables: Mapping[str, str]) -> int:
-    """Return how long a text becomes at most when it is expanded."""
+def _expanded_length(text: str, variables: Mapping[str, str]) -> int:
+    """Return an upper bound on the length of a text after expansion."""
     return len(text) + sum(len(variables.get(name, "")) for name in _REFERENCE.findall(text))
 
 
-def _check(chars: int, bound: int, what: str) -> None:
+def _check_length(chars: int, bound: int, what: str) -> None:
     if chars > bound:
-        raise ConfigMissing(f"with its variables in place {what} would have more than {bound} characters")
+        raise ConfigMissing(f"{what} would exceed {bound} characters after variable expansion")
 
 
 def pod_field(pod: Pod, selector: ObjectFieldSelector, *, pod_ips: tuple[str, ...], node_ips: tuple[str, ...]) -> str:
-    """Return a field of the pod by one of the paths that Kubernetes allows. Raises ConfigMissing for another."""
+    """Return the pod field at a downward API path. Raises ConfigMissing for an unsupported path."""
     path, meta = selector.field_path, pod.metadata
     plain = {
         "metadata.name": meta.name,
@@ -124,56 +127,60 @@ def pod_field(pod: Pod, selector: ObjectFieldSelector, *, pod_ips: tuple[str, ..
         return plain[path]
     match = _SUBSCRIPT.fullmatch(path)
     if match is None:
-        raise ConfigMissing(f"fieldRef {path!r} is not a field that a container can be given")
+        raise ConfigMissing(f"fieldRef {path!r} is not a supported field")
     return (meta.labels if match[1] == "labels" else meta.annotations).get(match[2], "")
 
 
 def resource_field(
     pod: Pod, container: Container, selector: ResourceFieldSelector, allocatable: Mapping[str, str]
 ) -> str:
-    """Return ``limits.cpu`` and the like in units of the divisor, rounded up; an absent limit is the pod's, or else
-    what the node can give."""
+    """Return a resource such as ``limits.cpu`` in units of the divisor, rounded up.
+
+    An unset limit defaults to the pod-level limit, then to the node's allocatable amount.
+    """
     if selector.container_name and selector.container_name != container.name:
-        everyone = pod.spec.init_and_main_containers
-        named = next((other for other in everyone if other.name == selector.container_name), None)
+        containers = pod.spec.init_and_main_containers
+        named = next((other for other in containers if other.name == selector.container_name), None)
         if named is None:
-            raise ConfigMissing(f"resourceFieldRef names container {selector.container_name!r}, which the pod lacks")
+            raise ConfigMissing(
+                f"resourceFieldRef refers to container {selector.container_name!r}, which is not in the pod"
+            )
         container = named
     group, _, name = selector.resource.partition(".")
     resources = container.resources
     amounts = {"limits": resources.limits, "requests": resources.requests}.get(group, {}) if resources else {}
     text = amounts.get(name) or (resources.limits.get(name) if resources and group == "requests" else None)
     if text is None:
-        whole = pod.spec.resources.limits if pod.spec.resources is not None else {}
-        text = {**allocatable, **whole}.get(name, "0") if group == "limits" else "0"
+        pod_limits = pod.spec.resources.limits if pod.spec.resources is not None else {}
+        text = {**allocatable, **pod_limits}.get(name, "0") if group == "limits" else "0"
     divisor = quantity.parse(selector.divisor or "1") or Fraction(1)
     return str(ceil(quantity.parse(text) / divisor))
 
 
-def _all_of(pod: Pod, source: object, lookup: Lookup) -> Mapping[str, str]:
+def _env_from_values(pod: Pod, source: object, lookup: Lookup) -> Mapping[str, str]:
     namespace = pod.metadata.namespace
     reference = getattr(source, "config_map_ref", None)
     if reference is not None:
         config_map = lookup.config_map(namespace, reference.name or "")
         if config_map is not None:
             return config_map.data
-        return _absent(f'configmap "{reference.name}" not found', reference.optional)
+        return _empty_if_optional(f'configmap "{reference.name}" not found', reference.optional)
     reference = getattr(source, "secret_ref", None)
     if reference is None:
         return {}
     secret = lookup.secret(namespace, reference.name or "")
     if secret is not None:
         return {key: value.decode(errors="replace") for key, value in secret.data.items()}
-    return _absent(f'secret "{reference.name}" not found', reference.optional)
+    return _empty_if_optional(f'secret "{reference.name}" not found', reference.optional)
 
 
-def _absent(message: str, optional: bool | None) -> Mapping[str, str]:
+def _empty_if_optional(message: str, optional: bool | None) -> Mapping[str, str]:
     if not optional:
         raise ConfigMissing(message)
     return {}
 
 
-def _value(
+def _resolve_value(
     pod: Pod,
     container: Container,
     variable: EnvVar,
@@ -193,17 +200,17 @@ def _value(
         reference = source.config_map_key_ref
         config_map = lookup.config_map(namespace, reference.name or "")
         data = None if config_map is None else config_map.data.get(reference.key)
-        return _one(data, "ConfigMap", namespace, reference, config_map is None)
+        return _require_key(data, "ConfigMap", namespace, reference, config_map is None)
     if source.secret_key_ref is not None:
         key = source.secret_key_ref
         secret = lookup.secret(namespace, key.name or "")
         raw = None if secret is None else secret.data.get(key.key)
         text = None if raw is None else raw.decode(errors="replace")
-        return _one(text, "Secret", namespace, key, secret is None)
+        return _require_key(text, "Secret", namespace, key, secret is None)
     raise ConfigMissing(f"env {variable.name!r}: this kind of valueFrom is not supported")
 
 
-def _one(
+def _require_key(
     value: str | None, kind: str, namespace: str, source: ConfigMapKeySelector | SecretKeySelector, missing: bool
 ) -> str | None:
     if value is not None or source.optional:
@@ -214,25 +221,28 @@ def _one(
 
 
 def service_links(pod: Pod, services: Iterable[Service]) -> dict[str, str]:
-    """Return the variables that describe Services. Of two with one name the pod's own namespace wins. Headless and
-    ExternalName Services have no address to describe."""
+    """Return the Service environment variables.
+
+    If two Services have the same name, the one in the pod's namespace wins. Headless and ExternalName Services are
+    skipped because they have no cluster IP.
+    """
     namespace, has_links = pod.metadata.namespace, pod.spec.enable_service_links is not False
     variables: dict[str, str] = {}
     for service in sorted(services, key=lambda each: (each.metadata.namespace == namespace, each.metadata.name)):
-        is_masters = (service.metadata.namespace, service.metadata.name) == _API_SERVICE
-        if is_masters or (has_links and service.metadata.namespace == namespace):
-            variables |= _variables(service)
+        is_api_service = (service.metadata.namespace, service.metadata.name) == _API_SERVICE
+        if is_api_service or (has_links and service.metadata.namespace == namespace):
+            variables |= _service_variables(service)
     return variables
 
 
-def _variables(service: Service) -> Iterator[tuple[str, str]]:
+def _service_variables(service: Service) -> Iterator[tuple[str, str]]:
     address, ports = service.spec.cluster_ip or "None", service.spec.ports
     if address == "None" or not ports:
         return
-    name = _upper(service.metadata.name)
+    name = _env_name(service.metadata.name)
     yield f"{name}_SERVICE_HOST", address
     yield f"{name}_SERVICE_PORT", str(ports[0].port)
-    yield from ((f"{name}_SERVICE_PORT_{_upper(port.name)}", str(port.port)) for port in ports if port.name)
+    yield from ((f"{name}_SERVICE_PORT_{_env_name(port.name)}", str(port.port)) for port in ports if port.name)
     host = f"[{address}]" if ":" in address else address
     for port in ports:
         protocol = port.protocol or "TCP"
@@ -245,5 +255,5 @@ def _variables(service: Service) -> Iterator[tuple[str, str]]:
         yield f"{link}_ADDR", address
 
 
-def _upper(name: str) -> str:
+def _env_name(name: str) -> str:
     return name.upper().replace("-", "_")

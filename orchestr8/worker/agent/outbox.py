@@ -1,8 +1,8 @@
-"""Queues what must reach a master: statuses of pods and of the node, pods that are finished, events and usage.
+"""Queues reports for the masters: pod and node statuses, finished pods, events and usage.
 
-Statuses are coalesced per pod, so that the size is bounded by the pods of this node, and kept until a master has
-accepted them. One that was accepted is remembered, because another writer (when the node's lease ran out) may have
-overwritten it: ``resend_all`` and ``resend`` send it again.
+Statuses are coalesced per pod, which bounds the queue, and kept until a master accepts them. An accepted status is
+still remembered, because another writer may overwrite it when the node's lease expires. ``resend_all`` and ``resend``
+then send it again.
 """
 
 from __future__ import annotations
@@ -35,16 +35,18 @@ class PodName(NamedTuple):
 
 
 class PodStatusReport(NamedTuple):
-    """Holds a pod's status as a master gets it. ``deleted`` says that the pod ends because it was deleted; if it no
-    longer is, its end means nothing."""
+    """A pod status as sent to a master.
+
+    ``deleted`` means that the pod is terminating because it was deleted. If it turns out not to be deleted, its
+    termination is meaningless.
+    """
 
     status: bytes
     deleted: bool
 
 
 class VolumeReport(NamedTuple):
-    """Reports what has become of a volume's folder. ``what`` is "made" (it is there), "removed" (it is gone) or "left"
-    (what a move left behind is gone)."""
+    """A change to a volume's directory. ``what`` is "made", "removed" or "left" (a move's source was removed)."""
 
     name: str
     uid: str
@@ -56,14 +58,14 @@ class Caller(Protocol):
 
 
 class Outbox:
-    """Queues what masters must hear, and sends it for as long as a session lasts."""
+    """Queues reports for the masters and sends them while a session lasts."""
 
     def __init__(self) -> None:
         self._statuses: dict[PodName, PodStatusReport] = {}
         self._unsent = WorkQueue[PodName]()
         self._finished = WorkQueue[PodName]()
         self._node_status: bytes | None = None
-        self._node = Generation(current=0)  # counts the node's statuses, and those that were sent
+        self._node = Generation(current=0)  # tracks whether the latest node status has been sent
         self._volumes = WorkQueue[VolumeReport]()
         self._usage: Mapping[str, Any] | None = None
         self._events: deque[dict[str, Any]] = deque(maxlen=EVENTS_KEPT)
@@ -71,9 +73,8 @@ class Outbox:
         self._urgent = trio.Event()
 
     def pod_status(self, pod: PodName, status: bytes, *, deleted: bool = False, urgent: bool = False) -> None:
-        """Queue a pod's status. ``urgent``: its phase or readiness changed, and somebody waits for that; others may be
-        sent later."""
-        self._finished.forget(pod)  # the pod is here again
+        """Queue a pod's status. ``urgent`` skips the batching delay; set it when the phase or readiness changed."""
+        self._finished.forget(pod)  # the pod is back on this node
         if self._statuses.get(pod) != (report := PodStatusReport(status, deleted)):
             self._statuses[pod] = report
             self._unsent.add(pod)
@@ -82,13 +83,13 @@ class Outbox:
                 self._urgent.set()
 
     def resend(self, pod: PodName) -> None:
-        """Send a pod's status again, since the master's copy differs from ours."""
+        """Send a pod's status again because the master's copy differs."""
         if pod in self._statuses:
             self._unsent.add(pod)
             self._woken.set()
 
     def finished(self, pod: PodName) -> None:
-        """Report that every container of the deleted pod is gone; nothing more is reported about it."""
+        """Report that all containers of a deleted pod are gone. This is the pod's last report."""
         self._statuses.pop(pod, None)
         self._unsent.forget(pod)
         self._finished.add(pod)
@@ -115,7 +116,7 @@ class Outbox:
         self._woken.set()
 
     def event(self, regarding: Mapping[str, str], type_: str, reason: str, message: str) -> None:
-        """Queue an Event. When no master takes them the oldest are dropped."""
+        """Queue an Event. If the queue is full, the oldest is dropped."""
         self._events.append({"regarding": dict(regarding), "type": type_, "reason": reason, "message": message})
         self._woken.set()
 
@@ -130,18 +131,18 @@ class Outbox:
         return not (self._unsent or self._finished or self._node.is_pending)
 
     def resend_all(self) -> None:
-        """Send every pod's status again: in a new session it is not known what the masters believe about these pods."""
+        """Send every pod's status again, because at the start of a session the masters' copies are unknown."""
         for pod in self._statuses:
             self._unsent.add(pod)
         self._woken.set()
 
     async def send(self, master: Caller) -> None:
-        """Send what is queued for the length of a session; ends with the error that ended it."""
-        self._woken.set()  # an earlier session may have ended in the middle of a batch
+        """Send queued reports until the session fails, then raise its error."""
+        self._woken.set()  # the previous session may have ended in the middle of a batch
         while True:
             await self._woken.wait()
             self._woken, self._urgent = trio.Event(), trio.Event()
-            began = trio.current_time()
+            started_at = trio.current_time()
             if not self.is_empty:
                 await self._send_statuses(master)
             if self._volumes:
@@ -150,7 +151,7 @@ class Outbox:
                 await self._send_events(master)
             if self._usage is not None:
                 await self._send_usage(master)
-            with trio.move_on_at(began + limits.STATUS_BATCH_SECONDS):
+            with trio.move_on_at(started_at + limits.STATUS_BATCH_SECONDS):
                 await self._urgent.wait()
 
     async def _send_statuses(self, master: Caller) -> None:
@@ -162,9 +163,9 @@ class Outbox:
             "finished": [pod._asdict() for pod in finished],
         }
         with trio.fail_after(_CALL_SECONDS):
-            answer = await master.call("node.status", params)
-        for refused in answer.get("refused") or ():
-            get_logger().info("a pod's status was refused", uid=refused.get("uid"), why=refused.get("message"))
+            response = await master.call("node.status", params)
+        for rejected in response.get("refused") or ():
+            get_logger().info("the master rejected a pod status", uid=rejected.get("uid"), why=rejected.get("message"))
         self._unsent.done(unsent)
         self._finished.done(finished)
         self._node = self._node.done(node)
@@ -176,18 +177,17 @@ class Outbox:
         try:
             with trio.fail_after(_CALL_SECONDS):
                 await master.call("node.usage", report)
-        except Orchestr8Error as error:  # an older master does not know this call; there is soon a newer report
-            get_logger().debug("what is used was not accepted", why=error.message)
+        except Orchestr8Error as error:  # older masters lack this call, and a newer report follows soon
+            get_logger().debug("failed to report resource usage", why=error.message)
 
     async def _send_volumes(self, master: Caller) -> None:
-        """Send reports about volumes, once: whoever made them repeats them until the assignments show that the masters
-        know."""
+        """Send volume reports without retrying. Their producers repeat them until the assignments reflect them."""
         reports = self._volumes.get(len(self._volumes))
         try:
             with trio.fail_after(_CALL_SECONDS):
                 await master.call("node.volumes", {"words": [report._asdict() for report in reports]})
         except Orchestr8Error as error:
-            get_logger().info("what became of volumes was not accepted", why=error.message, volumes=len(reports))
+            get_logger().info("failed to report volume changes", why=error.message, volumes=len(reports))
         self._volumes.done(reports)
 
     async def _send_events(self, master: Caller) -> None:
@@ -196,8 +196,8 @@ class Outbox:
             with trio.fail_after(_CALL_SECONDS):
                 await master.call("node.events", {"events": batch})
         except Orchestr8Error as error:
-            # Events are for readers, not for decisions: after one try they may be lost, statuses may not.
-            get_logger().info("events were not accepted", why=error.message, events=len(batch))
+            # Events are informational, so unlike statuses they are dropped after one attempt.
+            get_logger().info("failed to send events", why=error.message, events=len(batch))
         for event in batch:
             if self._events and self._events[0] is event:
                 self._events.popleft()
@@ -206,8 +206,7 @@ class Outbox:
 
 
 class RecordPodEvent(Protocol):
-    """Records an Event about a pod. ``type_``: ``Normal`` or ``Warning``. ``container``: its name, when the event
-    concerns only that one."""
+    """Records a ``Normal`` or ``Warning`` Event for a pod, or for one of its containers if ``container`` is set."""
 
     def __call__(self, pod: Pod, type_: str, reason: str, message: str, container: str = "") -> None: ...
 
@@ -215,7 +214,7 @@ class RecordPodEvent(Protocol):
 def pod_event_recorder(outbox: Outbox) -> RecordPodEvent:
     """Return a function that records Events about pods in the outbox."""
 
-    def tell(pod: Pod, type_: str, reason: str, message: str, container: str = "") -> None:
+    def record(pod: Pod, type_: str, reason: str, message: str, container: str = "") -> None:
         regarding = {
             "apiVersion": "v1",
             "kind": "Pod",
@@ -227,4 +226,4 @@ def pod_event_recorder(outbox: Outbox) -> RecordPodEvent:
             regarding["fieldPath"] = f"spec.containers{{{container}}}"
         outbox.event(regarding, type_, reason, message)
 
-    return tell
+    return record

@@ -1,8 +1,8 @@
-"""Answer DNS questions from the zone. Pure; randomness is an argument.
+"""Answers DNS queries from the cluster zone. Pure; randomness is passed in.
 
-The answer for a name that does not exist, or that lacks the record asked for, carries the zone's SOA record, so that
-resolvers remember it no longer than any other answer (RFC 2308). A result of None means that the zone does not decide
-the name and the upstream servers must be asked.
+A negative answer (no such name, or no record of the type) includes the zone's SOA record, so that resolvers cache it no
+longer than any other answer (RFC 2308). A result of None means that the zone is not authoritative for the name and the
+query must be forwarded upstream.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ import dns.rrset
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.worker.dns.zone import SrvTarget, Zone
 
-TTL_SECONDS = 5  # a pod may try an endpoint that is gone for this long
-PAYLOAD_BYTES = 1232  # a UDP payload of this size fits every link without fragments (DNS flag day 2020)
+TTL_SECONDS = 5  # how long a pod may keep trying an endpoint that is gone
+PAYLOAD_BYTES = 1232  # fits on every link without fragmentation (DNS flag day 2020)
 _CHAIN_MAX = 8
 _IN = dns.rdataclass.IN
 
-Shuffle = Callable[[list[Any]], None]  # changes the order in place
+Shuffle = Callable[[list[Any]], None]  # shuffles in place
 _ROOT = dns.name.root
 
 
 class DnsQuestion:
-    """Hold one question in canonical form. ``name`` is in lower case and has no dot at the end."""
+    """A question in canonical form: ``name`` is in lower case and has no trailing dot."""
 
     __slots__ = ("name", "owner", "type")
 
@@ -55,10 +55,9 @@ class DnsQuestion:
 
 
 class DnsAnswer:
-    """Hold the records of an answer.
+    """The records of an answer.
 
-    ``external_name`` is set where a chain of CNAMEs leaves the zone: the upstream servers' answer for that name must be
-    appended.
+    ``external_name`` is set if a CNAME chain leaves the zone. The upstream answer for that name must then be appended.
     """
 
     __slots__ = ("additional", "answer", "authority", "external_name", "rcode")
@@ -72,7 +71,7 @@ class DnsAnswer:
 
 
 def refusal(query: dns.message.Message) -> dns.rcode.Rcode | None:
-    """Return the error code for a query that is not supported, or None if it is."""
+    """Return the error code for an unsupported query, or None if it is supported."""
     if query.opcode() != 0:
         return dns.rcode.NOTIMP
     if len(query.question) != 1:
@@ -86,7 +85,7 @@ def refusal(query: dns.message.Message) -> dns.rcode.Rcode | None:
 
 
 def from_zone(zone: Zone, ranges: Iterable[str], question: DnsQuestion, shuffle: Shuffle) -> DnsAnswer | None:
-    """Return the zone's own answer, or None for a name or address that is not the cluster's."""
+    """Return the zone's answer, or None if the name or address does not belong to the cluster."""
     if question.name == OWN_DOMAIN or question.name.endswith(f".{OWN_DOMAIN}"):
         return _forward(zone, question, shuffle)
     if question.name.endswith((".in-addr.arpa", ".ip6.arpa")):
@@ -109,8 +108,7 @@ def refused(query: dns.message.Message, rcode: dns.rcode.Rcode) -> dns.message.M
 
 
 def to_wire(message: dns.message.Message, query: dns.message.Message, *, tcp: bool) -> bytes:
-    """Encode the message for UDP or TCP within the size that the client accepts. If it does not fit, leave the records
-    out and set the truncation flag."""
+    """Encode a message within the client's size limit. If it is too large, omit the records and set TC."""
     size = 65535 if tcp else min(max(512, query.payload if query.edns >= 0 else 512), PAYLOAD_BYTES)
     try:
         return message.to_wire(max_size=size)
@@ -121,7 +119,7 @@ def to_wire(message: dns.message.Message, query: dns.message.Message, *, tcp: bo
     return short.to_wire(max_size=size)
 
 
-# -- names of the cluster ---------------------------------------------------------------------------------------
+# -- forward lookups --------------------------------------------------------------------------------------------
 
 
 def _forward(zone: Zone, question: DnsQuestion, shuffle: Shuffle) -> DnsAnswer:
@@ -159,15 +157,15 @@ def _addresses_of_targets(zone: Zone, answer: list[dns.rrset.RRset], shuffle: Sh
                 yield _rrset(target, type_, records[type_], shuffle)
 
 
-# -- addresses of the cluster -----------------------------------------------------------------------------------
+# -- reverse lookups --------------------------------------------------------------------------------------------
 
 
 def _reverse(zone: Zone, ranges: Iterable[str], question: DnsQuestion) -> DnsAnswer | None:
     try:
         address = ipaddress.ip_address(dns.reversename.to_address(question.owner))
     except (dns.exception.DNSException, ValueError):
-        return None  # the name stands for only a part of an address, which this zone does not decide
-    names = zone.names_of(str(address))
+        return None  # a partial address, for which this zone is not authoritative
+    names = zone.ptr_names(str(address))
     inside = [network for network in map(ipaddress.ip_network, ranges) if address in network]
     if not names and not inside:
         return None
@@ -181,18 +179,18 @@ def _reverse(zone: Zone, ranges: Iterable[str], question: DnsQuestion) -> DnsAns
 
 
 def _apex(owner: dns.name.Name, network: ipaddress.IPv4Network | ipaddress.IPv6Network | None) -> dns.name.Name:
-    """Return the zone of a network: the labels that all its addresses share."""
+    """Return the reverse zone of a network: the labels that all of its addresses share."""
     if network is None:
         return owner.parent()
     shared = network.prefixlen // (8 if network.version == 4 else 4)
-    return dns.name.Name(owner.labels[-(shared + 3) :])  # the three further labels are in-addr, arpa and the root
+    return dns.name.Name(owner.labels[-(shared + 3) :])  # 3 for in-addr, arpa and the root
 
 
 # -- records --------------------------------------------------------------------------------------------------
 
 
 def soa(zone: Zone, owner: dns.name.Name) -> dns.rrset.RRset:
-    """Return the SOA record. Its last field is how long a negative answer may be remembered."""
+    """Return the SOA record. Its last field is the TTL of negative answers."""
     mname, rname = _absolute(f"ns.dns.{OWN_DOMAIN}"), _absolute(f"hostmaster.{OWN_DOMAIN}")
     serial = zone.generation % 2**32
     data = dns.rdtypes.ANY.SOA.SOA(_IN, dns.rdatatype.SOA, mname, rname, serial, 7200, 1800, 86400, TTL_SECONDS)
@@ -202,7 +200,7 @@ def soa(zone: Zone, owner: dns.name.Name) -> dns.rrset.RRset:
 def _rrset(
     owner: dns.name.Name, type_: str, data: Iterable[str | SrvTarget], shuffle: Shuffle | None
 ) -> dns.rrset.RRset:
-    """Build a record set. Several addresses are shuffled, because most clients take the first one."""
+    """Build a record set. Multiple addresses are shuffled, because most clients use the first."""
     items = [_rdata(type_, item) for item in data]
     if shuffle is not None and len(items) > 1:
         shuffle(items)

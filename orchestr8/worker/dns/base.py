@@ -1,8 +1,4 @@
-"""Define the node's DNS server as the agent sees it: the agent reports what the node knows, and the server answers
-pods.
-
-server.py is the real one.
-"""
+"""The agent's interface to the node's DNS server, which server.py implements."""
 
 from __future__ import annotations
 
@@ -14,16 +10,16 @@ import msgspec
 from orchestr8.api.cluster.dns_settings import DnsSettings
 from orchestr8.api.meta import Object
 
-ADDRESS = "169.254.1.1"  # the gateway of a node's pods, which every node has on its loopback link
+ADDRESS = "169.254.1.1"  # the pods' gateway, which every node has on its loopback interface
 PORT = 53
 
 
 class DnsData(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the data from which questions are answered.
+    """The data from which queries are answered.
 
-    ``objects`` are by (kind, namespace, name); only Services and EndpointSlices matter. Besides this host itself, only
-    clients in the networks ``clients``, those of the node's own pods, may ask. ``ranges`` are the networks of all the
-    cluster's addresses, whose names no other server can know.
+    ``objects`` is keyed by (kind, namespace, name); only Services and EndpointSlices are used. Queries are accepted
+    from this host and from the ``clients`` networks, which hold the node's own pods. ``ranges`` holds all of the
+    cluster's CIDRs, for which reverse lookups are never forwarded.
     """
 
     objects: Mapping[tuple[str, str, str], Object]
@@ -34,9 +30,9 @@ class DnsData(msgspec.Struct, frozen=True, kw_only=True):
 
 class NodeDns(Protocol):
     def update(self, data: DnsData) -> None:
-        """Answer from now on according to ``data``."""
+        """Answer future queries from ``data``."""
         ...
 
     async def run(self, resolv_conf: Callable[[], Awaitable[str]]) -> None:
-        """Serve for ever. ``resolv_conf`` reads the node's own resolv.conf, whose servers know all other names."""
+        """Serve until cancelled. ``resolv_conf`` reads the node's resolv.conf, which lists the upstream servers."""
         ...

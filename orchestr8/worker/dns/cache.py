@@ -1,6 +1,6 @@
-"""Remember the answers of upstream servers for as long as they allow (RFC 2308 for negative ones). Pure.
+"""Caches upstream answers for their TTL (RFC 2308 for negative answers). Pure.
 
-The cache is limited in entries and in bytes.
+The cache is bounded in both entries and bytes.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from orchestr8.worker.dns.answers import DnsAnswer
 _TTL_SECONDS_MAX = 3_600
 _NEGATIVE_TTL_SECONDS_MAX = 300
 
-CacheKey = tuple[str, int, bool]  # name, record type, whether signatures are wanted
+CacheKey = tuple[str, int, bool]  # name, record type, whether DNSSEC signatures were requested
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -29,10 +29,7 @@ class _Entry(msgspec.Struct, frozen=True):
 
 
 class DnsCache:
-    """Hold answers.
-
-    ``now`` is always in monotonic seconds. The answer that was not asked for the longest time goes first.
-    """
+    """An LRU cache of DNS answers. ``now`` is always in monotonic seconds."""
 
     def __init__(self, entries: int = limits.DNS_CACHE_ENTRIES, size_bytes: int = limits.DNS_CACHE_BYTES) -> None:
         self.size_bytes = 0
@@ -44,7 +41,7 @@ class DnsCache:
         return len(self._entries)
 
     def get(self, key: CacheKey, now: float) -> DnsAnswer | None:
-        """Return the answer with the rest of each record's time to live, or None."""
+        """Return the cached answer with each record's remaining TTL, or None."""
         entry = self._entries.pop(key, None)
         if entry is None:
             return None
@@ -52,7 +49,7 @@ class DnsCache:
         if age >= entry.ttl_seconds:
             self.size_bytes -= entry.size_bytes
             return None
-        self._entries[key] = entry  # moves the entry to the end, as the last one used
+        self._entries[key] = entry  # marks the entry as most recently used
         return _aged(entry.answer, age)
 
     def put(self, key: CacheKey, answer: DnsAnswer, size_bytes: int, now: float) -> None:
@@ -76,10 +73,7 @@ class DnsCache:
 
 
 def ttl_seconds(answer: DnsAnswer) -> int:
-    """Return how long an answer may be remembered, or 0 if not at all.
-
-    A negative answer without an SOA record does not say it.
-    """
+    """Return how long an answer may be cached. A negative answer without an SOA record is not cached (0)."""
     if answer.rcode not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
         return 0
     if answer.rcode == dns.rcode.NXDOMAIN or not answer.answer:
@@ -90,7 +84,7 @@ def ttl_seconds(answer: DnsAnswer) -> int:
 
 
 def from_message(message: dns.message.Message) -> DnsAnswer:
-    """Return a server's answer without EDNS, which concerns only the connection between that server and this one."""
+    """Return an upstream answer without its EDNS data, which is hop-by-hop."""
     answer = DnsAnswer(message.rcode())
     answer.answer, answer.authority = list(message.answer), list(message.authority)
     answer.additional = list(message.additional)
@@ -100,13 +94,13 @@ def from_message(message: dns.message.Message) -> DnsAnswer:
 def _aged(answer: DnsAnswer, seconds: int) -> DnsAnswer:
     aged = DnsAnswer(answer.rcode)
     aged.answer, aged.authority, aged.additional = (
-        [_older(rrset, seconds) for rrset in section]
+        [_with_reduced_ttl(rrset, seconds) for rrset in section]
         for section in (answer.answer, answer.authority, answer.additional)
     )
     return aged
 
 
-def _older(rrset: dns.rrset.RRset, seconds: int) -> dns.rrset.RRset:
+def _with_reduced_ttl(rrset: dns.rrset.RRset, seconds: int) -> dns.rrset.RRset:
     copy = rrset.copy()
     assert isinstance(copy, dns.rrset.RRset)
     copy.ttl = max(0, rrset.ttl - seconds)

@@ -1,8 +1,7 @@
-"""Ask upstream servers one after the other until one knows the answer: over UDP, and over TCP if the answer is too
-long.
+"""Forwards queries to the upstream servers in order: over UDP, and over TCP if the response is truncated.
 
-If many clients ask the same question at once, it is sent once. So an upstream server that forwards our question back to
-us causes no endless loop; the question merely gets no answer. A server that does not reply is asked last for a while.
+Identical concurrent queries are sent only once. An upstream server that forwards a query back to us therefore causes no
+loop; the query just goes unanswered. A server that does not respond is tried last for a while.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ from orchestr8.api.cluster.dns_settings import NameServer
 from orchestr8.worker.dns.answers import PAYLOAD_BYTES, DnsAnswer, DnsQuestion
 from orchestr8.worker.dns.cache import CacheKey, DnsCache, from_message
 
-# After one of these codes another server may still know the answer.
-_ASK_NEXT = (dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP, dns.rcode.FORMERR)
+# After one of these response codes, another server may still have the answer.
+_TRY_NEXT_RCODES = (dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP, dns.rcode.FORMERR)
 _DATAGRAM_BYTES = 65_535
 
 
 class _PendingQuestion:
-    """Hold a question that was sent. ``answer`` is None until a server has answered, or if none could."""
+    """A query in flight. ``answer`` is None until a server responds, and stays None if none does."""
 
     def __init__(self) -> None:
         self.done = trio.Event()
@@ -40,25 +39,25 @@ class _PendingQuestion:
 
 
 class DnsForwarder:
-    """Ask upstream servers and cache their answers."""
+    """Forwards queries to the upstream servers and caches their answers."""
 
-    def __init__(self, chance: Random, seconds: Callable[[], float]) -> None:
+    def __init__(self, random: Random, seconds: Callable[[], float]) -> None:
         self.cache = DnsCache()
-        self._chance = chance
+        self._random = random
         self._seconds = seconds
         self._pending: dict[CacheKey, _PendingQuestion] = {}
-        self._silent_until: dict[NameServer, float] = {}
+        self._deprioritised_until: dict[NameServer, float] = {}
 
     def clear(self) -> None:
-        """Drop all answers, also those that are on their way: from now on other servers are to be asked."""
+        """Discard cached and in-flight answers after the upstream servers have changed."""
         self.cache, self._pending = DnsCache(), {}
 
     def cached(self, question: DnsQuestion, signed: bool) -> DnsAnswer | None:
-        return self.cache.get(_asked(question, signed), self._seconds())
+        return self.cache.get(_cache_key(question, signed), self._seconds())
 
-    async def ask(self, question: DnsQuestion, signed: bool, servers: tuple[NameServer, ...]) -> DnsAnswer | None:
-        """Return the answer, or None if no server has one. With ``signed``, ask for DNSSEC signatures, too."""
-        key = _asked(question, signed)
+    async def query(self, question: DnsQuestion, signed: bool, servers: tuple[NameServer, ...]) -> DnsAnswer | None:
+        """Return the answer, or None if no server responds. With ``signed``, request DNSSEC signatures too."""
+        key = _cache_key(question, signed)
         cached = self.cache.get(key, self._seconds())
         if cached is not None:
             return cached
@@ -69,34 +68,34 @@ class DnsForwarder:
         pending, cache = self._pending, self.cache  # ``clear`` replaces both
         sent = pending[key] = _PendingQuestion()
         try:
-            sent.answer = await self._ask_all(question, signed, servers, cache)
+            sent.answer = await self._query_servers(question, signed, servers, cache)
         finally:
             del pending[key]
             sent.done.set()
         return sent.answer
 
-    async def _ask_all(
+    async def _query_servers(
         self, question: DnsQuestion, signed: bool, servers: tuple[NameServer, ...], cache: DnsCache
     ) -> DnsAnswer | None:
         answer: DnsAnswer | None = None
-        for server in sorted(servers, key=self._rests):
+        for server in sorted(servers, key=self._is_deprioritised):
             try:
                 with trio.fail_after(limits.DNS_SERVER_SECONDS):
-                    message, size = await self._ask_one(question, signed, server)
+                    message, size = await self._query_server(question, signed, server)
             except (OSError, trio.TooSlowError, trio.BrokenResourceError, dns.exception.DNSException):
-                self._silent_until[server] = self._seconds() + limits.DNS_SERVER_REST_SECONDS
+                self._deprioritised_until[server] = self._seconds() + limits.DNS_SERVER_REST_SECONDS
                 continue
-            self._silent_until.pop(server, None)
+            self._deprioritised_until.pop(server, None)
             answer = from_message(message)
-            if message.rcode() not in _ASK_NEXT:
-                cache.put(_asked(question, signed), answer, size, self._seconds())
+            if message.rcode() not in _TRY_NEXT_RCODES:
+                cache.put(_cache_key(question, signed), answer, size, self._seconds())
                 return answer
         return answer
 
-    def _rests(self, server: NameServer) -> bool:
-        return self._silent_until.get(server, 0.0) > self._seconds()
+    def _is_deprioritised(self, server: NameServer) -> bool:
+        return self._deprioritised_until.get(server, 0.0) > self._seconds()
 
-    async def _ask_one(
+    async def _query_server(
         self, question: DnsQuestion, signed: bool, server: NameServer
     ) -> tuple[dns.message.Message, int]:
         query = dns.message.make_query(
@@ -105,18 +104,18 @@ class DnsForwarder:
             use_edns=0,
             payload=PAYLOAD_BYTES,
             want_dnssec=signed,
-            id=self._chance.getrandbits(16),
+            id=self._random.getrandbits(16),
         )
         message, size = await _over_udp(query, server)
         return await _over_tcp(query, server) if message.flags & dns.flags.TC else (message, size)
 
 
-def _asked(question: DnsQuestion, signed: bool) -> CacheKey:
+def _cache_key(question: DnsQuestion, signed: bool) -> CacheKey:
     return question.name, int(question.type), signed
 
 
 async def _over_udp(query: dns.message.Message, server: NameServer) -> tuple[dns.message.Message, int]:
-    """Send the query from a random port, and ignore messages that do not answer it."""
+    """Send the query from a random port, ignoring datagrams that are not a response to it."""
     with trio.socket.socket(_family(server), socket.SOCK_DGRAM) as sock:
         await sock.connect(server)
         await sock.send(query.to_wire())
@@ -141,12 +140,12 @@ async def _over_tcp(query: dns.message.Message, server: NameServer) -> tuple[dns
             raise trio.BrokenResourceError("the server closed the connection")
         message = dns.message.from_wire(answer)
         if not query.is_response(message):
-            raise dns.exception.FormError("the answer is to another question")
+            raise dns.exception.FormError("the response does not match the query")
         return message, len(answer)
 
 
 async def receive(stream: trio.abc.Stream) -> bytes | None:
-    """Return one message of DNS over TCP, which begins with its length, or None at the end of the stream."""
+    """Read one length-prefixed DNS message from a TCP stream, or return None at EOF."""
     data, size = b"", 2
     while len(data) < size:
         more = bytes(await stream.receive_some(size - len(data)))

@@ -1,7 +1,7 @@
-"""Turn the bytes of a question into the bytes of its answer: from the zone, then the cache, then the upstream servers.
+"""Resolves wire-format queries: from the zone, then the cache, then the upstream servers.
 
-``answer_now`` answers without waiting, or returns what has to be waited for. An answer that would be the same next time
-is kept as bytes, because many pods ask the same; only the id at its start differs.
+``answer_now`` either responds immediately or returns a query that needs an upstream server. Many pods send identical
+queries, so repeatable responses are cached as bytes, in which only the leading query ID differs.
 """
 
 from __future__ import annotations
@@ -22,15 +22,12 @@ from orchestr8.worker.dns.forward import DnsForwarder
 from orchestr8.worker.dns.upstreams import Upstreams
 from orchestr8.worker.dns.zone import Zone
 
-_READY_SECONDS = 1.0  # the time to live of upstream records is counted in whole seconds
+_ENCODED_CACHE_SECONDS = 1.0  # upstream TTLs count down in whole seconds
 _HEADER_BYTES = 12
 
 
 class PendingQuery(msgspec.Struct, frozen=True, eq=False):
-    """Hold a query that needs an upstream server.
-
-    ``partial_answer`` is the part of the answer that the zone has, a CNAME.
-    """
+    """A query that needs an upstream server. ``partial_answer`` holds any CNAME that the zone supplied."""
 
     query: dns.message.Message
     question: DnsQuestion
@@ -45,17 +42,14 @@ class _EncodedAnswer(msgspec.Struct, frozen=True):
 
 
 class Resolver:
-    """Answer queries.
+    """The DNS resolver. ``use`` may change the upstreams and ranges at any time. ``seconds`` is a monotonic clock."""
 
-    ``use`` may change the upstream servers and ranges at any time. ``seconds`` is the monotonic clock.
-    """
-
-    def __init__(self, zone: Zone, chance: Random, seconds: Callable[[], float]) -> None:
+    def __init__(self, zone: Zone, random: Random, seconds: Callable[[], float]) -> None:
         self.ranges: tuple[str, ...] = ()
         self.upstreams = Upstreams()
-        self.forwarder = DnsForwarder(chance, seconds)
+        self.forwarder = DnsForwarder(random, seconds)
         self._zone = zone
-        self._chance = chance
+        self._random = random
         self._seconds = seconds
         self._encoded: dict[tuple[bool, bytes], _EncodedAnswer] = {}
 
@@ -66,11 +60,11 @@ class Resolver:
             self._encoded.clear()
 
     def answer_now(self, wire: bytes, *, tcp: bool) -> bytes | PendingQuery | None:
-        """Return the answer, or a query to pass to ``answer_later``, or None for data that deserves no answer."""
+        """Return the response, a query to pass to ``answer_later``, or None if the message should be ignored."""
         encoded = self._encoded.get((tcp, wire[2:]))
         if encoded is not None and encoded.generation == self._zone.generation and self._seconds() < encoded.until:
             return wire[:2] + encoded.tail
-        # A message with this bit is an answer, and two servers could answer each other for ever.
+        # Ignore responses (QR bit set), or two servers could keep replying to each other.
         if len(wire) < _HEADER_BYTES or wire[2] & 0x80:
             return None
         try:
@@ -82,49 +76,49 @@ class Resolver:
             return answers.to_wire(answers.refused(query, error_code), query, tcp=tcp)
         question = DnsQuestion(query.question[0].name, query.question[0].rdtype)
         try:
-            answer = answers.from_zone(self._zone, self.ranges, question, self._chance.shuffle)
+            answer = answers.from_zone(self._zone, self.ranges, question, self._random.shuffle)
             if answer is not None and answer.external_name is None:
                 return self._finish(query, answer, wire, tcp=tcp, authoritative=True)
         except dns.exception.DNSException:  # a user's object contains an invalid name or address
             return answers.to_wire(answers.refused(query, dns.rcode.SERVFAIL), query, tcp=tcp)
         if answer is not None:
             return PendingQuery(query, question, answer, tcp)
-        cached = self.forwarder.cached(question, _signed(query))
+        cached = self.forwarder.cached(question, _wants_dnssec(query))
         if cached is not None:
             return self._finish(query, cached, wire, tcp=tcp, authoritative=False)
         return PendingQuery(query, question, None, tcp)
 
-    async def answer_later(self, waiting: PendingQuery) -> bytes:
-        """Ask the upstream servers and return the answer."""
-        query, begun, question = waiting.query, waiting.partial_answer, waiting.question
-        if begun is not None and begun.external_name is not None:
-            question = DnsQuestion(begun.external_name, question.type)
+    async def answer_later(self, pending: PendingQuery) -> bytes:
+        """Query the upstream servers and return the response."""
+        query, partial, question = pending.query, pending.partial_answer, pending.question
+        if partial is not None and partial.external_name is not None:
+            question = DnsQuestion(partial.external_name, question.type)
         servers = self.upstreams.servers_for(question.name)
-        upstream_answer = await self.forwarder.ask(question, _signed(query), servers)
+        upstream_answer = await self.forwarder.query(question, _wants_dnssec(query), servers)
         answer = DnsAnswer(dns.rcode.SERVFAIL) if upstream_answer is None else upstream_answer
-        if begun is not None:
-            answer = _joined(begun, answer)
+        if partial is not None:
+            answer = _joined(partial, answer)
         message = answers.reply(query, answer, authoritative=False)
-        return answers.to_wire(message, query, tcp=waiting.tcp)
+        return answers.to_wire(message, query, tcp=pending.tcp)
 
     def _finish(
         self, query: dns.message.Message, answer: DnsAnswer, wire: bytes, *, tcp: bool, authoritative: bool
     ) -> bytes:
         done = answers.to_wire(answers.reply(query, answer, authoritative=authoritative), query, tcp=tcp)
-        if all(len(rrset) == 1 for rrset in answer.answer):  # several addresses are shuffled anew each time
+        if all(len(rrset) == 1 for rrset in answer.answer):  # multiple addresses must be reshuffled each time
             if len(self._encoded) >= limits.DNS_READY_ANSWERS:
                 self._encoded.clear()
-            until = float("inf") if authoritative else self._seconds() + _READY_SECONDS
+            until = float("inf") if authoritative else self._seconds() + _ENCODED_CACHE_SECONDS
             self._encoded[(tcp, wire[2:])] = _EncodedAnswer(done[2:], self._zone.generation, until)
         return done
 
 
-def _signed(query: dns.message.Message) -> bool:
+def _wants_dnssec(query: dns.message.Message) -> bool:
     return query.edns >= 0 and bool(query.ednsflags & dns.flags.DO)
 
 
-def _joined(begun: DnsAnswer, rest: DnsAnswer) -> DnsAnswer:
+def _joined(partial: DnsAnswer, rest: DnsAnswer) -> DnsAnswer:
     joined = DnsAnswer(rest.rcode)
-    joined.answer = [*begun.answer, *rest.answer]
+    joined.answer = [*partial.answer, *rest.answer]
     joined.authority, joined.additional = rest.authority, rest.additional
     return joined

@@ -1,8 +1,8 @@
-"""Serve the cluster's DNS over UDP and TCP on the gateway address of this node's pods.
+"""Serves the cluster DNS over UDP and TCP on the gateway address of this node's pods.
 
-Only this host and its own pods get answers. The address has link scope, so no router forwards traffic for it to this
-host. A host on the same segment that sends to it nevertheless has the wrong source address. The sockets are bound
-before the address exists.
+Only this host and its own pods are served. The address has link scope, so no router forwards traffic for it, and
+queries from another host on the same segment are rejected by source address. The sockets are bound before the address
+exists.
 """
 
 from __future__ import annotations
@@ -27,27 +27,27 @@ from orchestr8.worker.dns.upstreams import Upstreams, upstreams
 from orchestr8.worker.dns.zone import Zone
 
 _RESOLV_CONF_SECONDS = 10.0
-_BIND_AGAIN_SECONDS = 2.0
+_BIND_RETRY_SECONDS = 2.0
 _BACKLOG = 128
-_QUESTION_BYTES = 4_096
-_KEPT_AS = {socket.SOCK_DGRAM: "dns-udp", socket.SOCK_STREAM: "dns-tcp"}
-_IP_FREEBIND = 15  # ip(7); Python does not name it
+_QUERY_BYTES = 4_096
+_SOCKET_NAMES = {socket.SOCK_DGRAM: "dns-udp", socket.SOCK_STREAM: "dns-tcp"}
+_IP_FREEBIND = 15  # ip(7); Python has no constant for it
 
 
 class DnsServer:
-    """Implement NodeDns (see base.py).
+    """The implementation of NodeDns (base.py).
 
-    ``sockets`` holds the sockets, with the questions that arrive, while a worker restarts. Tests use another
-    ``address`` and ``port``.
+    ``sockets`` keeps the sockets open, and queries queued, across a worker restart. Tests override ``address`` and
+    ``port``.
     """
 
     def __init__(
-        self, chance: Random, sockets: KeptSockets | None = None, *, address: str = ADDRESS, port: int = PORT
+        self, random: Random, sockets: KeptSockets | None = None, *, address: str = ADDRESS, port: int = PORT
     ) -> None:
         self._kept_sockets = sockets if sockets is not None else KeptSockets()
         self._own_address = (address, port)
         self._zone = Zone()
-        self._resolver = Resolver(self._zone, chance, trio.current_time)
+        self._resolver = Resolver(self._zone, random, trio.current_time)
         self._settings = DnsSettings()
         self._resolv_conf = ""
         self._ranges: tuple[str, ...] = ()
@@ -59,37 +59,37 @@ class DnsServer:
         self._zone.update(data.objects)
         self._clients = tuple(map(ipaddress.ip_network, data.clients))
         self._settings, self._ranges = data.settings, data.ranges
-        self._use()
+        self._update_upstreams()
 
     async def run(self, resolv_conf: Callable[[], Awaitable[str]]) -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow, resolv_conf)
+            nursery.start_soon(self._poll_resolv_conf, resolv_conf)
             await self._serve()
 
     @property
     def upstreams(self) -> Upstreams:
         return self._resolver.upstreams
 
-    def _use(self) -> None:
+    def _update_upstreams(self) -> None:
         self._resolver.use(upstreams(self._settings, self._resolv_conf, (self._own_address,)), self._ranges)
 
-    async def _follow(self, resolv_conf: Callable[[], Awaitable[str]]) -> None:
-        """Read the node's own resolv.conf again and again, as it may change, for example with the node's address."""
+    async def _poll_resolv_conf(self, resolv_conf: Callable[[], Awaitable[str]]) -> None:
+        """Re-read the node's resolv.conf periodically. It can change, for example with the node's address."""
         while True:
             self._resolv_conf = await resolv_conf()
-            self._use()
+            self._update_upstreams()
             await trio.sleep_until(next_tick(_RESOLV_CONF_SECONDS))
 
     async def _serve(self) -> None:
-        with await self._bound(socket.SOCK_DGRAM) as udp, await self._bound(socket.SOCK_STREAM) as tcp:
-            get_logger().info("the cluster's names are served", address=self._own_address[0], port=self._own_address[1])
+        with await self._bind(socket.SOCK_DGRAM) as udp, await self._bind(socket.SOCK_STREAM) as tcp:
+            get_logger().info("serving cluster DNS", address=self._own_address[0], port=self._own_address[1])
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._serve_udp, udp, nursery)
                 nursery.start_soon(self._serve_tcp, tcp, nursery)
 
-    async def _bound(self, kind: socket.SocketKind) -> trio.socket.SocketType:
-        """Return a bound socket. While another program has the port, log that and try again."""
-        name = _KEPT_AS[kind]
+    async def _bind(self, kind: socket.SocketKind) -> trio.socket.SocketType:
+        """Return a bound socket. While another program is using the port, log an error and retry."""
+        name = _SOCKET_NAMES[kind]
         stored = self._kept_sockets.take(name)
         if stored is not None and stored.getsockname() == self._own_address:
             return trio.socket.from_stdlib_socket(stored)
@@ -103,19 +103,21 @@ class DnsServer:
                     sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 await sock.bind(self._own_address)
                 if kind is socket.SOCK_STREAM:
-                    sock.listen(_BACKLOG)  # systemd closes a stored socket that neither listens nor is connected
+                    sock.listen(_BACKLOG)  # systemd closes stored sockets that are not listening or connected
                 self._kept_sockets.keep(name, sock.fileno())
                 return sock
             except OSError as error:
                 sock.close()
                 where = f"{self._own_address[0]}:{self._own_address[1]}"
                 get_logger().error(
-                    "pods cannot resolve names: another program has the port", address=where, why=error.strerror
+                    "pods cannot resolve names: another program is using the DNS port",
+                    address=where,
+                    why=error.strerror,
                 )
-                await trio.sleep(_BIND_AGAIN_SECONDS)
+                await trio.sleep(_BIND_RETRY_SECONDS)
 
     def is_allowed(self, address: str) -> bool:
-        """Tell whether the client is this host or one of this node's pods."""
+        """Return whether the client is this host or one of this node's pods."""
         client = ipaddress.ip_address(address)
         return client.is_loopback or address == ADDRESS or any(client in network for network in self._clients)
 
@@ -123,7 +125,7 @@ class DnsServer:
 
     async def _serve_udp(self, sock: trio.socket.SocketType, nursery: trio.Nursery) -> None:
         while True:
-            wire, client = await sock.recvfrom(_QUESTION_BYTES)
+            wire, client = await sock.recvfrom(_QUERY_BYTES)
             if not self.is_allowed(client[0]):
                 continue
             answer = self._resolver.answer_now(wire, tcp=False)
@@ -147,18 +149,18 @@ class DnsServer:
         while True:
             try:
                 connection, client = await sock.accept()
-            except OSError as error:  # the client has left already, or this process has too many open files
-                get_logger().warning("a DNS connection was not accepted", why=error.strerror)
+            except OSError as error:  # the client has disconnected, or we have too many open files
+                get_logger().warning("failed to accept a DNS connection", why=error.strerror)
                 await trio.sleep(0.1)
                 continue
             if self.is_allowed(client[0]) and self._connections.available_tokens:
                 self._connections.acquire_on_behalf_of_nowait(connection)
-                nursery.start_soon(self._converse, connection)
+                nursery.start_soon(self._serve_connection, connection)
             else:
                 connection.close()
 
-    async def _converse(self, connection: trio.socket.SocketType) -> None:
-        """Answer one question after the other, until the client leaves or has nothing to ask for a while."""
+    async def _serve_connection(self, connection: trio.socket.SocketType) -> None:
+        """Answer queries in sequence until the client disconnects or is idle for too long."""
         stream = trio.SocketStream(connection)
         try:
             async with stream:
@@ -181,11 +183,8 @@ class DnsServer:
 
 
 async def _send(sock: trio.socket.SocketType, wire: bytes, client: tuple[object, ...]) -> None:
-    """Send the answer.
-
-    A client that cannot be reached is ignored, as it will ask again if it still needs the answer.
-    """
+    """Send a response. Errors are ignored, because the client will retry if it still needs the answer."""
     try:
         await sock.sendto(wire, client)
     except OSError as error:
-        get_logger().debug("a DNS answer was not sent", client=str(client[0]), why=error.strerror)
+        get_logger().debug("failed to send a DNS response", client=str(client[0]), why=error.strerror)

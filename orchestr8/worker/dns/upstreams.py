@@ -1,7 +1,6 @@
-"""Choose the servers for names outside the cluster: those of the cluster's settings, else those of the node's
-resolv.conf. Pure.
+"""Selects the upstream DNS servers: those in the cluster settings, or else in the node's resolv.conf. Pure.
 
-This server itself is always left out, whoever names it.
+This server's own address is always excluded.
 """
 
 from __future__ import annotations
@@ -14,13 +13,13 @@ _SERVERS_MAX = 8
 
 
 class Upstreams(msgspec.Struct, frozen=True):
-    """Hold the upstream servers. ``split`` holds (suffix, servers) for single domains, the longest suffix first."""
+    """The upstream servers. ``split`` holds (suffix, servers) for specific domains, longest suffix first."""
 
     servers: tuple[NameServer, ...] = ()
     split: tuple[tuple[str, tuple[NameServer, ...]], ...] = ()
 
     def servers_for(self, name: str) -> tuple[NameServer, ...]:
-        """Return the servers to ask for a name, which is in lower case and has no dot at the end, the best first."""
+        """Return the servers for a name in order of preference. The name must be lower case, with no trailing dot."""
         for suffix, servers in self.split:
             if name == suffix or name.endswith(f".{suffix}"):
                 return servers
@@ -28,7 +27,7 @@ class Upstreams(msgspec.Struct, frozen=True):
 
 
 def upstreams(settings: DnsSettings, resolv_conf: str, own_addresses: tuple[NameServer, ...]) -> Upstreams:
-    """Return the servers. ``own_addresses`` are those at which this very server listens."""
+    """Return the upstream servers. ``own_addresses`` are the addresses that this server listens on."""
 
     def others(texts: tuple[str, ...]) -> tuple[NameServer, ...]:
         servers = dict.fromkeys(server for text in texts if (server := parse_server(text)) is not None)

@@ -1,11 +1,11 @@
-"""Compute the records of the cluster's own names. Pure but for the objects that it remembers; it needs no DNS library.
+"""Computes the records of the cluster zone. Pure apart from the objects that it indexes; uses no DNS library.
 
-This follows Kubernetes' "DNS-Based Service Discovery", version 1.1. ``records(name)`` returns all record types of one
-name, an empty mapping for a name that exists only because longer ones do, and None for a name that does not exist.
-Names are in lower case and have no dot at the end. A headless Service has the addresses of its ready endpoints. Where
-publishNotReadyAddresses says so, the endpoints controller marks the others as ready, too.
+This follows Kubernetes' "DNS-Based Service Discovery", version 1.1. ``records(name)`` returns all records of a name, an
+empty mapping for an empty non-terminal, and None for a name that does not exist. Names are lower case with no trailing
+dot. A headless Service resolves to its ready endpoints; with publishNotReadyAddresses, the endpoints controller marks
+all endpoints as ready.
 
-Beyond the specification, an annotation gives a Service aliases: names such as ``my_db`` that no Service can have.
+As an extension, an annotation can give a Service aliases, such as ``my_db``, that are not valid Service names.
 """
 
 from __future__ import annotations
@@ -25,40 +25,40 @@ from orchestr8.worker.dns.base import ADDRESS
 SPECIFICATION = "1.1.0"
 _KINDS = ("Service", "EndpointSlice")
 _PROTOCOLS = ("_tcp", "_udp", "_sctp")
-_ALIASES_MAX = 64  # of one Service: every node keeps them all
+_ALIASES_MAX = 64  # per Service, because every node stores them all
 _FAMILIES = {4: "A", 6: "AAAA"}
-# Configurations of nginx, HAProxy and others name their resolver so. This stands in while none is stored.
+# Configurations for nginx, HAProxy and others use this name as their resolver. This is the fallback if the Service does
+# not exist.
 _KUBE_DNS = dns_service(ADDRESS)
 
 Names = Mapping[tuple[str, str, str], Object]
 
 
 class SrvTarget(msgspec.Struct, frozen=True, order=True):
-    """Hold the data of an SRV record."""
+    """The data of an SRV record."""
 
     weight: int
     port: int
     host: str
 
 
-Records = Mapping[str, tuple[str | SrvTarget, ...]]  # the data by record type, in a stable order
+Records = Mapping[str, tuple[str | SrvTarget, ...]]  # record data by type, in a stable order
 
 
 class Zone:
-    """Hold the records. ``generation`` grows with every change that may change an answer."""
+    """The cluster zone. ``generation`` increases with every change that may affect an answer."""
 
     def __init__(self) -> None:
         self.generation = 0
         self._objects: dict[tuple[str, str, str], Object] = {}
         self._slices: dict[tuple[str, str], dict[str, EndpointSlice]] = {}
         self._namespaces: dict[str, int] = {}
-        self._aliased: dict[tuple[str, str], dict[str, Service]] = {}  # by namespace and alias, then by own name
-        self._names_of: dict[
-            str, dict[tuple[str, str, str], str]
-        ] = {}  # by address, then by the object that defines the name
+        self._aliased: dict[tuple[str, str], dict[str, Service]] = {}  # by (namespace, alias), then by Service name
+        # Keyed by address, then by the object that defines the name.
+        self._ptr_names: dict[str, dict[tuple[str, str, str], str]] = {}
 
     def update(self, objects: Names) -> None:
-        """Replace the objects. They are compared by identity, so that those that did not change cost nothing."""
+        """Replace the objects. They are compared by identity, so unchanged objects cost nothing."""
         relevant = {name: obj for name, obj in objects.items() if name[0] in _KINDS}
         gone = [name for name in self._objects if name not in relevant]
         new = [name for name, obj in relevant.items() if self._objects.get(name) is not obj]
@@ -84,32 +84,32 @@ class Zone:
             case ["pod", namespace]:
                 return {} if namespace else None
             case ["pod", _, dashed]:
-                return _of_dashed(dashed)
+                return _dashed_address_records(dashed)
             case ["svc", "kube-system"]:
                 return {}
             case ["svc", "kube-system", "kube-dns", *rest] if ("Service", *DNS_SERVICE) not in self._objects:
-                return self._of_service(_KUBE_DNS, rest)
+                return self._service_records(_KUBE_DNS, rest)
             case ["svc", namespace]:
                 return {} if self._namespaces.get(namespace) else None
             case ["svc", namespace, service, *rest]:
                 service_object = self._objects.get(("Service", namespace, service))
-                own = self._of_service(service_object, rest) if isinstance(service_object, Service) else None
+                own = self._service_records(service_object, rest) if isinstance(service_object, Service) else None
                 if own is None and (rest or service_object is None):
-                    return self._of_alias(namespace, ".".join((*reversed(rest), service)))
+                    return self._alias_records(namespace, ".".join((*reversed(rest), service)))
                 return own
         return None
 
-    def names_of(self, address: str) -> tuple[str, ...]:
-        """Return the names of an address, for PTR records; a Service's own name comes before those of its endpoints."""
-        return tuple(name for _, name in sorted(self._names_of.get(address, {}).items(), reverse=True))
+    def ptr_names(self, address: str) -> tuple[str, ...]:
+        """Return the PTR names of an address. A Service's name comes before those of its endpoints."""
+        return tuple(name for _, name in sorted(self._ptr_names.get(address, {}).items(), reverse=True))
 
     # -- one Service ----------------------------------------------------------------------------------------
 
-    def _of_service(self, service: Service, rest: list[str]) -> Records | None:
+    def _service_records(self, service: Service, rest: list[str]) -> Records | None:
         if service.spec.type == "ExternalName":
             host = (service.spec.external_name or "").rstrip(".").lower()
             return {"CNAME": (host,)} if host and not rest else None
-        endpoints = list(self._ready(service))
+        endpoints = list(self._ready_endpoints(service))
         match rest:
             case []:
                 if not _is_headless(service):
@@ -122,16 +122,16 @@ class Zone:
                 with_hostname = [each for each, _ in endpoints if _hostname(each) == hostname]
                 return _addresses(address for each in with_hostname for address in each.addresses[:1]) or None
             case [protocol, port] if protocol in _PROTOCOLS and port.startswith("_"):
-                return self._srv(service, endpoints, protocol[1:], port[1:])
+                return self._srv_records(service, endpoints, protocol[1:], port[1:])
         return None
 
-    def _of_alias(self, namespace: str, alias: str) -> Records | None:
+    def _alias_records(self, namespace: str, alias: str) -> Records | None:
         """Return the addresses of all Services with this alias."""
         services = sorted(self._aliased.get((namespace, alias), {}).items())
-        records = (self._of_service(service, []) or {} for _, service in services)
+        records = (self._service_records(service, []) or {} for _, service in services)
         return _addresses(str(address) for each in records for data in each.values() for address in data) or None
 
-    def _srv(
+    def _srv_records(
         self, service: Service, endpoints: list[tuple[Endpoint, EndpointSlice]], protocol: str, port_name: str
     ) -> Records | None:
         """Return the SRV records of a port. A port without a name has none."""
@@ -153,7 +153,7 @@ class Zone:
         weight = max(1, 100 // len(targets)) if targets else 0
         return {"SRV": tuple(SrvTarget(weight, *target) for target in sorted(targets))} if targets else None
 
-    def _ready(self, service: Service) -> Iterator[tuple[Endpoint, EndpointSlice]]:
+    def _ready_endpoints(self, service: Service) -> Iterator[tuple[Endpoint, EndpointSlice]]:
         for _, part in sorted(self._slices.get((service.metadata.namespace, service.metadata.name), {}).items()):
             for endpoint in part.endpoints:
                 if endpoint.addresses and endpoint.is_ready and _family(endpoint.addresses[0]):
@@ -167,7 +167,7 @@ class Zone:
         if isinstance(obj, Service):
             self._namespaces[namespace] = self._namespaces.get(namespace, 0) + 1
             for address in _cluster_ips(obj):
-                self._names_of.setdefault(address, {})[name] = _fqdn(obj)
+                self._ptr_names.setdefault(address, {})[name] = _fqdn(obj)
             for alias in _aliases(obj):
                 self._aliased.setdefault((namespace, alias), {})[own_name] = obj
         elif isinstance(obj, EndpointSlice):
@@ -175,7 +175,7 @@ class Zone:
             self._slices.setdefault((namespace, service), {})[own_name] = obj
             for address, endpoint in _reverse(obj):
                 fqdn = f"{_hostname(endpoint)}.{service}.{namespace}.svc.{OWN_DOMAIN}"
-                self._names_of.setdefault(address, {})[name] = fqdn
+                self._ptr_names.setdefault(address, {})[name] = fqdn
 
     def _remove(self, name: tuple[str, str, str]) -> None:
         obj = self._objects.pop(name, None)
@@ -197,10 +197,10 @@ class Zone:
                 del self._slices[(namespace, obj.metadata.labels.get(SERVICE_NAME, ""))]
             addresses = [address for address, _ in _reverse(obj)]
         for address in addresses:
-            names = self._names_of.get(address, {})
+            names = self._ptr_names.get(address, {})
             names.pop(name, None)
             if not names:
-                self._names_of.pop(address, None)
+                self._ptr_names.pop(address, None)
 
 
 def _aliases(service: Service) -> set[str]:
@@ -218,7 +218,7 @@ def _cluster_ips(service: Service) -> tuple[str, ...]:
 
 
 def _hostname(endpoint: Endpoint) -> str:
-    """Return the endpoint's hostname. Without one, an endpoint is named after its address."""
+    """Return the endpoint's hostname, which defaults to its address with dashes."""
     return (endpoint.hostname or endpoint.addresses[0].replace(".", "-").replace(":", "-")).lower()
 
 
@@ -242,14 +242,14 @@ def _addresses(addresses: Iterable[str]) -> Records:
 
 
 def _family(address: str) -> str:
-    """Return A or AAAA, or "" for what is no address, such as "None" of a headless Service."""
+    """Return A or AAAA, or "" for anything that is not an address, such as a headless Service's "None"."""
     try:
         return _FAMILIES[parse_address(address).version]
     except ValueError:
         return ""
 
 
-def _of_dashed(dashed: str) -> Records | None:
-    """Return the address of a name such as ``10-70-1-5``, whether there is a pod with that address or not."""
+def _dashed_address_records(dashed: str) -> Records | None:
+    """Return the address for a name such as ``10-70-1-5``, whether or not a pod has that address."""
     text = dashed.replace("-", ".") if dashed.count("-") == 3 and "--" not in dashed else dashed.replace("-", ":")
     return _addresses((text,)) or None

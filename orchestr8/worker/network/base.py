@@ -1,7 +1,7 @@
-"""Define the node's network as the agent sees it. kernel.py implements it with netlink and nftables.
+"""The agent's interface to the node's network. kernel.py implements it with netlink and nftables.
 
-The desired state is always given whole. An implementation compares it with what is there and changes only the
-differences.
+Callers always pass the complete desired state. An implementation compares it with the current state and applies only
+the differences.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 
 
 class NetworkFailed(Orchestr8Error):
-    """The kernel refused a change. ``message`` holds the tool's own words."""
+    """Raised when the kernel rejects a change. ``message`` holds the tool's error output."""
 
     code = "NetworkFailed"
 
 
 class PodPortRefused(Orchestr8Error):
-    """Nothing listens on a port of a pod. ``message`` says so."""
+    """Raised when nothing is listening on a pod's port."""
 
     code = "Refused"
 
@@ -36,16 +36,19 @@ class Backend(msgspec.Struct, frozen=True, order=True):
 
 
 class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe one port of a Service, all of whose addresses are translated to the same backends.
+    """One port of a Service. All of its addresses are translated to the same backends.
 
-    ``name`` is ``namespace/service/port``, unique in its family; ``family`` is that of all its addresses, and
-    ``protocol`` is tcp, udp or sctp. An empty ``cluster_ip`` and a ``node_port`` of 0 mean none. ``backends``
-    are the endpoints that this node uses, and ``local_backends`` those that are on this node. ``affinity_seconds`` is 0
-    without session affinity. With ``external_local_only``, traffic from elsewhere to the node port and to external
-    addresses goes to backends of this node and keeps its source; ``internal_local_only`` says the same of traffic to
-    the cluster address. ``external_ips`` are further addresses of the Service; ``restricted_ips`` are, too, but only
-    for clients in ``source_ranges``. With ``host_addresses_only``, external addresses count only while this host has
-    them. A pod's host port names the pod in ``pod_uid``; the node itself also reaches it at ``loopback_ip``, if any.
+    - ``name``: ``namespace/service/port``, unique within ``family``, the IP family of all its addresses.
+    - ``protocol``: tcp, udp or sctp.
+    - ``cluster_ip``, ``node_port``: "" and 0 mean none.
+    - ``external_ips``: additional addresses of the Service.
+    - ``restricted_ips``: additional addresses that accept only clients in ``source_ranges``.
+    - ``backends``: the endpoints that this node uses. ``local_backends``: the endpoints on this node.
+    - ``affinity_seconds``: 0 without session affinity.
+    - ``external_local_only``: outside traffic to the node port and external addresses goes only to local backends and
+      keeps its source address. ``internal_local_only``: the same for the cluster IP.
+    - ``host_addresses_only``: external addresses apply only while this host has them.
+    - ``pod_uid``: the pod, for a hostPort. The node itself also reaches that port at ``loopback_ip``, if set.
     """
 
     name: str
@@ -68,7 +71,7 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HealthCheck(msgspec.Struct, frozen=True, kw_only=True):
-    """Tell load balancers, at ``port`` of this node, how many usable ``endpoints`` of a Service it has."""
+    """A health check for load balancers: ``port`` reports how many usable local ``endpoints`` a Service has."""
 
     port: int
     namespace: str
@@ -77,7 +80,7 @@ class HealthCheck(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ApiRelayConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Say where on this node its pods reach the API of ``masters`` (host and port of each)."""
+    """The local address at which pods reach the API of ``masters``, each given as (host, port)."""
 
     address: str
     port: int
@@ -85,11 +88,11 @@ class ApiRelayConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ExternalTraffic:
-    """Hold what this node does for traffic from outside the cluster. ``update`` sets it and
-    ``PodNetwork.serve_external_traffic`` does it.
+    """The desired handling of traffic from outside the cluster.
 
-    ``addresses`` are those that the masters told this node to announce. ``masters_reachable`` tells whether the masters
-    could have changed that by now. ``api_relay`` leads this node's pods to masters that they cannot reach themselves.
+    ``update`` sets it, and ``PodNetwork.serve_external_traffic`` implements it. ``addresses`` are those that the
+    masters assigned to this node to announce. ``masters_reachable`` returns whether this node would have learnt of a
+    reassignment by now. ``api_relay`` connects pods to masters that they cannot reach directly.
     """
 
     def __init__(self, masters_reachable: Callable[[], bool] = lambda: False) -> None:
@@ -118,7 +121,7 @@ class ExternalTraffic:
 
 
 class PeerKey(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold a node's public WireGuard key of one generation and the UDP port where it is in use."""
+    """One generation of a node's public WireGuard key, and the UDP port on which it is used."""
 
     generation: int
     public_key: str
@@ -126,10 +129,10 @@ class PeerKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeRoute(msgspec.Struct, frozen=True, kw_only=True):
-    """Send packets for the pods of ``pod_cidrs`` to ``node``, whose own addresses are ``node_ips``.
+    """A route to the ``pod_cidrs`` of ``node``, whose own addresses are ``node_ips``.
 
-    Both have at most one entry for each IP family, IPv4 first (``families.py`` picks one). ``keys`` are those that the
-    node has published. Everything that it sends is encrypted with a key of ``settled_generation`` or a newer one.
+    Both have at most one entry per IP family, IPv4 first (see ``families.py``). ``keys`` are the node's published keys.
+    It encrypts all of its traffic with keys of ``settled_generation`` or newer.
     """
 
     node: str
@@ -140,11 +143,11 @@ class NodeRoute(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OverlaySpec(msgspec.Struct, frozen=True, kw_only=True):
-    """Say how packets go between nodes.
+    """How packets travel between nodes.
 
-    ``mode`` is wireguard, vxlan, routes, or direct, which means a route to nodes on the same segment and VXLAN to the
-    others. If encryption is ``required``, nothing may go unencrypted, not even for a moment. With an ``mtu`` of 0, pods
-    get what the node's link leaves. ``generation`` is that of the WireGuard keys that are to be in use.
+    ``mode`` is wireguard, vxlan, routes or direct; direct means plain routes within a segment and VXLAN otherwise. If
+    encryption is ``required``, no traffic may ever be unencrypted. An ``mtu`` of 0 derives the pod MTU from the node's
+    interface. ``generation`` is the desired WireGuard key generation.
     """
 
     mode: str = "direct"
@@ -159,12 +162,15 @@ DIRECT = OverlaySpec()
 
 
 class OverlayReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Report the state of the network between nodes after a sync.
+    """The state of the overlay after a sync.
 
-    ``problem`` says why this node has no WireGuard and is empty if it has. New pods get ``mtu``. Packets to the nodes
-    in ``unencrypted`` are not encrypted, and ``unreachable`` says why nothing goes to the pods of a node. ``refused``
-    says why no pod may run here and is empty if pods may. ``failed`` holds the tool's own words for a change that the
-    kernel refused; the other changes were made. While a change is ``pending``, sync again soon.
+    - ``problem``: why WireGuard is unavailable on this node, or "".
+    - ``mtu``: the MTU for new pods.
+    - ``unencrypted``: the nodes to which traffic is not encrypted.
+    - ``unreachable``: why a node's pods cannot be reached, by node.
+    - ``refused``: why no pod may run on this node, or "".
+    - ``failed``: the tool's error for a change that the kernel rejected. The other changes were applied.
+    - ``pending``: a transition is in progress, so sync again soon.
     """
 
     problem: str = ""
@@ -181,99 +187,92 @@ class OverlayReport(msgspec.Struct, frozen=True, kw_only=True):
 
 class PodNetwork(Protocol):
     async def own_ips(self, node_ip: str, towards: str, both_families: bool) -> tuple[str, ...]:
-        """Return this host's addresses, IPv4 first: ``node_ip`` and, with ``both_families``, the IPv6 address of the
-        same link.
+        """Return this host's addresses: ``node_ip`` and, with ``both_families``, its interface's other address.
 
-        If no link has ``node_ip`` any more, return the address that has taken its place on the way to ``towards``. An
-        empty ``towards`` means that the operator chose ``node_ip``, which then never changes. Raise NetworkFailed while
-        the host has no address.
+        IPv4 comes first. If no interface has ``node_ip`` any more, it is replaced by the source address of the route to
+        ``towards``. An empty ``towards`` means that the operator set ``node_ip``, which then never changes. Raises
+        NetworkFailed while the host has no address.
         """
         ...
 
-    async def follow_addresses(self, news: Callable[[], None]) -> None:
-        """Call ``addresses_changed`` whenever the host gets or loses an address, for ever."""
+    async def follow_addresses(self, on_change: Callable[[], None]) -> None:
+        """Call ``on_change`` whenever the host gains or loses an address. Runs until cancelled."""
         ...
 
     async def open(self, node_ips: tuple[str, ...], pod_cidrs: tuple[str, ...], service_cidrs: tuple[str, ...]) -> None:
-        """Prepare the host: forwarding, the gateway address and the route for Services. Each argument has at most one
-        entry for each IP family, IPv4 first; in ``service_cidrs`` the addresses of Services outside of these follow.
+        """Prepare the host: IP forwarding, the gateway address and the Service route.
 
-        Links, routes and Services of an earlier run stay in force until they are changed. ``pod_cidrs`` may be empty
-        until the node has one. Call this again then, and whenever the node's addresses change.
+        Each argument has at most one entry per IP family, IPv4 first. In ``service_cidrs``, the Service addresses
+        outside those CIDRs follow. Links, routes and Service rules from an earlier run stay in effect until they are
+        changed. ``pod_cidrs`` may be empty until the node has one; call this again then, and whenever the node's
+        addresses change.
         """
         ...
 
     async def attach(self, pod_uid: str, network_pid: int, ips: tuple[str, ...]) -> None:
-        """Give the network namespace of ``network_pid`` the addresses, IPv4 first. Do nothing if it has them.
+        """Assign the addresses, IPv4 first, to the network namespace of ``network_pid``. Idempotent.
 
-        A namespace that was lost because the sandbox was restarted is attached anew.
+        If the sandbox was restarted, its new namespace is attached.
         """
         ...
 
     async def detach(self, pod_uid: str) -> None:
-        """Remove the pod's link and route. Do nothing if there are none."""
+        """Remove the pod's link and route, if they exist."""
         ...
 
     async def attached(self) -> Mapping[str, tuple[str, ...]]:
-        """Return the addresses of each of our links on this host, by pod uid.
-
-        A link that was only half made has none.
-        """
+        """Return the addresses of each pod link on this host by pod uid. A partly created link has none."""
         ...
 
     async def sync_routes(self, routes: tuple[NodeRoute, ...], spec: OverlaySpec = DIRECT) -> OverlayReport:
-        """Set the routes to all other nodes' pods, and no others, as ``spec`` says.
+        """Set exactly the routes to all other nodes' pods, according to ``spec``.
 
-        If the kernel refuses some, the others are set all the same, and the report says so. Another call restores what
-        somebody else changed and continues a ``pending`` change. After a start, call this before ``sync_services``:
-        traffic to any other address leaves with the node's address as its source.
+        If the kernel rejects some routes, the rest are still set and the report includes the error. Calling this again
+        undoes external changes and continues a ``pending`` transition. At startup, call this before ``sync_services``,
+        because traffic to any destination without a route is masqueraded.
         """
         ...
 
     async def survey_overlay(self) -> OverlaySurvey:
-        """Send packets of the pods' size to the nodes of ``sync_routes`` and wait for replies of the same size."""
+        """Probe the nodes given to ``sync_routes`` with packets of the pod MTU, in both directions."""
         ...
 
     async def sync_services(self, ports: tuple[ProxyPort, ...]) -> None:
-        """Load the changed rules in one transaction and remove UDP conntrack entries whose backend is gone.
+        """Load the changed rules in one transaction, and remove UDP conntrack entries whose backend is gone.
 
-        Calls in quick succession are combined: each returns when its ports, or newer ones, are in force. Another call
-        with the same ports restores what somebody else has changed.
+        Calls in quick succession are coalesced: each returns once its ports, or newer ones, are in effect. Calling this
+        again with the same ports undoes external changes.
         """
         ...
 
     async def check_host(self, required_ports: tuple[RequiredPort, ...]) -> tuple[HostProblem, ...]:
-        """Repair the host's settings that keep pods from working, as far as that is ours to do, and return the other
-        problems.
+        """Fix the host settings that break pods, where it is safe to do so, and return the remaining problems.
 
-        ``required_ports`` are ports of this host, besides the network's own, that other hosts must reach. Call this
-        often.
+        ``required_ports`` are the ports that other hosts must reach, in addition to the overlay's own. Call this often.
         """
         ...
 
     async def serve_external_traffic(self, external_traffic: ExternalTraffic) -> None:
-        """Announce addresses and answer health checks, for ever. Call this once, after ``open``."""
+        """Announce addresses and serve health checks until cancelled. Call this once, after ``open``."""
         ...
 
     async def sync_policies(self, policies: PodPolicies) -> None:
-        """Put exactly these policies in force before returning.
+        """Apply exactly these policies before returning.
 
-        The policies of before, or of an earlier run, stay in force until then, so there is no moment without any. This
-        needs no ``open``. Another call with the same policies restores what somebody else has flushed.
+        The previous policies, even those of an earlier run, stay in effect until then, so there is no gap. This does
+        not require ``open``. Calling it again with the same policies restores rules that another program has flushed.
         """
         ...
 
     async def dial(self, network_pid: int, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
-        """Open a TCP connection from inside the network namespace of ``network_pid`` to ``port`` of ``address`` or of
-        localhost.
+        """Open a TCP connection to ``address`` or localhost from inside the network namespace of ``network_pid``.
 
-        Raise Refused when nothing listens there, and NetworkFailed when the namespace is gone.
+        Raises PodPortRefused if nothing is listening, and NetworkFailed if the namespace is gone.
         """
         ...
 
     async def close(self) -> None:
-        """Remove everything that ``open`` and later calls made, for an uninstall or the end of a test.
-
-        Pods lose their network.
+        """Remove everything that ``open`` and later calls created, for an uninstall or a test. Pods lose their
+        network.
         """
         ...

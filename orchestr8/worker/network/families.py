@@ -1,4 +1,4 @@
-"""Pick the addresses and ranges of one IP family. A node's or pod's are always listed IPv4 first, then IPv6. Pure."""
+"""Selects addresses and CIDRs by IP family. Those of a node or pod are always listed IPv4 first. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ FAMILIES = (4, 6)
 
 
 def is_v6(text: str) -> bool:
-    """Tell whether ``text``, a valid address or range, is of IPv6."""
+    """Return whether a valid address or CIDR is IPv6."""
     return ":" in text
 
 
@@ -30,12 +30,12 @@ def first_of_each(values: Iterable[str]) -> tuple[str, ...]:
 
 
 def host_prefix(address: str) -> str:
-    """Return the address with the prefix length of a single host, such as 10.70.1.5/32."""
+    """Return the address as a single-host prefix, such as 10.70.1.5/32."""
     return f"{address}/{128 if is_v6(address) else 32}"
 
 
 def valid_address(text: str) -> str:
-    """Return the address as the kernel prints it, or "" if it is no unicast address that a host may have."""
+    """Return the address in the kernel's notation, or "" if it is not a valid unicast host address."""
     try:
         parsed = parse_address(text)
     except ValueError:
@@ -44,7 +44,7 @@ def valid_address(text: str) -> str:
 
 
 def valid_network(text: str) -> str:
-    """Return the range as the kernel prints it, or "" if it is none or so large that it would swallow others."""
+    """Return the CIDR in the kernel's notation, or "" if it is invalid or so large that it would cover others."""
     try:
         parsed = parse_network(text)
     except ValueError:

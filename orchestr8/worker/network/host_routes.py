@@ -1,8 +1,8 @@
-"""Prepare the host for pods: its own addresses, forwarding, the gateway address and the route for Services.
+"""Prepares the host for pods: its own addresses, IP forwarding, the gateway address and the Service route.
 
-Our routes carry the protocol number 88, so that we find them again and never touch somebody else's. The route for
-Services exists because a connection without any route fails before its address is translated. It must not point to
-``lo``: the source address would then be the gateway's, which no other node can answer.
+Our routes use protocol number 88, so that we can identify them and never touch other routes. The Service route is
+needed because a connection with no route fails before its destination is translated. It must not point to ``lo``, or
+the source address would be the gateway's, which other nodes cannot reply to.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ _MIGRATE = "ipv4/tcp_migrate_req"
 
 
 class HostRoutes:
-    """Set the host's own addresses and routes, and remove them."""
+    """Sets up and removes the host's own addresses and routes."""
 
     def __init__(self, commands: CommandRunner) -> None:
         self._commands = commands
         self._node_ip_finder = host_address.NodeIpFinder(commands)
 
     async def own_ips(self, node_ip: str, towards: str, both_families: bool) -> tuple[str, ...]:
-        """Return this host's addresses as ``PodNetwork.own_ips`` says."""
+        """Implement ``PodNetwork.own_ips``."""
         links = await host_address.list_links(self._commands)
         if towards:
             node_ip = await self._node_ip_finder.find(node_ip, towards, links)
@@ -44,22 +44,24 @@ class HostRoutes:
     async def prepare(
         self, node_ips: tuple[str, ...], sources: tuple[str, ...], service_cidrs: tuple[str, ...]
     ) -> None:
-        """Prepare the host. ``sources`` are the source addresses for Services; those that are not in ``node_ips`` are
-        in the node's own ranges. Raise NetworkFailed if no interface but ``lo`` has the node's addresses."""
+        """Prepare the host. Raises NetworkFailed if no interface other than ``lo`` has the node's addresses.
+
+        ``sources`` are the source addresses for Service traffic. Any that is not in ``node_ips`` is the node's address
+        in its pod CIDR.
+        """
         links = await host_address.list_links(self._commands)
-        device = {ip: _device_of(ip, links) for ip in node_ips}
+        device = {ip: _find_device(ip, links) for ip in node_ips}
         link = next(iter(device.values()))
-        await _set("ipv4/ip_forward", "1")
-        # The ingress proxy opens its ports anew with every change and closes the old ones. With this setting,
-        # connections that were not yet accepted move to the new ports instead of being reset. Kernels before 5.14 do
-        # not have it.
+        await _set_sysctl("ipv4/ip_forward", "1")
+        # The ingress proxy opens new listeners on every reload and closes the old ones. With this sysctl, connections
+        # that have not been accepted yet migrate to the new listeners instead of being reset. It requires Linux 5.14.
         if await (_SETTINGS / _MIGRATE).exists():
             try:
-                await _set(_MIGRATE, "1")
-            except NetworkFailed as error:  # the host is a container itself; everything else works without it
-                get_logger().warning("connections may be reset while the ingress proxy changes", why=error.message)
+                await _set_sysctl(_MIGRATE, "1")
+            except NetworkFailed as error:  # the host is itself a container; everything else still works
+                get_logger().warning("connections may be reset when the ingress proxy reloads", why=error.message)
         if families.of(6, (*node_ips, *service_cidrs)):
-            await _forward_v6()
+            await _enable_ipv6_forwarding()
         lines = [f"addr replace {GATEWAY}/32 dev lo scope link"]
         for version in families.FAMILIES:
             cidrs, ip = families.of(version, service_cidrs), families.first(version, sources)
@@ -74,46 +76,48 @@ class HostRoutes:
         await self._commands.ip(*lines)
 
     async def remove(self) -> None:
-        """Remove everything but forwarding, which others on this host may rely on by now."""
+        """Remove everything except IP forwarding, which other programs may now rely on."""
         for family in ("-4", "-6"):
             await self._commands.run("ip", family, "route", "flush", "proto", PROTOCOL)
         try:
             await self._commands.ip(f"addr delete {GATEWAY}/32 dev lo")
         except NetworkFailed as error:
-            # It is gone already, in the words of older and of newer kernels.
+            # The address is already gone. Older and newer kernels word this differently.
             if "Cannot assign requested address" not in error.message and "Address not found" not in error.message:
                 raise
 
 
-async def _forward_v6() -> None:
-    """Turn on IPv6 forwarding and keep the host's own default route.
+async def _enable_ipv6_forwarding() -> None:
+    """Enable IPv6 forwarding without losing the host's default route.
 
-    A host that forwards no longer takes its default route from a router unless ``accept_ra`` is 2.
+    A forwarding host ignores router advertisements unless ``accept_ra`` is 2.
     """
     for file in await (_SETTINGS / "ipv6/conf").glob("*/accept_ra"):
-        with contextlib.suppress(FileNotFoundError):  # the link of a pod that has just ended
+        with contextlib.suppress(FileNotFoundError):  # the link of a pod that has just terminated
             if (await file.read_text()).strip() == "1":
                 await file.write_text("2")
-    await _set("ipv6/conf/all/forwarding", "1")
+    await _set_sysctl("ipv6/conf/all/forwarding", "1")
 
 
-async def _set(name: str, value: str) -> None:
+async def _set_sysctl(name: str, value: str) -> None:
     file = _SETTINGS / name
     if (await file.read_text()).strip() != value:
         try:
             await file.write_text(value)
         except OSError as error:
-            raise NetworkFailed(f"{file} cannot be set to {value}: {error.strerror}") from error
+            raise NetworkFailed(f"cannot set {file} to {value}: {error.strerror}") from error
 
 
-def _device_of(ip: str, links: Sequence[host_address.Link]) -> str:
+def _find_device(ip: str, links: Sequence[host_address.Link]) -> str:
     if ipaddress.ip_address(ip).is_loopback:
-        raise NetworkFailed(f"pods cannot answer {ip}: set worker.address to that of a real link")
+        raise NetworkFailed(
+            f"pods cannot reply to the loopback address {ip}: set worker.address to the address of a real interface"
+        )
     link = host_address.link_with_address(ip, links)
     if link is None:
         raise NetworkFailed(
-            f"no link of this host has the address {ip}, which its owner chose: give the host that address again, or"
-            " correct worker.address in /etc/orchestr8; empty, it follows the host"
+            f"no interface of this host has the configured address {ip}: restore that address, or correct "
+            "worker.address in /etc/orchestr8 (leave it empty to detect the address automatically)"
         )
     return str(link["ifname"])
 

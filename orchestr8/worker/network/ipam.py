@@ -1,9 +1,9 @@
-"""Choose the address of a new pod: the free one of the node's range that was used least recently. Pure.
+"""Allocates pod IPs: the least recently used free address in the node's pod CIDR. Pure.
 
-A pod that replaces another thus gets a different address, and connections to the old address fail instead of reaching
-the wrong pod. The range's network address belongs to the node itself in the network between nodes (``node_address``),
-and the broadcast address stays free. A pod's IPv6 address has the same position in the node's IPv6 range as its IPv4
-address has in the IPv4 range. So one pool serves both families, and no address is given twice.
+A replacement pod therefore gets a different address, and connections to the old one fail instead of reaching the wrong
+pod. The network address belongs to the node itself in the overlay (``node_address``), and the broadcast address is
+unused. A pod's IPv6 address has the same offset in the IPv6 CIDR as its IPv4 address has in the IPv4 CIDR, so one pool
+serves both families without duplicates.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ import msgspec
 from orchestr8.errors import LimitExceeded
 from orchestr8.worker.network import families
 
-_NODE_OFFSET_V6 = 0xFFFF  # the first address of an IPv6 range belongs to all of its routers (RFC 4291)
+_NODE_OFFSET_V6 = 0xFFFF  # the first address of an IPv6 subnet is the subnet-router anycast address (RFC 4291)
 
 
 class Pool(msgspec.Struct, frozen=True):
-    """Hold in ``order`` every address of the range that pods may have, the least recently used one first."""
+    """An address pool. ``order`` lists every usable address, least recently used first."""
 
     cidr: str
     order: tuple[str, ...]
 
 
 def pool(cidr: str, in_use: Collection[str] = ()) -> Pool:
-    """Return the pool of a node that starts or restarts. It begins after the highest address in use.
+    """Return the pool for a node that is starting. Allocation continues after the highest address in use.
 
-    ``cidr`` is an IPv4 range such as 10.70.1.0/24. Raise ValueError for anything else.
+    Raises ValueError unless ``cidr`` is an IPv4 CIDR such as 10.70.1.0/24.
     """
     network = ipaddress.IPv4Network(cidr)
     usable = [str(address) for address in network.hosts() if address != network.network_address]
@@ -38,22 +38,22 @@ def pool(cidr: str, in_use: Collection[str] = ()) -> Pool:
 
 
 def allocate(pool: Pool, in_use: Collection[str]) -> tuple[str, Pool]:
-    """Return a free address and the pool that remembers its use. Raise LimitExceeded if no address is free."""
+    """Return a free address and the updated pool. Raises LimitExceeded if no address is free."""
     for ip in pool.order:
         if ip not in in_use:
             return ip, release(pool, ip)
-    raise LimitExceeded(f"no free address in {pool.cidr}: all {len(pool.order)} are in use by pods of this node")
+    raise LimitExceeded(f"no free address in {pool.cidr}: all {len(pool.order)} are in use by pods on this node")
 
 
 def release(pool: Pool, ip: str) -> Pool:
-    """Return the pool after ``ip`` was used, which puts that address last. Ignore addresses of other ranges."""
+    """Return the pool with ``ip`` marked as most recently used. Addresses outside the CIDR are ignored."""
     if ip not in pool.order:
         return pool
     return Pool(pool.cidr, (*(other for other in pool.order if other != ip), ip))
 
 
 def pod_addresses(ip: str, pod_cidrs: Collection[str]) -> tuple[str, ...]:
-    """Return ``ip`` and, if the node has an IPv6 range, the address at the same position there."""
+    """Return ``ip`` and, if the node has an IPv6 CIDR, the address at the same offset in it."""
     v4, v6 = families.first(4, pod_cidrs), families.first(6, pod_cidrs)
     if not v4 or not v6:
         return (ip,)
@@ -62,7 +62,7 @@ def pod_addresses(ip: str, pod_cidrs: Collection[str]) -> tuple[str, ...]:
 
 
 def node_address(cidr: str) -> str:
-    """Return the address that the node itself has in its range. No pod gets it."""
+    """Return the node's own address in its pod CIDR, which is never allocated to a pod."""
     if families.is_v6(cidr):
         return str(ipaddress.IPv6Network(cidr)[_NODE_OFFSET_V6])
     return str(ipaddress.IPv4Network(cidr).network_address)

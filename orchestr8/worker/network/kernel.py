@@ -1,4 +1,4 @@
-"""Implement the node's network with veth links, routes and nft tables."""
+"""The node's network, implemented with veth links, routes and nftables."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from orchestr8.worker.network.services.vip_announcer import VipAnnouncer
 
 
 class KernelNetwork:
-    """Implement PodNetwork (see base.py). This needs root, iproute2, nftables, util-linux and conntrack."""
+    """The implementation of PodNetwork (base.py). Requires root, iproute2, nftables, util-linux and conntrack."""
 
     def __init__(self, state_dir: Path, wireguard_program: str = "") -> None:
         """Keep the node's keys in ``state_dir``. See ``Overlay`` for ``wireguard_program``."""
@@ -59,12 +59,12 @@ class KernelNetwork:
     async def own_ips(self, node_ip: str, towards: str, both_families: bool) -> tuple[str, ...]:
         return await self._host.own_ips(node_ip, towards, both_families)
 
-    async def follow_addresses(self, news: Callable[[], None]) -> None:
+    async def follow_addresses(self, on_change: Callable[[], None]) -> None:
         with self._routing_changes.listening():
-            await host_address.watch_addresses(news)
+            await host_address.watch_addresses(on_change)
 
     async def open(self, node_ips: tuple[str, ...], pod_cidrs: tuple[str, ...], service_cidrs: tuple[str, ...]) -> None:
-        local_addresses = tuple(_local_addresses_of(node_ips, pod_cidrs))
+        local_addresses = tuple(_addresses_by_family(node_ips, pod_cidrs))
         await self._host.prepare(node_ips, tuple(each.node_ip for each in local_addresses), service_cidrs)
         self._overlay.open(node_ips, pod_cidrs, service_cidrs)
         self._pod_cidrs, self._service_cidrs = pod_cidrs, families.first_of_each(service_cidrs)
@@ -121,7 +121,7 @@ class KernelNetwork:
         return await dial(network_pid, port, address)
 
     async def close(self, pod_cidrs: tuple[str, ...] = ()) -> None:
-        """Remove everything. ``pod_cidrs`` are the node's ranges if another process had opened the network."""
+        """Remove everything. Pass the node's ``pod_cidrs`` if another process opened the network."""
         if pod_cidrs:
             self._overlay.open((), pod_cidrs, ())
         for link in await self._links.ours():
@@ -133,16 +133,16 @@ class KernelNetwork:
         await self._host.remove()
 
     async def _load(self) -> None:
-        """Load the rules of Services. Until the Services are known, those of an earlier run stay in force."""
+        """Load the Service rules. Until the Services are known, the rules of an earlier run stay in effect."""
         if self._ports is not None and self._local_addresses:
             await self._services.load(DesiredServices(self._ports, self._routes, self._local_addresses))
 
 
-def _local_addresses_of(node_ips: tuple[str, ...], pod_cidrs: tuple[str, ...]) -> Iterator[LocalAddresses]:
-    """Yield the node's address and pod range of each family.
+def _addresses_by_family(node_ips: tuple[str, ...], pod_cidrs: tuple[str, ...]) -> Iterator[LocalAddresses]:
+    """Yield the node's address and pod CIDR for each IP family.
 
-    In a family in which the host has no address, its pods and Services use the node's address in its own range, because
-    tunnels carry both families over either.
+    If the host has no address in a family, the node's address in its pod CIDR is used instead. This works because
+    tunnels carry both families over either one.
     """
     for version in families.FAMILIES:
         cidr = families.first(version, pod_cidrs)

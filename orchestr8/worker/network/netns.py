@@ -1,7 +1,7 @@
-"""Connect from inside a pod's network namespace, which also reaches programs that listen only on the pod's localhost.
+"""Connects from inside a pod's network namespace, which also reaches servers on the pod's localhost.
 
-A socket belongs to the network namespace of the thread that made it. So a thread enters the pod's namespace, makes the
-socket and returns; trio then connects it like any other. Sources: setns(2), network_namespaces(7).
+A socket belongs to the network namespace of the thread that created it. A thread therefore enters the pod's namespace,
+creates the socket and switches back; trio then connects the socket as usual. Sources: setns(2), network_namespaces(7).
 """
 
 from __future__ import annotations
@@ -23,34 +23,34 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 async def dial(network_pid: int, port: int, address: str = "") -> trio.SocketStream:
-    """Connect as ``PodNetwork.dial`` says. Try localhost by IPv4 first, then by IPv6."""
+    """Implement ``PodNetwork.dial``. For localhost, try IPv4 first and then IPv6."""
     targets = ((socket.AF_INET6 if ":" in address else socket.AF_INET, address),) if address else _LOCALHOST
     reason = ""
     for family, host in targets:
         try:
-            made = await trio.to_thread.run_sync(_socket_of, network_pid, family)
+            sock = await trio.to_thread.run_sync(_create_socket, network_pid, family)
         except OSError as error:
             if family == socket.AF_INET6 and reason:
                 break  # this kernel has no IPv6
-            raise NetworkFailed(f"the pod's network cannot be entered: {error.strerror}") from error
+            raise NetworkFailed(f"cannot enter the pod's network namespace: {error.strerror}") from error
         try:
-            return await _connect(trio.socket.from_stdlib_socket(made), host, port)
+            return await _connect(trio.socket.from_stdlib_socket(sock), host, port)
         except (OSError, trio.TooSlowError) as error:
-            reason = reason or getattr(error, "strerror", None) or f"no answer in {_CONNECT_SECONDS} s"
+            reason = reason or getattr(error, "strerror", None) or f"timed out after {_CONNECT_SECONDS} s"
     raise PodPortRefused(f"connect to {address or 'localhost'}:{port} inside the pod: {reason}")
 
 
-async def _connect(made: trio.socket.SocketType, address: str, port: int) -> trio.SocketStream:
+async def _connect(sock: trio.socket.SocketType, address: str, port: int) -> trio.SocketStream:
     with contextlib.ExitStack() as stack:
-        stack.callback(made.close)
+        stack.callback(sock.close)
         with trio.fail_after(_CONNECT_SECONDS):
-            await made.connect((address, port))
+            await sock.connect((address, port))
         stack.pop_all()
-    return trio.SocketStream(made)
+    return trio.SocketStream(sock)
 
 
-def _socket_of(pid: int, family: socket.AddressFamily) -> socket.socket:
-    """Make a TCP socket in the network namespace of ``pid``. This blocks: call it in a thread."""
+def _create_socket(pid: int, family: socket.AddressFamily) -> socket.socket:
+    """Create a TCP socket in the network namespace of ``pid``. Blocking."""
     with _namespace("/proc/thread-self/ns/net") as own_namespace, _namespace(f"/proc/{pid}/ns/net") as pod_namespace:
         _enter(pod_namespace)
         try:

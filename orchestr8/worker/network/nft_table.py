@@ -1,11 +1,11 @@
-"""Hold an nft table as data, write the input for nft that creates or changes it, and parse a listing of it. Pure.
+"""Models an nft table, generates the nft input that creates or updates it, and parses its listing. Pure.
 
-``replacement`` puts a whole table in force. ``difference`` contains only what changed, so that a change of one Service
-among a thousand costs as little as among ten. Either is one transaction of ``nft -f -``. Only a packet that is inside
-the rules at that moment can see a part of the old and a part of the new ones.
+``replacement`` replaces a whole table. ``difference`` contains only the changes, so updating one Service costs the same
+among a thousand as among ten. Each is a single ``nft -f -`` transaction. Only a packet that is traversing the rules at
+that moment can see a mix of old and new.
 
-Each rule carries a comment that is computed from its text. With it, ``parse_table`` notices that somebody has changed a
-rule without having to understand how this version of nft prints it.
+Each rule has a comment with a hash of its text. ``parse_table`` uses it to detect modified rules without depending on
+how this version of nft prints them.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ import msgspec
 NAME = "o8"
 Family = Literal["ip", "ip6", "inet"]
 
-# The elements that the kernel has added itself, by set: clients bound to a backend, each as text for nft.
+# The elements that the kernel added to each set (session affinity entries), in nft syntax.
 DynamicElements = Mapping[str, tuple[str, ...]]
 
 
 class NftChain(msgspec.Struct, frozen=True):
-    """Hold the rules of a chain. ``hook`` is the type, hook and priority of a base chain, or ""."""
+    """The rules of a chain. ``hook`` is the type, hook and priority of a base chain, or ""."""
 
     rules: tuple[str, ...] = ()
     hook: str = ""
 
 
 class NftSet(msgspec.Struct, frozen=True):
-    """Hold a set, or a map from keys to verdicts, which are the values of ``elements`` ("" in a set).
+    """A set or a verdict map. The values of ``elements`` are the verdicts, or "" in a set.
 
-    ``spec`` is its type and flags. To a ``dynamic`` one, the kernel adds elements as packets come.
+    ``spec`` is its type and flags. The kernel adds elements to a ``dynamic`` set as packets arrive.
     """
 
     kind: Literal["set", "map"]
@@ -48,7 +48,7 @@ class NftSet(msgspec.Struct, frozen=True):
 
 
 class NftTable(msgspec.Struct, frozen=True):
-    """Hold a table. ``label`` is its name within the family."""
+    """An nft table. ``label`` is its name within the family."""
 
     family: Family
     chains: Mapping[str, NftChain]
@@ -61,7 +61,7 @@ class NftTable(msgspec.Struct, frozen=True):
 
 
 def replacement(table: NftTable, dynamic: DynamicElements | None = None) -> str:
-    """Return the input for nft that replaces whatever table of this name there is."""
+    """Return the nft input that replaces any existing table of this name."""
     lines = [*_removal(table.name), f"table {table.name} {{"]
     for name, collection in table.sets.items():
         elements = (dynamic or {}).get(name, ()) if collection.dynamic else tuple(_elements(collection.elements))
@@ -69,7 +69,7 @@ def replacement(table: NftTable, dynamic: DynamicElements | None = None) -> str:
         lines.append(f"{collection.kind} {name} {{ {collection.spec}; {listed} }}")
     for name, chain in table.chains.items():
         head = [f"{chain.hook};"] if chain.hook else []
-        lines += [f"chain {name} {{", *head, *map(_stamped, chain.rules), "}"]
+        lines += [f"chain {name} {{", *head, *map(_with_comment, chain.rules), "}"]
     return "\n".join([*lines, "}", ""])
 
 
@@ -78,13 +78,12 @@ def removal(family: Family, label: str = NAME) -> str:
 
 
 def difference(old: NftTable, new: NftTable) -> str | None:
-    """Return the input for nft that turns ``old`` into ``new``: "" if they are equal, None if only a replacement can do
-    it.
+    """Return the nft input that turns ``old`` into ``new``: "" if they are equal, or None if it must be replaced.
 
-    What is referred to is added before what refers to it, and removed after it.
+    An object is added before anything that refers to it, and removed afterwards.
     """
     shared = old.sets.keys() & new.sets.keys()
-    if _fixed(old, shared) != _fixed(new, shared):
+    if _immutable_parts(old, shared) != _immutable_parts(new, shared):
         return None
     lines = [*_added(old, new), *_changed_rules(old, new)]
     for name, collection in new.sets.items():
@@ -101,11 +100,11 @@ def difference(old: NftTable, new: NftTable) -> str | None:
 
 
 def rule_comment(rule: str) -> str:
-    """Return the comment of a rule."""
+    """Return the hash that identifies a rule in its comment."""
     return hashlib.blake2b(rule.encode(), digest_size=4).hexdigest()
 
 
-def _stamped(rule: str) -> str:
+def _with_comment(rule: str) -> str:
     return f'{rule} comment "{rule_comment(rule)}"'
 
 
@@ -114,8 +113,8 @@ def _removal(name: str) -> list[str]:
     return [f"table {name}", f"delete table {name}"]
 
 
-def _fixed(table: NftTable, shared: Set[str]) -> object:
-    """Return what cannot be changed while it is in force: the hooks, and the types of sets that stay."""
+def _immutable_parts(table: NftTable, shared: Set[str]) -> object:
+    """Return the parts that cannot be changed in place: the hooks, and the types of the retained sets."""
     hooks = {name: chain.hook for name, chain in table.chains.items() if chain.hook}
     types = {name: table.sets[name].spec for name in shared if not table.sets[name].dynamic}
     return table.name, hooks, types
@@ -139,14 +138,14 @@ def _changed_rules(old: NftTable, new: NftTable) -> Iterator[str]:
         if before is not None:
             yield f"flush chain {new.name} {name}"
         for rule in chain.rules:
-            yield f"add rule {new.name} {name} {_stamped(rule)}"
+            yield f"add rule {new.name} {name} {_with_comment(rule)}"
 
 
 def _changed_elements(table: NftTable, name: str, before: Mapping[str, str], after: NftSet) -> Iterator[str]:
     removed = {key: value for key, value in before.items() if after.elements.get(key) != value}
     added = {key: value for key, value in after.elements.items() if before.get(key) != value}
     if after.is_interval and (removed or added):
-        # New intervals may overlap with old ones, so all elements are written anew.
+        # New intervals may overlap old ones, so rewrite all elements.
         yield f"flush {after.kind} {table.name} {name}"
         removed, added = {}, dict(after.elements)
     if removed:
@@ -169,24 +168,22 @@ _CHANGED = NftChain(rules=("",))
 
 
 def parse_table(text: str, desired: NftTable) -> NftTable:
-    """Return the table that ``nft -n -a list table`` has printed. Parts that are as desired are taken from ``desired``;
-    the others differ.
+    """Parse the output of ``nft -n -a list table``, reusing the parts of ``desired`` that match.
 
-    A chain is the desired one if its rules carry the desired comments in the desired order and no other rule is among
-    them.
+    A chain matches if it has exactly the rules with the desired comments, in the desired order.
     """
     chains: dict[str, NftChain] = {}
     collections: dict[str, NftSet] = {}
     for kind, name, body in _BLOCK.findall(text):
         if kind == "chain":
-            chains[name] = _chain(body, desired.chains.get(name))
+            chains[name] = _parse_chain(body, desired.chains.get(name))
         else:
-            collections[name] = _collection(kind, body, desired.sets.get(name))
+            collections[name] = _parse_collection(kind, body, desired.sets.get(name))
     return NftTable(desired.family, chains, collections, desired.label)
 
 
-def _chain(body: str, desired: NftChain | None) -> NftChain:
-    """Return the chain. One that is not desired, or has another hook, can be neither kept nor repaired rule by rule."""
+def _parse_chain(body: str, desired: NftChain | None) -> NftChain:
+    """Parse a chain. An unwanted chain, or one with the wrong hook, cannot be repaired rule by rule."""
     hooked = bool(_HOOK.search(body))
     if desired is None or hooked != bool(desired.hook):
         return NftChain(hook="unknown" if hooked else "")
@@ -196,7 +193,7 @@ def _chain(body: str, desired: NftChain | None) -> NftChain:
     return NftChain(_CHANGED.rules, desired.hook)
 
 
-def _collection(kind: str, body: str, desired: NftSet | None) -> NftSet:
+def _parse_collection(kind: str, body: str, desired: NftSet | None) -> NftSet:
     if desired is None or desired.kind != kind:
         return NftSet("map" if kind == "map" else "set", "unknown", dynamic=True)
     if desired.dynamic:

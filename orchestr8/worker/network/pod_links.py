@@ -1,10 +1,9 @@
-"""Connect each pod to the host with a veth pair: ``eth0`` with the pod's addresses in its network namespace, and a link
-``o8...`` on the host with routes to those addresses.
+"""Connects each pod to the host with a veth pair: ``eth0`` in the pod and an ``o8...`` link on the host.
 
-The pod's gateway is 169.254.1.1. The host has this address on ``lo`` and therefore answers for it on every link. For
-IPv6 the gateway is fe80::1, which the host's end of each link has. The host's end carries the pod's uid as its alias,
-so after a restart of the agent the links themselves say which pod they belong to. A link disappears with its namespace,
-and its route disappears with the link.
+``eth0`` has the pod's addresses, and the host link has routes to them. The pod's IPv4 gateway is 169.254.1.1, which the
+host has on ``lo`` and therefore answers for on every link. The IPv6 gateway is fe80::1, which each host link has. The
+host link's alias is the pod's uid, so a restarted agent can match links to pods. A link disappears with its namespace,
+and its routes with the link.
 """
 
 from __future__ import annotations
@@ -24,38 +23,38 @@ LINK_PREFIX = "o8"
 
 
 def link_name(pod_uid: str) -> str:
-    """Return the name of the pod's link, always the same for a pod and at most 15 bytes long."""
+    """Return the name of a pod's host link, which is stable and at most 15 bytes long."""
     return LINK_PREFIX + hashlib.sha256(pod_uid.encode()).hexdigest()[:11]
 
 
 class PodLinks:
-    """Make and remove the veth pairs of pods."""
+    """Creates and removes the veth pairs of pods."""
 
     def __init__(self, commands: CommandRunner) -> None:
         self._commands = commands
 
     async def attach(self, pod_uid: str, network_pid: int, ips: tuple[str, ...], mtu: int = 0) -> None:
         """Connect the pod. An ``mtu`` of 0 leaves the kernel's default."""
-        _refuse_own_namespace(network_pid)
+        _reject_host_namespace(network_pid)
         name = link_name(pod_uid)
         try:
-            await self._make(name, pod_uid, network_pid, ips, mtu)
+            await self._create(name, pod_uid, network_pid, ips, mtu)
         except NetworkFailed as error:
             if "File exists" not in error.message:
                 raise
-            if await self._is_made(name, network_pid, ips):
+            if await self._is_configured(name, network_pid, ips):
                 await self._commands.ip(*_host_lines(name, ips))
                 return
-            # The link is left from before a restart of the sandbox, or it is only half made.
+            # The link is left over from before a sandbox restart, or was only partly created.
             await self.delete(name)
             await self._delete_inside(network_pid)
-            await self._make(name, pod_uid, network_pid, ips, mtu)
+            await self._create(name, pod_uid, network_pid, ips, mtu)
 
     async def detach(self, pod_uid: str) -> None:
         await self.delete(link_name(pod_uid))
 
     async def delete(self, name: str) -> None:
-        """Delete a link. Do nothing if there is none."""
+        """Delete a link if it exists."""
         try:
             await self._commands.run("ip", "link", "delete", name)
         except NetworkFailed as error:
@@ -63,7 +62,7 @@ class PodLinks:
                 raise
 
     async def attached(self) -> Mapping[str, tuple[str, ...]]:
-        """Return the addresses of each link by pod uid, without addresses whose route is missing."""
+        """Return the addresses of each link by pod uid, omitting addresses whose route is missing."""
         addresses: dict[str, tuple[str, ...]] = {}
         for family in ("-4", "-6"):
             for route in await self._commands.ip_json(family, "route", "show"):
@@ -73,21 +72,21 @@ class PodLinks:
         return {link["ifalias"]: addresses.get(link["ifname"], ()) for link in await self.ours() if "ifalias" in link}
 
     async def ours(self) -> list[dict[str, Any]]:
-        """Return our links as ``ip -j link`` prints them. A link that was never finished has no ``ifalias``."""
+        """Return our links as ``ip -j link`` prints them. A partly created link has no ``ifalias``."""
         links = await self._commands.ip_json("link", "show", "type", "veth")
         return [link for link in links if str(link.get("ifname", "")).startswith(LINK_PREFIX)]
 
-    async def _make(self, name: str, pod_uid: str, network_pid: int, ips: tuple[str, ...], mtu: int) -> None:
+    async def _create(self, name: str, pod_uid: str, network_pid: int, ips: tuple[str, ...], mtu: int) -> None:
         size = f" mtu {mtu}" if mtu else ""
         await self._commands.ip(
             f"link add {name}{size} type veth peer name eth0{size} netns {network_pid}",
             f"link set {name} alias {pod_uid} up",
             *_host_lines(name, ips),
         )
-        await self._inside(network_pid, *_pod_lines(ips))
+        await self._ip_inside(network_pid, *_pod_lines(ips))
 
-    async def _is_made(self, name: str, network_pid: int, ips: tuple[str, ...]) -> bool:
-        """Tell whether the pod's eth0 is the other end of our link and complete."""
+    async def _is_configured(self, name: str, network_pid: int, ips: tuple[str, ...]) -> bool:
+        """Return whether the pod's eth0 is the peer of our link and is fully configured."""
         ends = [link for link in await self.ours() if link["ifname"] == name]
         try:
             inner = parse_ip_json(await self._run_inside(network_pid, "ip", "-j", "addr", "show", "dev", "eth0"))
@@ -106,12 +105,12 @@ class PodLinks:
 
     async def _delete_inside(self, network_pid: int) -> None:
         try:
-            await self._inside(network_pid, "link delete eth0")
+            await self._ip_inside(network_pid, "link delete eth0")
         except NetworkFailed as error:
             if "Cannot find device" not in error.message:
                 raise
 
-    async def _inside(self, network_pid: int, *lines: str) -> None:
+    async def _ip_inside(self, network_pid: int, *lines: str) -> None:
         stdin = "".join(f"{line}\n" for line in lines)
         await self._run_inside(network_pid, "ip", "-batch", "-", stdin=stdin)
 
@@ -125,7 +124,7 @@ def _host_lines(name: str, ips: tuple[str, ...]) -> list[str]:
 
 
 def _pod_lines(ips: tuple[str, ...]) -> list[str]:
-    nodad = {ip: " nodad" if families.is_v6(ip) else "" for ip in ips}  # only this node gives out these addresses
+    nodad = {ip: " nodad" if families.is_v6(ip) else "" for ip in ips}  # only this node allocates these addresses
     lines = [
         "link set lo up",
         *(f"addr add {families.host_prefix(ip)} dev eth0{nodad[ip]}" for ip in ips),
@@ -142,14 +141,16 @@ def _global_addresses(link: Mapping[str, Any]) -> set[str]:
     return {address["local"] for address in link.get("addr_info", ()) if address.get("scope") == "global"}
 
 
-def _refuse_own_namespace(network_pid: int) -> None:
-    """Raise NetworkFailed if the process is gone or is not in a network namespace of its own.
+def _reject_host_namespace(network_pid: int) -> None:
+    """Raise NetworkFailed if the process is gone or is in the host's network namespace.
 
-    A process of the host may have got the pid of a sandbox that died, and the host's eth0 must not be changed.
+    A host process may have reused the PID of a dead sandbox, and the host's eth0 must not be modified.
     """
     try:
         namespace = Path(f"/proc/{network_pid}/ns/net").readlink()
     except OSError as error:
-        raise NetworkFailed(f"the sandbox's process {network_pid} is gone: start the sandbox again") from error
+        raise NetworkFailed(
+            f"the sandbox process {network_pid} no longer exists: the sandbox must be restarted"
+        ) from error
     if namespace == Path("/proc/self/ns/net").readlink():
-        raise NetworkFailed(f"process {network_pid} lives in the host's own network: it is not a sandbox of a pod")
+        raise NetworkFailed(f"process {network_pid} is in the host's network namespace, so it is not a pod sandbox")

@@ -1,8 +1,8 @@
-"""Count the changes of this host's links, addresses, routes and routing rules, by whomever.
+"""Counts changes to this host's links, addresses, routes and routing rules, by any process.
 
-A node looks every few seconds whether somebody has changed its network. To list everything takes eight processes, and
-to hear from the kernel that nothing has changed takes one system call. The
-kernel queues its notification before a change returns, so none is seen late. Source: rtnetlink(7).
+A node checks its network for external changes every few seconds. Listing everything takes eight processes, whereas
+checking for netlink notifications takes one system call. The kernel queues a notification before the change returns, so
+none is seen late. Source: rtnetlink(7).
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-# RTNLGRP_LINK; of IPv4 its IFADDR, ROUTE and RULE; the same of IPv6
+# RTNLGRP_LINK, and the IFADDR, ROUTE and RULE groups of IPv4 and IPv6
 _GROUPS = sum(1 << number - 1 for number in (1, 5, 7, 8, 9, 11, 19))
-_MESSAGES_AT_ONCE = 1_000  # more than the socket's buffer holds
+_MAX_MESSAGES = 1_000  # more than the socket's buffer holds
 
 
 class RoutingChanges:
-    """Count changes while ``listening``."""
+    """Counts changes while ``listening`` is active."""
 
     def __init__(self) -> None:
         self._kernel: socket.socket | None = None
@@ -34,16 +34,16 @@ class RoutingChanges:
                 self._kernel = None
 
     def count(self) -> int:
-        """Return a number that is the same as before only if nothing has changed in between."""
+        """Return a counter that stays the same only if nothing has changed."""
         if self._kernel is None:
             self._count += 1
             return self._count
-        for _ in range(_MESSAGES_AT_ONCE):
+        for _ in range(_MAX_MESSAGES):
             try:
                 self._kernel.recv(1)
             except BlockingIOError:
                 break
             except OSError:
-                pass  # the buffer has overflowed, which counts like a message
+                pass  # the buffer overflowed, which also counts as a change
             self._count += 1
         return self._count

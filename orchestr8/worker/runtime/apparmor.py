@@ -1,4 +1,4 @@
-"""The AppArmor profile of containers that ask for ``RuntimeDefault`` or for nothing.
+"""The AppArmor profile of containers that specify ``RuntimeDefault`` or no profile.
 
 Podman's own profile allows signals only between processes with exactly its name. On hosts that have a profile for the
 OCI runtime (Debian 13, Ubuntu 24.04), a container with ``no_new_privs`` cannot leave that profile, so the kernel stacks

@@ -1,9 +1,8 @@
-"""Define a container runtime as the agent sees it. podman.py implements it.
+"""The agent's interface to the container runtime, which podman.py implements.
 
-A *sandbox* is what the containers of one pod share: their network, ipc and uts namespaces. Every sandbox and container
-carries labels, and these labels alone say what is ours: after a restart ``list_sandboxes`` returns everything. Every
-method succeeds, raises an error that is named here, or is cancelled by the caller's deadline. For an unknown id it
-raises ContainerNotFound unless its docstring says otherwise.
+A *sandbox* holds the network, IPC and UTS namespaces that a pod's containers share. Labels alone identify our sandboxes
+and containers, so ``list_sandboxes`` recovers everything after a restart. Every method either succeeds, raises an error
+defined here, or is cancelled by the caller's deadline. An unknown ID raises ContainerNotFound unless stated otherwise.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from orchestr8.worker.runtime.isolation import ContainerSecurity, ResourceLimits
 
 
 class ContainerStats(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the CPU time of a container since its start, its working set of memory, and its processes and threads."""
+    """A container's cumulative CPU time, memory working set, and number of processes and threads."""
 
     id: str
     pod_uid: str
@@ -33,7 +32,7 @@ class ContainerStats(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ContainerStorage(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the bytes that a container has written into its own file system, and those of all its log files."""
+    """The size of a container's writable layer and of all its log files."""
 
     writable_bytes: int = 0
     log_bytes: int = 0
@@ -41,41 +40,41 @@ class ContainerStorage(msgspec.Struct, frozen=True, kw_only=True):
 
 class StatsReader(Protocol):
     async def containers(self) -> list[ContainerStats]:
-        """Return what every running container of ours uses."""
+        """Return the resource usage of all our running containers."""
         ...
 
     async def storage(self, container_id: str) -> ContainerStorage:
-        """Return what the container uses on the disk, or nothing for an unknown id.
+        """Return the container's disk usage, which is zero for an unknown ID.
 
-        This walks its files: do not call it more often than about once a minute.
+        This walks its files, so call it at most about once a minute.
         """
         ...
 
 
-LABEL_POD_UID = "io.orchestr8.pod.uid"  # containers without this label are somebody else's and are never touched
+LABEL_POD_UID = "io.orchestr8.pod.uid"  # containers without this label are not ours and are never touched
 LABEL_POD_NAMESPACE = "io.orchestr8.pod.namespace"
 LABEL_POD_NAME = "io.orchestr8.pod.name"
 LABEL_POD_IP = "io.orchestr8.pod.ip"
 LABEL_CONTAINER_NAME = "io.orchestr8.container.name"
 LABEL_CONTAINER_ATTEMPT = "io.orchestr8.container.attempt"
-LABEL_IMAGE = "io.orchestr8.container.image"  # as the pod names it
-LABEL_IMAGE_ID = "io.orchestr8.container.image-id"  # name@digest of the image that it was made of
+LABEL_IMAGE = "io.orchestr8.container.image"  # as written in the pod spec
+LABEL_IMAGE_ID = "io.orchestr8.container.image-id"  # name@digest of the container's image
 
 EXIT_CODE_UNKNOWN = -1  # the exit code was lost, because the monitor died or the host went down
 
 
 class RuntimeUnavailable(Orchestr8Error):
-    """The runtime does not answer, so the outcome is unknown. Try again later."""
+    """Raised when the runtime does not respond. The outcome of the call is unknown; retry later."""
 
     code = "RuntimeUnavailable"
 
 
 class RuntimeTooSlow(RuntimeUnavailable):
-    """A call ran into its deadline. The runtime may only be busy, and may still complete the call."""
+    """Raised when a call times out. The runtime may only be busy, and may still complete the call."""
 
 
 class RuntimeFailed(Orchestr8Error):
-    """The runtime refused or failed the call. ``message`` is fit for a pod's status."""
+    """Raised when the runtime rejects or fails a call. ``message`` is suitable for a pod's status."""
 
     code = "RuntimeFailed"
 
@@ -91,10 +90,10 @@ class ContainerPhase(Enum):
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True):
-    """Mount a path of the host, with everything that is mounted below it. ``propagation`` is named as in mount(8).
+    """A recursive bind mount of a host path. ``propagation`` uses the names of mount(8).
 
-    If ``idmapped``, a sandbox with users of its own sees files' owners as they are on the host, not as unknown users.
-    With ``relabel``, the files get the SELinux label that containers may use, on hosts that have SELinux.
+    With ``idmapped``, a sandbox with a user namespace sees the files' host owners instead of unknown users. With
+    ``relabel``, the files get the SELinux label for containers, on hosts that use SELinux.
     """
 
     source: str
@@ -106,12 +105,11 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SandboxSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a sandbox to create.
+    """The specification of a sandbox.
 
-    ``labels`` are added to those for the pod's uid, namespace and name. With ``host_network`` it has the host's own
-    network. With ``share_processes`` its containers see each other's processes, below one first process that reaps
-    them. ``sysctls`` are kernel parameters of its namespaces. Its users 0 to 65535 are the host's users from
-    ``first_user_id`` on, or the same as the host's if that is 0.
+    ``labels`` are added to the pod's uid, namespace and name labels. With ``share_processes``, the containers share a
+    PID namespace whose init process reaps orphans. ``sysctls`` apply to the sandbox's namespaces. User IDs 0 to 65535
+    map to host IDs starting at ``first_user_id``; 0 means no user namespace.
     """
 
     pod_uid: str
@@ -126,9 +124,9 @@ class SandboxSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sandbox(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a sandbox. ``network_pid`` is a process in its network namespace, or 0 when it is not running.
+    """A pod's sandbox. ``network_pid`` is a process in its network namespace, or 0 if it is not running.
 
-    ``containers`` are ordered by name, then by attempt.
+    ``containers`` is sorted by name, then by attempt.
     """
 
     id: str
@@ -140,14 +138,15 @@ class Sandbox(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a container to create.
+    """The specification of a container.
 
-    ``command`` replaces the image's entry point *and* its arguments; ``args`` alone replaces only the arguments. When a
-    log file reaches ``log_file_bytes``, the log continues in a new file. ``devices`` are files below /dev, or names of
-    CDI devices (``vendor.com/class=name``). ``stop_signal`` is a name such as SIGUSR1; if it is empty, the image's
-    signal or SIGTERM is used. ``process_namespace`` is the id of a running container whose processes this one sees and
-    signals; if it is empty, the container has a process namespace of its own. ``in_pod_group``: see ``limit_pod``.
-    ``image_variables`` are the names of the environment variables that the image sets.
+    - ``command``: replaces the image's entry point *and* arguments. ``args`` alone replaces only the arguments.
+    - ``image_variables``: the names of the environment variables that the image sets.
+    - ``in_pod_group``: see ``limit_pod``.
+    - ``log_file_bytes``: the size at which the log is rotated.
+    - ``stop_signal``: a name such as SIGUSR1. Defaults to the image's signal, then SIGTERM.
+    - ``devices``: paths under /dev, or CDI device names (``vendor.com/class=name``).
+    - ``process_namespace``: the ID of a running container whose PID namespace to join, or "".
     """
 
     name: str
@@ -161,7 +160,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     mounts: tuple[Mount, ...] = ()
     limits: ResourceLimits = ResourceLimits()
     in_pod_group: bool = False
-    pids_limit: int = -1  # none
+    pids_limit: int = -1  # no limit
     log_file_bytes: int = 10 * 1024 * 1024
     oom_score_adj: int = 0
     tty: bool = False
@@ -176,10 +175,10 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RuntimeContainer(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe what the runtime knows about one container.
+    """The runtime's view of one container.
 
-    ``exit_code`` is EXIT_CODE_UNKNOWN when nobody saw the container end, because its monitor died (``monitor_lost``) or
-    the host went down. ``oom_killed`` means that the main process itself ran out of memory.
+    ``exit_code`` is EXIT_CODE_UNKNOWN if the exit was not observed, because the monitor died (``monitor_lost``) or the
+    host went down. ``oom_killed`` means that the main process itself was OOM-killed.
     """
 
     id: str
@@ -199,7 +198,7 @@ class RuntimeContainer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RuntimeEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """Report that something happened to a container of ours. This is a reason to look, never a fact to rely on."""
+    """A notification about one of our containers. It is only a hint to inspect the container."""
 
     pod_uid: str
     container_id: str
@@ -207,8 +206,11 @@ class RuntimeEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LogOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """Say what to read of a log. ``tail_bytes`` counts the bytes of its files. With ``marks_end``, a follower gets one
-    empty piece when it has read all that was there."""
+    """Options for reading a log.
+
+    ``tail_bytes`` counts bytes in the log files. With ``marks_end``, a follower receives one empty chunk when it has
+    caught up.
+    """
 
     follow: bool = False
     tail_lines: int | None = None
@@ -227,9 +229,9 @@ class ExecSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AttachSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """Say how to attach to a container. ``tty`` tells whether it has a terminal.
+    """Options for attaching to a container. ``tty`` is whether it has a terminal.
 
-    With ``stdin_once``, its standard input ends with the first client that attaches to it.
+    With ``stdin_once``, the container's stdin is closed when the first attached client disconnects.
     """
 
     tty: bool = False
@@ -238,24 +240,24 @@ class AttachSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Attachment(Protocol):
-    """Exchange input and output with a process in a container, from now on."""
+    """A connection to the input and subsequent output of a process in a container."""
 
     async def send(self, data: bytes) -> None: ...
     async def send_eof(self) -> None: ...
     async def resize(self, columns: int, rows: int) -> None: ...
 
     async def receive(self) -> tuple[str, bytes] | None:
-        """Return the next output as (``"stdout"`` or ``"stderr"``, data), or None when the process has ended."""
+        """Return the next output as (``"stdout"`` or ``"stderr"``, data), or None once the process has exited."""
         ...
 
 
 class ExecSession(Attachment, Protocol):
-    """Run one command inside a running container."""
+    """A command running inside a container."""
 
     async def exit_code(self) -> int: ...
 
     async def running_seconds(self) -> float:
-        """Return the age of the command's process, or 0 if it has not started yet or has ended."""
+        """Return how long the command's process has been running, or 0 if it has not started or has exited."""
         ...
 
 
@@ -267,13 +269,13 @@ class Runtime(Protocol):
     def stats(self) -> StatsReader: ...
 
     async def ping(self) -> None:
-        """Raise RuntimeUnavailable unless the runtime answers. This call is cheap and never waits for other calls."""
+        """Raise RuntimeUnavailable unless the runtime responds. This is cheap and never queues behind other calls."""
         ...
 
     async def version(self) -> str: ...
 
     async def list_sandboxes(self) -> list[Sandbox]:
-        """Return all sandboxes with our label and all their containers, whatever state they are in."""
+        """Return all sandboxes with our label and all their containers, in any state."""
         ...
 
     async def create_sandbox(self, spec: SandboxSpec) -> Sandbox:
@@ -284,84 +286,71 @@ class Runtime(Protocol):
         ...
 
     async def start_sandbox(self, sandbox_id: str) -> Sandbox:
-        """Start a sandbox whose namespaces were lost, as after a reboot. The caller must attach its network anew."""
+        """Restart a sandbox whose namespaces were lost, as after a reboot. The caller must reattach its network."""
         ...
 
     async def mount_image(self, sandbox: Sandbox, volume: str, image: str) -> str:
-        """Return the folder on the host with the files of an image, to be mounted read-only. The image must be on the
-        host.
+        """Return a host directory with the files of a local image, to be mounted read-only.
 
-        The image stays until the sandbox is removed, and the folder of this ``volume`` keeps the files of the first
-        call. The files belong to the sandbox's own users. After a restart of the sandbox, call this again.
+        The image is retained until the sandbox is removed, and a ``volume`` keeps the files from its first call. The
+        files belong to the sandbox's users. Call this again after the sandbox restarts.
         """
         ...
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
-        """Kill what still runs in the sandbox and remove everything. Do nothing for an unknown id."""
+        """Kill anything still running in the sandbox and remove it entirely. An unknown ID is ignored."""
         ...
 
     async def create_container(self, sandbox: Sandbox, spec: ContainerSpec) -> str:
-        """Create a container and return its id.
-
-        The image must be on the host. Raise RuntimeFailed if (name, attempt) is taken.
-        """
+        """Create a container from a local image and return its ID. Raises RuntimeFailed if (name, attempt) exists."""
         ...
 
     async def start_container(self, container_id: str) -> RuntimeContainer:
-        """Start the container and return its state right after that.
-
-        Raise RuntimeFailed if the process cannot be executed.
-        """
+        """Start the container and return its new state. Raises RuntimeFailed if the process cannot be executed."""
         ...
 
     async def update_container(self, container_id: str, limits: ResourceLimits) -> None:
-        """Change the resource limits of a running container, unless they are in force already. Raise RuntimeFailed if
-        that is impossible, for example because the container uses more memory than the new limit."""
-        ...
+        """Change a running container's resource limits, unless they are already in effect.
 
-    async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
-        """Limit what the pod's containers ``in_pod_group`` use together, until a reboot. Raise RuntimeFailed."""
-        ...
-
-    async def limit_all_pods(self, limits: ResourceLimits) -> None:
-        """Limit what the containers of all pods use together, until a reboot. Raise RuntimeFailed."""
-        ...
-
-    async def stop_container(self, container_id: str, grace_seconds: float) -> None:
-        """Send SIGTERM, then SIGKILL after the grace period, and return when the container has ended.
-
-        Do nothing if it does not run.
+        Raises RuntimeFailed if that is impossible, for example because the container uses more memory than the new
+        limit.
         """
         ...
 
+    async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
+        """Limit the combined usage of the pod's ``in_pod_group`` containers until reboot. Raises RuntimeFailed."""
+        ...
+
+    async def limit_all_pods(self, limits: ResourceLimits) -> None:
+        """Limit the combined usage of all pods until reboot. Raises RuntimeFailed."""
+        ...
+
+    async def stop_container(self, container_id: str, grace_seconds: float) -> None:
+        """Send SIGTERM, then SIGKILL after the grace period, and wait for the container to exit, if it is running."""
+        ...
+
     async def remove_container(self, container_id: str) -> None:
-        """Kill the container if it still runs, and remove it. Do nothing for an unknown id."""
+        """Kill the container if it is running, and remove it. An unknown ID is ignored."""
         ...
 
     async def inspect_container(self, container_id: str) -> RuntimeContainer: ...
 
     def events(self) -> AbstractAsyncContextManager[AsyncIterator[RuntimeEvent]]:
-        """Iterate over events from now on, such as ends of processes.
-
-        A reader that falls far behind misses some and must list again.
-        """
+        """Stream future events, such as process exits. A reader that falls far behind misses some and must relist."""
         ...
 
     def logs(self, container_id: str, options: LogOptions) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
-        """Iterate over whole lines of the log, in pieces. Following ends when the container has ended."""
+        """Stream the log in chunks of whole lines. Following stops when the container exits."""
         ...
 
     async def rotate_logs(self, files: int) -> int:
-        """Put full log files aside and keep ``files`` per container. Return for how many containers there was one."""
+        """Rotate full logs, keeping ``files`` per container. Return the number of logs that were rotated."""
         ...
 
     def exec(self, container_id: str, spec: ExecSpec) -> AbstractAsyncContextManager[ExecSession]:
-        """Run a command for the length of the context. Leaving the context early kills it."""
+        """Run a command for the duration of the context. Leaving the context early kills it."""
         ...
 
     def attach(self, container_id: str, spec: AttachSpec) -> AbstractAsyncContextManager[Attachment]:
-        """Attach to the container's first process.
-
-        Leaving the context does not affect it, except as ``stdin_once`` says.
-        """
+        """Attach to the container's main process. Detaching does not affect it, except through ``stdin_once``."""
         ...

@@ -1,11 +1,11 @@
-"""Talk to Podman's service on its socket.
+"""Client for Podman's API socket.
 
-Plain calls use podman's own client library. It blocks, so calls run in threads, a few at once, each with a deadline.
-Podman's service handles about two calls per core at once; more would only wait there instead of here, where they can
-still be cancelled. No other module imports ``podman``.
+Simple calls use Podman's own client library, which no other module imports. It blocks, so calls run in a few threads,
+each with a deadline. Podman handles about two concurrent calls per core; additional calls are queued here, where they
+can still be cancelled.
 
-Calls that stream or must be cancelled at any moment (pull, exec, attach) speak HTTP here. Each opens its own connection
-and closes it when its scope ends, which tells Podman that the call was cancelled.
+Calls that stream or must be cancellable at any time (pull, exec, attach) use HTTP directly. Each has its own
+connection, and closing it signals the cancellation to Podman.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from podman.errors import APIError
 from orchestr8 import limits
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed, RuntimeTooSlow, RuntimeUnavailable
 
-API_PREFIX = "/v4.0.0/libpod"  # Podman 4.3 and 5.4 both understand this version
+API_PREFIX = "/v4.0.0/libpod"  # supported by both Podman 4.3 and 5.4
 
 READ_BYTES = 64 * 1024
-_ANSWER_BYTES_MAX = 8 * 1024 * 1024
+_RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 _THREAD_EXTRA_SECONDS = 5.0
 _FIRST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.01, 1.0
 
@@ -38,7 +38,7 @@ _FIRST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.01, 1.0
 async def request(
     socket_path: str, method: str, path: str, *, query: Mapping[str, str] = {}, body: Any = None
 ) -> tuple[int, bytes]:
-    """Return the status and the whole body. Raise RuntimeUnavailable when the service does not answer in valid HTTP."""
+    """Return the status and the whole body. Raises RuntimeUnavailable if there is no valid HTTP response."""
     async with open_request(socket_path, method, path, query, body, upgrade=False) as (connection, stream):
         status, data = 0, bytearray()
         while True:
@@ -47,16 +47,16 @@ async def request(
                 status = event.status_code
             elif isinstance(event, h11.Data):
                 data += event.data
-                if len(data) > _ANSWER_BYTES_MAX:
+                if len(data) > _RESPONSE_BYTES_MAX:
                     raise RuntimeFailed(
-                        f"{method} {path}: the answer of podman is longer than {_ANSWER_BYTES_MAX} bytes"
+                        f"{method} {path}: podman's response is larger than {_RESPONSE_BYTES_MAX} bytes"
                     )
             elif isinstance(event, h11.EndOfMessage):
                 return status, bytes(data)
 
 
 @contextlib.asynccontextmanager
-async def open_answer(
+async def open_podman_response(
     socket_path: str,
     method: str,
     path: str,
@@ -65,11 +65,11 @@ async def open_answer(
     headers: Sequence[tuple[str, str]] = (),
     body: AsyncIterable[bytes] | None = None,
 ) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
-    """Yield the status, and the body piece by piece as it comes. Leaving the block ends the call.
+    """Yield the status and an iterator over the response body. Leaving the block aborts the call.
 
-    ``path`` includes its query. ``body`` is sent in chunks, as an archive.
+    ``path`` includes the query. ``body`` is a tar archive, sent with chunked encoding.
     """
-    async with _connected(socket_path) as stream:
+    async with _connect(socket_path) as stream:
         connection = h11.Connection(h11.CLIENT)
         framing = [("Transfer-Encoding", "chunked"), ("Content-Type", "application/x-tar")]
         length = framing if body is not None else [("Content-Length", "0")]
@@ -79,35 +79,35 @@ async def open_answer(
                 connection.send(h11.Request(method=method, target=prefix + path, headers=head)) or b""
             )
             if body is not None:
-                async for piece in body:
-                    await stream.send_all(connection.send(h11.Data(data=piece)) or b"")
+                async for chunk in body:
+                    await stream.send_all(connection.send(h11.Data(data=chunk)) or b"")
             await stream.send_all(connection.send(h11.EndOfMessage()) or b"")
         except trio.BrokenResourceError:
-            pass  # Podman has answered before everything was sent, and the answer says why
+            pass  # Podman responded before the upload finished, and the response has the reason
         while not isinstance(event := await next_event(connection, stream), h11.Response):
             if isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):
-                raise RuntimeUnavailable(f"podman gave no answer to {method} {path.partition('?')[0]}")
+                raise RuntimeUnavailable(f"podman did not respond to {method} {path.partition('?')[0]}")
 
-        async def pieces() -> AsyncIterator[bytes]:
+        async def chunks() -> AsyncIterator[bytes]:
             while isinstance(more := await next_event(connection, stream), h11.Data):
                 yield bytes(more.data)
 
-        yield event.status_code, pieces()
+        yield event.status_code, chunks()
 
 
 async def ping(socket_path: str) -> None:
-    """Raise RuntimeUnavailable unless the service answers. Podman takes no lock and reads no file for this call."""
+    """Raise RuntimeUnavailable unless the service responds. Podman needs no lock and no file for this call."""
     try:
         with trio.fail_after(limits.PODMAN_CALL_SECONDS):
             status, _ = await request(socket_path, "GET", "/_ping")
     except trio.TooSlowError as error:
         raise RuntimeTooSlow(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for a ping") from error
     if status != 200:
-        raise RuntimeUnavailable(f"podman answers its ping with {status}")
+        raise RuntimeUnavailable(f"podman responded to a ping with status {status}")
 
 
 def poll_pauses() -> Iterator[float]:
-    """Yield growing pauses between polls, so that waiting for a busy Podman does not add to its load."""
+    """Yield increasing poll intervals, so that waiting for a busy Podman does not add to its load."""
     seconds = _FIRST_POLL_SECONDS
     while True:
         yield seconds
@@ -126,7 +126,7 @@ def error_message(data: bytes) -> str:
 async def open_request(
     socket_path: str, method: str, path: str, query: Mapping[str, str], body: Any, *, upgrade: bool
 ) -> AsyncIterator[tuple[h11.Connection, trio.SocketStream]]:
-    async with _connected(socket_path) as stream:
+    async with _connect(socket_path) as stream:
         connection = h11.Connection(h11.CLIENT)
         data = msgspec.json.encode(body) if body is not None else b""
         headers = [("Host", "podman"), ("Content-Type", "application/json"), ("Content-Length", str(len(data)))]
@@ -142,11 +142,11 @@ async def open_request(
 
 
 @contextlib.asynccontextmanager
-async def _connected(socket_path: str) -> AsyncIterator[trio.SocketStream]:
+async def _connect(socket_path: str) -> AsyncIterator[trio.SocketStream]:
     try:
         stream = await trio.open_unix_socket(socket_path)
     except OSError as error:
-        raise RuntimeUnavailable(f"podman does not answer at {socket_path}: {error}") from error
+        raise RuntimeUnavailable(f"podman is not responding at {socket_path}: {error}") from error
     async with stream:
         yield stream
 
@@ -156,18 +156,18 @@ async def next_event(connection: h11.Connection, stream: trio.SocketStream) -> A
         while (event := connection.next_event()) is h11.NEED_DATA:
             connection.receive_data(await stream.receive_some(READ_BYTES))
     except (h11.RemoteProtocolError, trio.BrokenResourceError) as error:
-        raise RuntimeUnavailable(f"podman broke off its answer: {error}") from error
+        raise RuntimeUnavailable(f"podman's response was interrupted: {error}") from error
     return event
 
 
 class PodmanClient:
-    """Make plain calls to Podman's service."""
+    """Makes non-streaming calls to Podman's service."""
 
     def __init__(self, socket_path: str) -> None:
         self._socket_path = socket_path
         self._api = APIClient(base_url=f"unix://{socket_path}", version=API_PREFIX.split("/")[1].removeprefix("v"))
         calls = max(2, min(limits.PODMAN_CALLS_AT_ONCE, 2 * (os.cpu_count() or 1)))
-        self._turns = trio.Semaphore(calls)
+        self._slots = trio.Semaphore(calls)
         self._threads = trio.CapacityLimiter(calls)
 
     async def call(
@@ -178,31 +178,31 @@ class PodmanClient:
         body: Any = None,
         content_type: str = "application/json",
     ) -> Any:
-        """Return an answer with a status below 400.
+        """Make a call and return the response, whose status is below 400.
 
-        The deadline starts when it is the call's turn, so that a long queue does not make calls fail halfway. A thread
-        whose caller was cancelled still counts until its own timeout.
+        The deadline starts when the call leaves the queue, so that a long queue does not make calls fail halfway. A
+        thread whose caller was cancelled occupies its slot until its own timeout.
 
-        Raise ContainerNotFound (404, whatever was not found), RuntimeFailed or RuntimeUnavailable.
+        Raises ContainerNotFound for any 404, RuntimeFailed or RuntimeUnavailable.
         """
         data = body if isinstance(body, bytes) or body is None else msgspec.json.encode(body)
         verb = getattr(self._api, method.lower())
         options: dict[str, Any] = {"params": query or {}, "headers": {"Content-Type": content_type}}
         if data is not None:
             options["data"] = data
-        # The thread's own timeout comes later than ours, so that a slow answer is never mistaken for a refusal.
+        # The thread's timeout is longer than ours, so that a slow response is never mistaken for a connection failure.
         send = functools.partial(verb, path, timeout=limits.PODMAN_CALL_SECONDS + _THREAD_EXTRA_SECONDS, **options)
         try:
             with trio.fail_after(limits.PODMAN_QUEUE_SECONDS) as scope:
-                async with self._turns:
+                async with self._slots:
                     scope.deadline = trio.current_time() + limits.PODMAN_CALL_SECONDS
-                    answer = await trio.to_thread.run_sync(send, abandon_on_cancel=True, limiter=self._threads)
+                    response = await trio.to_thread.run_sync(send, abandon_on_cancel=True, limiter=self._threads)
         except (requests.RequestException, APIError, OSError) as error:
-            raise RuntimeUnavailable(f"podman does not answer at {self._socket_path}: {error}") from error
+            raise RuntimeUnavailable(f"podman is not responding at {self._socket_path}: {error}") from error
         except trio.TooSlowError as error:
             raise RuntimeTooSlow(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for {path}") from error
-        if answer.status_code == 404:
-            raise ContainerNotFound(error_message(answer.content))
-        if answer.status_code >= 400:
-            raise RuntimeFailed(error_message(answer.content))
-        return answer
+        if response.status_code == 404:
+            raise ContainerNotFound(error_message(response.content))
+        if response.status_code >= 400:
+            raise RuntimeFailed(error_message(response.content))
+        return response

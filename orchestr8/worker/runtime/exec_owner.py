@@ -1,8 +1,8 @@
-"""Start and clean up an exec session in a task that outlives the session's caller.
+"""Starts and cleans up an exec session in a task that outlives the session's caller.
 
-A caller can be cancelled at any moment, but Podman cannot. If the connection closes before Podman has answered the
-start request, Podman never reaps that session's conmon, which then stays a zombie. Podman also does not end a command
-whose client has left.
+A caller can be cancelled at any moment, but Podman cannot. If the connection closes before Podman has responded to the
+start request, Podman never reaps that session's conmon, which stays a zombie. Podman also does not kill a command whose
+client has disconnected.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from orchestr8.worker.runtime.base import ExecSpec, RuntimeUnavailable
 from orchestr8.worker.runtime.processes import end_exec_monitor
 from orchestr8.worker.runtime.sessions import PodmanExec, create_exec, start_exec
 
-_WAIT_SECONDS = 5  # how long a caller, or a worker that stops, waits for the cleanup
-_CLEANUP_SECONDS = 2 * limits.PODMAN_CALL_SECONDS  # for the rest of the start, and for the kill
+_WAIT_SECONDS = 5  # how long a caller, or a stopping worker, waits for the cleanup
+_CLEANUP_SECONDS = 2 * limits.PODMAN_CALL_SECONDS  # time to finish the start and then kill the command
 
 
 @contextlib.asynccontextmanager
 async def open_exec(
     socket_path: str, container_id: str, spec: ExecSpec, nursery: trio.Nursery
 ) -> AsyncIterator[PodmanExec]:
-    """Run the command for the length of the context. A slow cleanup continues in ``nursery``.
+    """Run the command for the duration of the context. A slow cleanup continues in ``nursery``.
 
-    Raise ContainerNotFound, or RuntimeFailed if the container does not run or has no such command.
+    Raises ContainerNotFound, or RuntimeFailed if the container is not running or has no such command.
     """
     owner = _ExecOwner(socket_path, await create_exec(socket_path, container_id, spec), spec.tty)
     nursery.start_soon(owner.run)
@@ -40,7 +40,7 @@ async def open_exec(
 
 
 class _ExecOwner:
-    """Owns the connection of one session from its start until its command and its monitor have ended."""
+    """Owns a session's connection from its start until its command and monitor have exited."""
 
     def __init__(self, socket_path: str, session_id: str, tty: bool) -> None:
         self._socket_path = socket_path
@@ -74,7 +74,7 @@ class _ExecOwner:
 
     async def _run_shielded(self) -> None:
         with self._scope:
-            with contextlib.suppress(Orchestr8Error):  # the container or the service has gone
+            with contextlib.suppress(Orchestr8Error):  # the container or the service is gone
                 await self._run_session()
             await trio.to_thread.run_sync(end_exec_monitor, self._session_id)
         self._started.set()
@@ -91,5 +91,5 @@ class _ExecOwner:
             self._started.set()
             await self._released.wait()
             was_running = await session.kill()
-        if was_running:  # The connection is closed first, because Podman may be blocked on output that is not read.
+        if was_running:  # Wait only after closing the connection: Podman may be blocked on unread output.
             await session.exit_code()

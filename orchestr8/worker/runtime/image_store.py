@@ -1,6 +1,6 @@
-"""Define how to find and pull container images (``Runtime.images``).
+"""The interface for finding and pulling container images (``Runtime.images``).
 
-References are complete (registry, repository, tag or digest): nothing here searches registries for a short name.
+References are fully qualified (registry, repository, tag or digest); short names are never searched for.
 """
 
 from __future__ import annotations
@@ -14,18 +14,17 @@ from orchestr8.errors import Orchestr8Error
 
 
 class ImagePullFailed(Orchestr8Error):
-    """The registry or the image is at fault. ``message`` says which and how."""
+    """Raised when a pull fails because of the registry or the image. ``message`` gives the details."""
 
     code = "ImagePullFailed"
 
 
 class Image(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe an image on the node.
+    """An image on the node.
 
-    ``user`` is the user of its processes unless a container says otherwise, or empty for root. ``variables`` are
-    the names of its environment variables. Only ``find`` sets these two.
-    ``digest`` is that of the manifest with which the image came. ``used`` tells whether any container is made of it;
-    only lists set it.
+    ``user`` is its default user, or "" for root, and ``variables`` holds the names of its environment variables; only
+    ``find`` sets these two. ``digest`` is that of the manifest that it was pulled with. ``used`` is whether any
+    container uses it; only ``list`` sets it.
     """
 
     id: str
@@ -38,7 +37,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PullCredentials(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold a registry's credentials in memory for the length of a pull."""
+    """Registry credentials, kept in memory for the duration of a pull."""
 
     username: str = ""
     password: str = ""
@@ -49,20 +48,14 @@ class PullCredentials(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RegistryTrust(msgspec.Struct, frozen=True, kw_only=True):
-    """Say which registries to trust.
-
-    ``authorities`` holds certificates (PEM) by registry host. ``insecure`` registries need none.
-    """
+    """The registries to trust. ``authorities`` holds CA certificates (PEM) by host; ``insecure`` ones need none."""
 
     authorities: Mapping[str, str] = {}
     insecure: tuple[str, ...] = ()
 
 
 class PullProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """Tell how far a pull is.
-
-    Bytes count only layers whose size is known. While it is ``downloading``, more data has yet to come.
-    """
+    """The progress of a pull. Byte counts cover only layers of known size. ``downloading`` means more is to come."""
 
     layers_done: int = 0
     layers: int = 0
@@ -81,10 +74,7 @@ class PullProgress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DiskUse(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe the file system that holds the images.
-
-    ``used_bytes`` includes all space that ordinary programs cannot have.
-    """
+    """Usage of the image file system. ``used_bytes`` includes space that is reserved for root."""
 
     used_bytes: int
     capacity_bytes: int
@@ -97,42 +87,45 @@ class ImageStore(Protocol):
     async def find(self, reference: str) -> Image | None: ...
 
     async def pull(
-        self, reference: str, *, login: PullCredentials | None = None, tell: OnPullProgress = lambda progress: None
+        self,
+        reference: str,
+        *,
+        login: PullCredentials | None = None,
+        on_progress: OnPullProgress = lambda progress: None,
     ) -> Image:
-        """Pull the image, and ask the registry even if the image is here. Raise ImagePullFailed.
+        """Pull the image, contacting the registry even if the image is present. Raises ImagePullFailed.
 
-        This takes as long as the caller's scope lasts; ending the scope ends the download.
+        There is no timeout; cancelling the call aborts the download.
         """
         ...
 
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
-        """Return the digest that the registry has for this tag now, and pull nothing. Raise ImagePullFailed."""
+        """Return the tag's current digest in the registry, without pulling. Raises ImagePullFailed."""
         ...
 
     async def tag(self, reference: str, name: str, tag: str) -> None:
-        """Give an image that is here another name. An image that has this name loses it."""
+        """Add a name to a local image, taking it from any image that has it."""
         ...
 
     async def remove(self, reference: str) -> bool:
-        """Remove the name, and with its last name the image. Return False if a container is made of the image, which
-        then stays.
+        """Remove a name, and the image if that was its last. Return False if a container uses the image.
 
-        Do nothing if there is no image of this name.
+        An unknown name is ignored.
         """
         ...
 
     async def list(self) -> list[Image]: ...
 
     async def load(self, archive: AsyncIterable[bytes]) -> None:
-        """Add the image of an archive (OCI layout or docker-archive, uncompressed tar). Raise ImagePullFailed."""
+        """Load an image from an uncompressed OCI layout or docker-archive tar. Raises ImagePullFailed."""
         ...
 
     async def trust(self, registries: RegistryTrust) -> None:
-        """Replace what was set before, also by an earlier process."""
+        """Replace the registry trust settings, including those of an earlier process."""
         ...
 
-    async def folder(self) -> str:
-        """Return the folder with the images and the containers' own files, or "" if there is none."""
+    async def directory(self) -> str:
+        """Return the directory that holds images and container layers, or "" if there is none."""
         ...
 
     async def disk(self) -> DiskUse: ...

@@ -1,9 +1,9 @@
-"""Keep the logs of containers where the kubelet has them, so that log collectors find them. All of this blocks.
+"""Stores container logs in the same locations as the kubelet, so that log collectors find them. Blocking.
 
 conmon writes ``/var/log/pods/NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log``, and
-``/var/log/containers/POD_NAMESPACE_CONTAINER-ID.log`` links to it. The files themselves are there, not links into
-Podman's storage, because collectors mount nothing but /var/log. Podman does not remove them. A marker in each pod's
-folder tells ours from those of a kubelet on the same host. Source: Kubernetes, "Logging Architecture".
+``/var/log/containers/POD_NAMESPACE_CONTAINER-ID.log`` links to it. These are real files rather than links into Podman's
+storage, because collectors mount only /var/log. Podman does not remove them. A marker file distinguishes our pod
+directories from those of a kubelet on the same host. Source: Kubernetes, "Logging Architecture".
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from pathlib import Path
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
 
 _MARKER = ".orchestr8"
-_NAME_CHARS = 255  # of a file; a pod's name is cut where it would not fit
+_NAME_CHARS = 255  # maximum file name length; pod names are truncated to fit
 
 
-class LogFolders:
-    """Make and remove the folders and links below ``root``."""
+class LogDirectories:
+    """Creates and removes the log directories and symlinks under ``root``."""
 
     def __init__(self, root: Path = Path("/var/log")) -> None:
         self._pods = root / "pods"
         self._links = root / "containers"
 
     def prepare(self, sandbox: Sandbox, spec: ContainerSpec) -> Path:
-        """Make the container's folder, and return the path of its log. Raise OSError."""
+        """Create the container's log directory and return the path of its log. Raises OSError."""
         before, after = f"{sandbox.labels[LABEL_POD_NAMESPACE]}_", f"_{sandbox.pod_uid}"
         pod = self._pods / f"{before}{_pod_name(sandbox, before + after)}{after}"
         pod.mkdir(parents=True, exist_ok=True)
@@ -36,43 +36,43 @@ class LogFolders:
         return pod / spec.name / f"{spec.attempt}.log"
 
     def link(self, sandbox: Sandbox, log: Path, container_id: str) -> None:
-        """Give the log its name in ``containers``. Raise OSError."""
+        """Create the log's symlink in ``containers``. Raises OSError."""
         after = f"_{sandbox.labels[LABEL_POD_NAMESPACE]}_{log.parent.name}-{container_id}.log"
         self._links.mkdir(exist_ok=True)
         (self._links / f"{_pod_name(sandbox, after)}{after}").symlink_to(log)
 
     def pod_uids(self) -> set[str]:
-        """Return the pods that have a folder of ours."""
-        return {_uid(folder) for folder in self._own_folders()}
+        """Return the uids of the pods that have one of our directories."""
+        return {_uid(directory) for directory in self._own_directories()}
 
     def remove_container(self, container_id: str) -> None:
-        """Remove a container's link, its log and the files that were put aside. What cannot be removed stays."""
-        for link, log in self._linked(f"*-{container_id}.log"):
+        """Remove a container's symlink, log and rotated files, ignoring errors."""
+        for link, log in self._find_links(f"*-{container_id}.log"):
             with contextlib.suppress(OSError):
                 for file in (*log.parent.glob(f"{log.name}*"), link):
                     file.unlink(missing_ok=True)
 
     def remove_pods(self, uids: Collection[str]) -> None:
-        """Remove the folders and links of these pods. What cannot be removed stays."""
-        folders = {folder for folder in self._own_folders() if _uid(folder) in uids}
-        for link, log in self._linked("*.log") if folders else ():
-            if log.parent.parent in folders:
+        """Remove the directories and symlinks of these pods, ignoring errors."""
+        directories = {directory for directory in self._own_directories() if _uid(directory) in uids}
+        for link, log in self._find_links("*.log") if directories else ():
+            if log.parent.parent in directories:
                 with contextlib.suppress(OSError):
                     link.unlink()
-        for folder in folders:
-            shutil.rmtree(folder, ignore_errors=True)
+        for directory in directories:
+            shutil.rmtree(directory, ignore_errors=True)
 
-    def _own_folders(self) -> list[Path]:
+    def _own_directories(self) -> list[Path]:
         try:
-            return [folder for folder in self._pods.iterdir() if (folder / _MARKER).exists()]
+            return [directory for directory in self._pods.iterdir() if (directory / _MARKER).exists()]
         except OSError:
             return []
 
-    def _linked(self, pattern: str) -> list[tuple[Path, Path]]:
-        """Return the links of this pattern that lead into ``pods``, each with its log."""
+    def _find_links(self, pattern: str) -> list[tuple[Path, Path]]:
+        """Return (symlink, target) for the matching symlinks that point into ``pods``."""
         pairs = []
         for link in self._links.glob(pattern):
-            with contextlib.suppress(OSError):  # it is no link, or has just been removed
+            with contextlib.suppress(OSError):  # not a symlink, or just removed
                 pairs.append((link, link.readlink()))
         return [(link, log) for link, log in pairs if log.is_relative_to(self._pods)]
 
@@ -81,5 +81,5 @@ def _pod_name(sandbox: Sandbox, rest_of_name: str) -> str:
     return sandbox.labels[LABEL_POD_NAME][: _NAME_CHARS - len(rest_of_name)]
 
 
-def _uid(folder: Path) -> str:
-    return folder.name.rpartition("_")[2]
+def _uid(directory: Path) -> str:
+    return directory.name.rpartition("_")[2]

@@ -1,13 +1,13 @@
-"""Read and rotate the log files that conmon writes (format ``k8s-file``), without asking Podman.
+"""Reads and rotates the log files that conmon writes (``k8s-file`` format), without involving Podman.
 
-A line is ``TIME STREAM F|P TEXT``. ``P`` marks a piece whose line continues in the next entry of the same stream. A log
-consists of the file that conmon writes and of those that were put aside. A reader takes them in order, and a follower
-moves to the next file when conmon does.
+An entry is ``TIME STREAM F|P TEXT``, where ``P`` marks a partial line that continues in the stream's next entry. A log
+consists of the current file and the rotated files. A reader goes through them in order, and a follower switches files
+when conmon does.
 
-When the file reaches its size limit, conmon starts a new one and renames it over the old one. So a container that
-writes a lot never fills the disk, even when nobody looks. A second link, ``.held``, keeps the file that conmon has
-replaced. ``rotate_log`` notices that the two differ, puts the held file aside (``.1`` is the newest) and links the new
-one. Log lines are lost only if a container fills several files between two looks.
+When the file reaches its size limit, conmon renames a new file over it, so a container never fills the disk even if the
+worker is not running. A hard link, ``.held``, keeps the replaced file alive. ``rotate_log`` notices that the two
+differ, renames the held file to ``.1`` (the newest rotated file) and links the new one. Lines are lost only if a
+container fills several files between two checks.
 """
 
 from __future__ import annotations
@@ -25,21 +25,21 @@ from orchestr8.worker.runtime.translate import parse_time
 
 
 async def rotate_logs(logs: Iterable[str], files: int) -> int:
-    """Rotate these logs, and return how many were full.
+    """Rotate the logs that are full, and return how many there were.
 
-    Whether one has to be is looked up here: the kernel has open files in memory, and a thread would cost more.
+    The check runs in the event loop: the inodes of open files are cached, so a thread would cost more.
     """
     await trio.lowlevel.checkpoint_if_cancelled()
-    due = [log for log in map(Path, logs) if inode(log) != inode(_held(log))]
+    due = [log for log in map(Path, logs) if inode(log) != inode(_held_path(log))]
     return await trio.to_thread.run_sync(lambda: sum(rotate_log(log, files) for log in due)) if due else 0
 
 
 def rotate_log(log: Path, files: int) -> bool:
-    """Put the replaced file aside, and return whether there was one.
+    """Rotate the file that conmon has replaced, and return whether there was one.
 
-    ``files`` are kept in all, including the one that conmon writes.
+    ``files`` is the total number to keep, including the current file.
     """
-    held = _held(log)
+    held = _held_path(log)
     current_inode, held_inode = inode(log), inode(held)
     if current_inode is None or current_inode == held_inode:
         return False
@@ -47,22 +47,21 @@ def rotate_log(log: Path, files: int) -> bool:
         for number in range(files - 1, 0, -1):
             with contextlib.suppress(FileNotFoundError):
                 if number == files - 1:
-                    _aside(log, number).unlink()
+                    _rotated_path(log, number).unlink()
                 else:
-                    _aside(log, number).rename(_aside(log, number + 1))
-        held.rename(_aside(log, 1))
-    with contextlib.suppress(
-        FileNotFoundError, FileExistsError
-    ):  # conmon is just replacing the file: the next call links it
+                    _rotated_path(log, number).rename(_rotated_path(log, number + 1))
+        held.rename(_rotated_path(log, 1))
+    # If conmon is replacing the file right now, the next call links it.
+    with contextlib.suppress(FileNotFoundError, FileExistsError):
         os.link(log, held)
     return held_inode is not None
 
 
 def log_file_chain(log: Path) -> list[Path]:
-    """Return the files that exist, the oldest first."""
-    aside = sorted(log.parent.glob(f"{log.name}.[0-9]*"), key=lambda file: -int(file.name.rpartition(".")[2]))
-    held = [_held(log)] if inode(_held(log)) not in (None, inode(log)) else []
-    return [*aside, *held, log]
+    """Return the log's existing files, oldest first."""
+    rotated = sorted(log.parent.glob(f"{log.name}.[0-9]*"), key=lambda file: -int(file.name.rpartition(".")[2]))
+    held = [_held_path(log)] if inode(_held_path(log)) not in (None, inode(log)) else []
+    return [*rotated, *held, log]
 
 
 def written_at(file: Path) -> int:
@@ -73,11 +72,11 @@ def written_at(file: Path) -> int:
         return 0
 
 
-def _held(log: Path) -> Path:
+def _held_path(log: Path) -> Path:
     return log.with_name(f"{log.name}.held")
 
 
-def _aside(log: Path, number: int) -> Path:
+def _rotated_path(log: Path, number: int) -> Path:
     return log.with_name(f"{log.name}.{number}")
 
 
@@ -91,17 +90,14 @@ def inode(file: Path) -> int | None:
 # -- reading --------------------------------------------------------------------------------------------
 
 _READ_BYTES = 64 * 1024
-_FOLLOW_POLL_SECONDS = 0.03  # shorter, because a person watches the output
-_ENTRY_BYTES_MAX = 64 * 1024  # conmon cuts lines at 8 KiB; anything longer is not one of its entries
+_FOLLOW_POLL_SECONDS = 0.03  # short, because the output is interactive
+_ENTRY_BYTES_MAX = 64 * 1024  # conmon splits lines at 8 KiB, so anything longer is not a valid entry
 
 
 async def read_log(
-    path: str, options: LogOptions, wait_ended: Callable[[], Awaitable[None]]
+    path: str, options: LogOptions, wait_for_exit: Callable[[], Awaitable[None]]
 ) -> AsyncGenerator[bytes, None]:
-    """Yield pieces of whole entries.
-
-    ``wait_ended`` returns once nothing more will be written, and is used when following.
-    """
+    """Yield chunks of whole entries. When following, ``wait_for_exit`` returns once nothing more will be written."""
     formatter = Formatter(options)
     ended, marks_end = not options.follow, options.marks_end
     tail = _Tail(Path(path), follow=options.follow, since=options.since)
@@ -110,8 +106,8 @@ async def read_log(
         while True:
             data = await trio.to_thread.run_sync(tail.read)
             if data:
-                if piece := formatter.feed(data):
-                    yield piece
+                if chunk := formatter.feed(data):
+                    yield chunk
                 if formatter.full:
                     return
             elif ended:
@@ -121,7 +117,7 @@ async def read_log(
                 yield b""
             else:
                 with trio.move_on_after(options.poll_seconds):
-                    await wait_ended()
+                    await wait_for_exit()
                     ended = True
     finally:
         tail.close()
@@ -129,19 +125,21 @@ async def read_log(
 
 @contextlib.asynccontextmanager
 async def follow_output(
-    path: str, wait_ended: Callable[[], Awaitable[None]]
+    path: str, wait_for_exit: Callable[[], Awaitable[None]]
 ) -> AsyncIterator[AsyncGenerator[tuple[str, bytes], None]]:
-    """Yield what is written from now on, as (``stdout`` or ``stderr``, data), until ``wait_ended`` returns."""
+    """Yield what is written from now on, as (``stdout`` or ``stderr``, data), until ``wait_for_exit`` returns."""
     tail = _Tail(Path(path), follow=True, since=None)
     await trio.to_thread.run_sync(tail.open, 0)
     try:
-        async with contextlib.aclosing(_labelled(tail, wait_ended)) as pieces:
-            yield pieces
+        async with contextlib.aclosing(_read_labelled(tail, wait_for_exit)) as chunks:
+            yield chunks
     finally:
         tail.close()
 
 
-async def _labelled(tail: _Tail, wait_ended: Callable[[], Awaitable[None]]) -> AsyncGenerator[tuple[str, bytes], None]:
+async def _read_labelled(
+    tail: _Tail, wait_for_exit: Callable[[], Awaitable[None]]
+) -> AsyncGenerator[tuple[str, bytes], None]:
     rest, ended = b"", False
     while True:
         data = await trio.to_thread.run_sync(tail.read)
@@ -157,12 +155,12 @@ async def _labelled(tail: _Tail, wait_ended: Callable[[], Awaitable[None]]) -> A
             return
         else:
             with trio.move_on_after(_FOLLOW_POLL_SECONDS):
-                await wait_ended()
+                await wait_for_exit()
                 ended = True
 
 
 class Formatter:
-    """Turn entries of conmon into lines for the reader. Filter them by time and count them against ``limit_bytes``."""
+    """Converts conmon entries to log lines, applying the time filter and ``limit_bytes``."""
 
     def __init__(self, options: LogOptions) -> None:
         self._options = options
@@ -192,13 +190,13 @@ class Formatter:
         text = parts[3] if len(parts) == 4 else b""
         starts_line = not self._continues.get(stream, False)
         self._continues[stream] = mark == b"P"
-        if self._options.since is not None and _before(stamp, self._options.since):
+        if self._options.since is not None and _is_before(stamp, self._options.since):
             return b""
         prefix = stamp + b" " if self._options.timestamps and starts_line else b""
         return prefix + text + (b"" if mark == b"P" else b"\n")
 
 
-def _before(stamp: bytes, since: dt.datetime) -> bool:
+def _is_before(stamp: bytes, since: dt.datetime) -> bool:
     try:
         moment = parse_time(stamp.decode())
     except ValueError:
@@ -207,20 +205,20 @@ def _before(stamp: bytes, since: dt.datetime) -> bool:
 
 
 class _Tail:
-    """Hold the open files of one log. All methods but ``close`` may block and must run in a thread.
+    """The open files of one log. All methods except ``close`` may block and must run in a thread.
 
-    The files that exist at the start are held open, so that a rotation takes nothing away.
+    All existing files are opened at the start, so that a rotation cannot remove unread data.
     """
 
     def __init__(self, path: Path, *, follow: bool, since: dt.datetime | None) -> None:
         self._path = path
         self._follow = follow
         self._since_seconds = since.timestamp() if since is not None else 0.0
-        self._open: list[int] = []  # the oldest file first, which is the one being read
+        self._open: list[int] = []  # oldest first; the first is being read
         self._end = -1  # the size of the last file when it was opened, unless following
 
     def open(self, tail_lines: int | None, tail_bytes: int | None = None) -> None:
-        self._take(log_file_chain(self._path))
+        self._open_files(log_file_chain(self._path))
         while len(self._open) > 1 and os.fstat(self._open[0]).st_mtime < self._since_seconds:
             os.close(self._open.pop(0))
         if not self._follow and self._open:
@@ -238,11 +236,11 @@ class _Tail:
             if data:
                 return data
             if len(self._open) == 1:
-                if not self._follow or not self._replaced():
+                if not self._follow or not self._is_replaced():
                     return b""
-                if data := self._read_one():  # written between the last read and the change of files
+                if data := self._read_one():  # written between the last read and the file switch
                     return data
-                self._take(self._successors())
+                self._open_files(self._successors())
             os.close(self._open.pop(0))
         return b""
 
@@ -256,7 +254,7 @@ class _Tail:
             count = min(count, self._end - os.lseek(descriptor, 0, os.SEEK_CUR))
         return os.read(descriptor, count) if count > 0 else b""
 
-    def _take(self, files: Iterable[Path]) -> None:
+    def _open_files(self, files: Iterable[Path]) -> None:
         for file in files:
             try:
                 self._open.append(os.open(file, os.O_RDONLY | os.O_CLOEXEC))
@@ -264,8 +262,7 @@ class _Tail:
                 continue  # just rotated away
 
     def _seek(self, wanted: int, find: Callable[[int, int], tuple[int, int]]) -> None:
-        """Move to the last lines or bytes: keep only the files open that hold them, and start the first file at the
-        right line."""
+        """Seek to the last lines or bytes, closing the files that come entirely before them."""
         missing, first = wanted, len(self._open) - 1
         for index in range(len(self._open) - 1, -1, -1):
             offset, count = find(self._open[index], missing)
@@ -277,18 +274,15 @@ class _Tail:
             os.close(descriptor)
         self._open = self._open[first:]
 
-    def _replaced(self) -> bool:
-        """Tell whether conmon writes another file by now."""
+    def _is_replaced(self) -> bool:
+        """Return whether conmon has switched to a new file."""
         try:
             return self._path.stat().st_ino != os.fstat(self._open[0]).st_ino
         except FileNotFoundError:
             return False
 
     def _successors(self) -> list[Path]:
-        """Return the files after the one being read.
-
-        If that one is gone, return those that were written to after it.
-        """
+        """Return the files after the one being read or, if that one is gone, the files modified after it."""
         current, files = os.fstat(self._open[0]), log_file_chain(self._path)
         inodes = [inode(file) for file in files]
         if current.st_ino in inodes:
@@ -297,8 +291,7 @@ class _Tail:
 
 
 def _tail_bytes_offset(descriptor: int, tail_bytes: int) -> tuple[int, int]:
-    """Return where the first whole entry among the last ``tail_bytes`` of a file starts, and how many of these bytes
-    the file has."""
+    """Return the offset of the first whole entry in a file's last ``tail_bytes``, and how many bytes it covers."""
     size = os.fstat(descriptor).st_size
     if size <= tail_bytes:
         return 0, size
@@ -307,15 +300,14 @@ def _tail_bytes_offset(descriptor: int, tail_bytes: int) -> tuple[int, int]:
 
 
 def _tail_offset(descriptor: int, tail_lines: int) -> tuple[int, int]:
-    """Return where the last ``tail_lines`` lines of a file start, and how many there are. An entry marked ``P`` is not
-    a line of its own.
+    """Scan a file backwards and return the offset of its last ``tail_lines`` lines, and how many were found.
 
-    The file is read backwards.
+    A partial (``P``) entry does not count as a line.
     """
     start = os.fstat(descriptor).st_size
     if tail_lines <= 0:
         return start, 0
-    count, cut = 0, b""  # ``cut`` is the end of an entry that begins in the previous block
+    count, cut = 0, b""  # ``cut`` is the end of an entry that starts in the previous block
     while start > 0:
         step = min(_READ_BYTES, start)
         start -= step

@@ -1,10 +1,9 @@
-"""Manage the control groups of pods: one for all pods together, and one for each pod with pod-level resources.
+"""Manages pod cgroups: one for all pods together, and one for each pod with pod-level resources.
 
-The group of all pods does the job of the kubelet's ``kubepods``. It has another name, because a kubelet on the same
-host would kill the pods that it finds there and does not know. Podman 4.3 loses its own group for a pod in a reboot, so
-ours are only named as the parent of each container. Where systemd manages control groups they are slices; otherwise
-they are directories that we write ourselves. A reboot removes both kinds.
-Sources: Linux, cgroup-v2.rst and scheduler/sched-bwc.rst; systemd.resource-control(5).
+The cgroup for all pods corresponds to the kubelet's ``kubepods``. It has a different name because a kubelet on the same
+host would kill unknown pods in its own. Podman 4.3 loses its pod cgroups in a reboot, so ours are only given as each
+container's parent. They are slices where systemd manages cgroups, and plain directories otherwise; a reboot removes
+both kinds. Sources: Linux, cgroup-v2.rst and scheduler/sched-bwc.rst; systemd.resource-control(5).
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ from orchestr8.worker.runtime.client import PodmanClient
 from orchestr8.worker.runtime.isolation import CPU_PERIOD_MICROSECONDS, CPU_SHARES_MAX, ResourceLimits, cpu_weight
 
 _ALL_PODS = "o8pods"
-_SLICE_SETTINGS = Path("/run/systemd/system.control")  # where set-property keeps them
+_SLICE_SETTINGS = Path("/run/systemd/system.control")  # where set-property stores its settings
 _SYSTEMCTL_SECONDS = 120
 _DEFAULT_WEIGHT = 100
 
 
 class _Group(msgspec.Struct, frozen=True):
-    """A control group. ``path`` is relative to the root of a hierarchy."""
+    """A cgroup. ``path`` is relative to the root of a hierarchy."""
 
     path: str
 
@@ -49,34 +48,34 @@ class _Group(msgspec.Struct, frozen=True):
 
 
 class PodGroups:
-    """Names, limits and removes the groups."""
+    """Names, limits and removes pod cgroups."""
 
     def __init__(self, client: PodmanClient) -> None:
         self._client = client
         self._manager = ""
-        self._asking = trio.Lock()
+        self._manager_lock = trio.Lock()
 
     async def parent(self, pod_uid: str | None) -> str:
-        """Return the name of the pod's own group, or with None the name of the group of all pods."""
+        """Return the name of the pod's cgroup or, for None, of the cgroup for all pods."""
         return (await self._group(pod_uid)).name
 
     async def limit(self, pod_uid: str | None, limits: ResourceLimits) -> None:
-        """Create the group if it is missing, and set its limits. Raise RuntimeFailed."""
+        """Create the cgroup if needed and set its limits. Raises RuntimeFailed."""
         group = await self._group(pod_uid)
-        # All pods together never get less CPU time than the host's services, as they would on a small host.
+        # Never weight all pods together below the host's services, as would happen on a small host.
         weight = max(cpu_weight(limits.cpu_shares), _DEFAULT_WEIGHT if pod_uid is None else 1)
         try:
-            await trio.to_thread.run_sync(_limit, group, limits, weight)
+            await trio.to_thread.run_sync(_set_limits, group, limits, weight)
         except (OSError, subprocess.SubprocessError) as error:
-            raise RuntimeFailed(f"cannot set the limits of control group {group.name}: {error}") from error
+            raise RuntimeFailed(f"cannot set the limits of cgroup {group.name}: {error}") from error
 
     async def remove(self, pod_uid: str) -> None:
-        """Remove the group of a pod that has no containers left, if it has one."""
+        """Remove the cgroup, if any, of a pod that has no containers left."""
         groups = [group for systemd in (True, False) for group in _pod_groups(pod_uid, systemd=systemd)]
         await trio.to_thread.run_sync(_remove, groups)
 
     async def _group(self, pod_uid: str | None) -> _Group:
-        async with self._asking:  # the call is slow, so it is made only once
+        async with self._manager_lock:  # the call is slow, so it is made only once
             if not self._manager:
                 self._manager = (await self._client.call("GET", "/info")).json()["host"]["cgroupManager"]
         systemd = self._manager == "systemd"
@@ -88,7 +87,7 @@ class PodGroups:
 
 
 def remove_all() -> None:
-    """Remove the groups of all pods. Stopping a slice kills its processes, so no pod may be left."""
+    """Remove all pod cgroups. Stopping a slice kills its processes, so no pods may remain."""
     settings = _SLICE_SETTINGS.glob(f"{_ALL_PODS}-*.slice.d")
     groups = [_Group(f"{_ALL_PODS}.slice/{each.stem}") for each in settings]
     _remove([*groups, _all_pods(systemd=True), _all_pods(systemd=False)])
@@ -99,21 +98,21 @@ def _all_pods(*, systemd: bool) -> _Group:
 
 
 def _pod_groups(pod_uid: str, *, systemd: bool) -> tuple[_Group, _Group]:
-    """Return the pod's group, and the one that versions without a group of all pods gave it."""
+    """Return the pod's cgroup, and the one used by older versions that had no cgroup for all pods."""
     name = "pod" + re.sub(r"[^0-9A-Za-z]", "_", pod_uid)  # a dash would nest slices
     if systemd:
         return _Group(f"{_ALL_PODS}.slice/{_ALL_PODS}-{name}.slice"), _Group(f"machine.slice/machine-{name}.slice")
     return _Group(f"{_ALL_PODS}/{name}"), _Group(f"libpod_parent/{name}")
 
 
-def _limit(group: _Group, limits: ResourceLimits, weight: int) -> None:
-    """Set the limits. A group with a memory limit gets no swap, which would let it exceed the limit."""
+def _set_limits(group: _Group, limits: ResourceLimits, weight: int) -> None:
+    """Set the limits. Swap is disabled with a memory limit, because it would allow exceeding the limit."""
     memory, cpu = group.directory("memory"), group.directory("cpu")
     if limits.memory_bytes and (used := ControlGroup.at(memory).memory_used() or 0) > limits.memory_bytes:
         raise RuntimeFailed(f"{used} bytes of memory are in use, more than the new limit")
     quota, shares = limits.cpu_millis * CPU_PERIOD_MICROSECONDS // 1000, min(limits.cpu_shares, CPU_SHARES_MAX)
     if not is_unified():
-        _write_if_supported(memory / "memory.memsw.limit_in_bytes", -1)  # it may never be below the memory limit
+        _write_if_supported(memory / "memory.memsw.limit_in_bytes", -1)  # it must never be below the memory limit
         if quota:
             _lower_quotas_below(cpu, quota)
     if group.is_slice:
@@ -136,15 +135,15 @@ def _limit(group: _Group, limits: ResourceLimits, weight: int) -> None:
 
 
 def _enable_controllers(directory: Path) -> None:
-    """Make the limits available in a group of version 2, where each parent decides which controllers it passes on."""
+    """Enable the CPU and memory controllers for a v2 cgroup, which every ancestor must delegate."""
     for parent in reversed([each for each in directory.parents if each.is_relative_to(ROOT)]):
         _write(parent, {"cgroup.subtree_control": "+cpu +memory"})
 
 
 def _lower_quotas_below(directory: Path, quota: int) -> None:
-    """Lower the containers' quotas first: version 1 refuses a quota below that of a group inside."""
+    """Lower the containers' quotas first, because cgroup v1 rejects a quota below that of a child."""
     for below in _deepest_first(directory)[:-1]:
-        with contextlib.suppress(OSError):  # its container has just ended
+        with contextlib.suppress(OSError):  # its container has just exited
             if int((below / "cpu.cfs_quota_us").read_text()) > quota:
                 (below / "cpu.cfs_quota_us").write_text(str(quota))
 
@@ -170,7 +169,7 @@ def _remove(groups: list[_Group]) -> None:
             with contextlib.suppress(OSError, subprocess.SubprocessError):  # an empty group does no harm
                 _systemctl("stop", group.name)
                 shutil.rmtree(settings)
-        # Also for a slice: systemd leaves some hierarchies of version 1 alone.
+        # Needed for slices too, because systemd does not manage all cgroup v1 hierarchies.
         for directory in (each for hierarchy in hierarchies for each in _deepest_first(hierarchy / group.path)):
             with contextlib.suppress(OSError):
                 directory.rmdir()

@@ -1,9 +1,7 @@
-"""Implement the container runtime on Podman 4.3 to 5.4, over libpod's socket.
+"""The container runtime implementation for Podman 4.3 to 5.4, using the libpod socket.
 
-Plain calls go through podman's own client in threads, a few at once, each with the caller's deadline. Calls that stream
-or must be cancelled speak HTTP in client.py. podman_containers.py finds out the state of each container, logs.py reads
-the logs from their files, and podman_repair.py removes what an interrupted Podman has left. No call ever names a
-container that is not ours.
+client.py makes the API calls. podman_containers.py determines the state of each container, logs.py reads the log files,
+and podman_repair.py cleans up after an interrupted Podman. No call ever refers to a container that is not ours.
 """
 
 from __future__ import annotations
@@ -44,7 +42,7 @@ from orchestr8.worker.runtime.isolation import (
     memory_used,
     process_limits,
 )
-from orchestr8.worker.runtime.log_folders import LogFolders
+from orchestr8.worker.runtime.log_folders import LogDirectories
 from orchestr8.worker.runtime.logs import read_log, rotate_logs
 from orchestr8.worker.runtime.pod_groups import PodGroups
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
@@ -57,32 +55,31 @@ from orchestr8.worker.runtime.sessions import open_attachment
 
 _EVENTS_BUFFER = 1024
 _REMOVE_TRIES = 3
-_SIGKILL_ANSWER_SECONDS = 10
+_SIGKILL_WAIT_SECONDS = 10
 
 
 @contextlib.asynccontextmanager
 async def open_podman(
-    socket_path: str, *, foreign: bool = False, patience_seconds: float = START_SECONDS
+    socket_path: str, *, foreign: bool = False, wait_seconds: float = START_SECONDS
 ) -> AsyncIterator[PodmanRuntime]:
-    """Use the service at ``socket_path``, or start one there unless it is ``foreign``. Containers stay when the context
-    ends.
+    """Use the service at ``socket_path``, starting one unless it is ``foreign``. Containers outlive the context.
 
-    After ``patience_seconds`` without an answer, continue: calls fail until there is one.
+    If it does not respond within ``wait_seconds``, continue anyway; calls fail until it does.
     """
-    service = open_service(socket_path, foreign=foreign, patience_seconds=patience_seconds)
-    async with service as answers, trio.open_nursery() as nursery:
+    service = open_service(socket_path, foreign=foreign, wait_seconds=wait_seconds)
+    async with service as is_up, trio.open_nursery() as nursery:
         runtime = PodmanRuntime(socket_path, nursery)
         nursery.start_soon(runtime.apparmor.ensure_loaded)
-        if answers:
-            with trio.move_on_after(patience_seconds):
+        if is_up:
+            with trio.move_on_after(wait_seconds):
                 await runtime.try_to_prepare()
         yield runtime
         nursery.cancel_scope.cancel()
 
 
 @contextlib.contextmanager
-def _without_collectors() -> Iterator[None]:
-    """Go on if /var/log cannot be written: the container runs all the same, and the API serves its log."""
+def _ignore_log_directory_errors() -> Iterator[None]:
+    """Continue if /var/log is not writable: the container still runs, and the API still serves its log."""
     try:
         yield
     except OSError as error:
@@ -90,20 +87,20 @@ def _without_collectors() -> Iterator[None]:
 
 
 class PodmanRuntime:
-    """Run sandboxes and containers on one Podman socket (``Runtime``)."""
+    """The implementation of ``Runtime`` for one Podman socket."""
 
     def __init__(self, socket_path: str, nursery: trio.Nursery) -> None:
         self._socket_path = socket_path
         self._nursery = nursery
         self._client = PodmanClient(socket_path)
         self.images = PodmanImages(socket_path, self._client)
-        self._containers = PodmanContainers(self._client, nursery, self._report_end)
+        self._containers = PodmanContainers(self._client, nursery, self._publish_event)
         self._repair = PodmanRepair(self._client)
         self.stats = PodmanStats(self._client, self._containers)
-        self._containers_with_commands: set[str] = set()  # containers in which we have run a command
+        self._containers_with_commands: set[str] = set()  # containers in which we have run exec
         self._subscribers: set[trio.MemorySendChannel[RuntimeEvent]] = set()
         self._limits = process_limits()
-        self._log_folders = LogFolders()
+        self._log_dirs = LogDirectories()
         self._pod_groups = PodGroups(self._client)
         self.apparmor = DefaultProfile()
         self._version = ""
@@ -117,24 +114,21 @@ class PodmanRuntime:
         await ping(self._socket_path)
 
     async def version(self) -> str:
-        """Return the version. It comes from the ping, because Podman's own version call takes up to a second."""
-        answer = await self._client.call("GET", "/_ping")
-        self._version = str(answer.headers.get("Libpod-Api-Version", ""))
+        """Return Podman's version from the ping response, because the version call takes up to a second."""
+        response = await self._client.call("GET", "/_ping")
+        self._version = str(response.headers.get("Libpod-Api-Version", ""))
         return self._version
 
     async def prepare(self) -> None:
-        """Ask for the version and make the image of the sandboxes' first process from catatonit, once.
-
-        No registry is asked.
-        """
+        """Read the version and build the infra image from catatonit, once. No registry is contacted."""
         async with self._preparing:
             if not self._prepared:
                 await self.version()
-                await self.images.make_infra_image()
+                await self.images.build_infra_image()
                 self._prepared = True
 
     async def try_to_prepare(self) -> None:
-        """Prepare at the start. If that fails, each new sandbox tries again."""
+        """Prepare at startup. If that fails, each new sandbox retries it."""
         try:
             await self.prepare()
         except (RuntimeUnavailable, RuntimeFailed) as error:
@@ -143,8 +137,7 @@ class PodmanRuntime:
     # -- sandboxes ------------------------------------------------------------------------------------
 
     async def list_sandboxes(self) -> list[Sandbox]:
-        """Choose our sandboxes by label from one unfiltered list: if Podman misread a filter, the list would be
-        empty."""
+        """List all containers and filter by label here. If Podman misread a filter, the list would be empty."""
         await self._repair.remove_suspected()
         known_before = set(self._containers.pods)
         listed = (await self._client.call("GET", "/containers/json", {"all": "true"})).json()
@@ -157,7 +150,7 @@ class PodmanRuntime:
             except ContainerNotFound:
                 await self._repair.remove_unreadable(item)
         for gone in known_before - {item["Id"] for item in ours}:
-            self._forget(gone)  # somebody else removed it
+            self._forget(gone)  # removed externally
         if known_before != set(self._containers.pods) or not known_before:
             await self._remove_stray_logs()
         return translate.group_sandboxes(ours, states)
@@ -166,19 +159,19 @@ class PodmanRuntime:
         await self.prepare()
         body = translate.sandbox_body(spec, INFRA_IMAGE, self._version)
         with self._repair.creating(spec.pod_uid):
-            made = await self._client.call("POST", "/pods/create", body=body)
-        return await self._start_infra(str(made.json()["Id"]), body["labels"])
+            created = await self._client.call("POST", "/pods/create", body=body)
+        return await self._start_infra(str(created.json()["Id"]), body["labels"])
 
     async def start_sandbox(self, sandbox_id: str) -> Sandbox:
-        """Start only the first process. The agent starts the containers."""
+        """Start only the infra container. The agent starts the others."""
         pod = (await self._client.call("GET", f"/pods/{sandbox_id}/json")).json()
         with self._repair.suspected_on_failure():
             if not pod.get("InfraContainerID"):
-                raise RuntimeFailed(f"podman has lost the first process of sandbox {sandbox_id[:12]}")
+                raise RuntimeFailed(f"podman has lost the infra container of sandbox {sandbox_id[:12]}")
         started = await self._start_infra(sandbox_id, pod.get("Labels") or {})
         members = [item["Id"] for item in pod.get("Containers") or () if item["Id"] != pod["InfraContainerID"]]
         states = [await self.inspect_container(container_id) for container_id in members]
-        named = (state for state in states if state.name)  # containers without a name hold volumes
+        named = (state for state in states if state.name)  # unnamed containers back image volumes
         ordered = tuple(sorted(named, key=lambda state: (state.name, state.attempt)))
         return msgspec.structs.replace(started, containers=ordered)
 
@@ -187,14 +180,14 @@ class PodmanRuntime:
         state = await self.start_container(translate.infra_name(pod_uid))
         self._containers.pods[state.id] = pod_uid
         if state.created_at is None or not state.pid:
-            raise RuntimeFailed(f"the first process of sandbox {sandbox_id[:12]} ended at once")
+            raise RuntimeFailed(f"the infra container of sandbox {sandbox_id[:12]} exited immediately")
         return Sandbox(
             id=sandbox_id, pod_uid=pod_uid, labels=labels, network_pid=state.pid, created_at=state.created_at
         )
 
     async def mount_image(self, sandbox: Sandbox, volume: str, image: str) -> str:
         path = f"/containers/{translate.image_volume_name(sandbox.pod_uid, volume)}/mount"
-        async with self._mounting:  # containers of a pod that share the volume are created at the same time
+        async with self._mounting:  # containers that share the volume are created concurrently
             try:
                 mounted = await self._client.call("POST", path)
             except ContainerNotFound:
@@ -205,7 +198,7 @@ class PodmanRuntime:
                     mounted = await self._client.call("POST", path)
                 except ContainerNotFound as error:
                     raise RuntimeFailed(error.message) from error
-        return str(mounted.text).strip()  # plain text, unlike other answers
+        return str(mounted.text).strip()  # plain text, unlike other responses
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         """Remove the sandbox.
@@ -215,19 +208,19 @@ class PodmanRuntime:
         with contextlib.suppress(ContainerNotFound):
             pod = (await self._client.call("GET", f"/pods/{sandbox_id}/json")).json()
             for container in pod.get("Containers") or ():
-                await self._end_sessions(container["Id"])
+                await self._kill_exec_sessions(container["Id"])
             await self._delete(f"/pods/{sandbox_id}", {"force": "true", "timeout": "0"})
             for container in pod.get("Containers") or ():
                 self._forget(container["Id"])
-            await trio.to_thread.run_sync(self._log_folders.remove_pods, [pod["Labels"][LABEL_POD_UID]])
+            await trio.to_thread.run_sync(self._log_dirs.remove_pods, [pod["Labels"][LABEL_POD_UID]])
             await self._pod_groups.remove(pod["Labels"][LABEL_POD_UID])
 
     # -- containers -----------------------------------------------------------------------------------
 
     async def create_container(self, sandbox: Sandbox, spec: ContainerSpec) -> str:
         log: Path | None = None
-        with _without_collectors():
-            log = await trio.to_thread.run_sync(self._log_folders.prepare, sandbox, spec)
+        with _ignore_log_directory_errors():
+            log = await trio.to_thread.run_sync(self._log_dirs.prepare, sandbox, spec)
         if translate.lacks_writable_shm(spec):
             infra = await self._containers.report(translate.infra_name(sandbox.pod_uid))
             spec = msgspec.structs.replace(
@@ -240,22 +233,22 @@ class PodmanRuntime:
             body["apparmor_profile"] = await self.apparmor.ensure_loaded()
         try:
             with self._repair.creating(sandbox.pod_uid):
-                made = await self._client.call("POST", "/containers/create", body=body)
+                created = await self._client.call("POST", "/containers/create", body=body)
         except ContainerNotFound as error:
             raise RuntimeFailed(error.message) from error
-        container_id = str(made.json()["Id"])
+        container_id = str(created.json()["Id"])
         self._containers.pods[container_id] = sandbox.pod_uid
         if log is not None:
-            with _without_collectors(), trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(self._log_folders.link, sandbox, log, container_id)
+            with _ignore_log_directory_errors(), trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(self._log_dirs.link, sandbox, log, container_id)
         return container_id
 
     async def start_container(self, container_id: str) -> RuntimeContainer:
         self._containers.states.pop(container_id, None)
         await self._client.call("POST", f"/containers/{container_id}/start")
         state = await self.inspect_container(container_id)
-        if state.phase is ContainerPhase.EXITED:  # before it could be watched
-            self._report_end(container_id, "exited")
+        if state.phase is ContainerPhase.EXITED:  # it exited before it could be watched
+            self._publish_event(container_id, "exited")
         return state
 
     async def update_container(self, container_id: str, limits: ResourceLimits) -> None:
@@ -266,7 +259,7 @@ class PodmanRuntime:
             return
         used = await trio.to_thread.run_sync(memory_used, state.pid)
         if limits.memory_bytes and used > limits.memory_bytes:
-            raise RuntimeFailed(f"the container uses {used} bytes of memory, more than the new limit")
+            raise RuntimeFailed(f"the container is using {used} bytes of memory, more than the new limit")
         body = translate.update_body(limits, cgroup_v2=self._limits.cgroup_v2)
         await self._client.call("POST", f"/containers/{container_id}/update", body=body)
 
@@ -277,7 +270,7 @@ class PodmanRuntime:
         await self._pod_groups.limit(None, limits)
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:
-        """Signal and wait here instead of in Podman's own stop, so that a long grace period occupies no thread."""
+        """Signal and wait here instead of using Podman's stop call, so that a long grace period occupies no thread."""
         try:
             report = await self._containers.report(container_id)
         except ContainerNotFound:
@@ -288,21 +281,23 @@ class PodmanRuntime:
         if grace_seconds > 0:
             await self._containers.signal(container_id, translate.stop_signal(report))
             with trio.move_on_after(grace_seconds):
-                await self._containers.watcher.wait_ended(container_id)
+                await self._containers.watcher.wait_for_exit(container_id)
         if self._containers.watcher.process_alive(container_id):
             await self._containers.signal(container_id, "SIGKILL")
-            with trio.move_on_after(_SIGKILL_ANSWER_SECONDS):
-                await self._containers.watcher.wait_ended(container_id)
+            with trio.move_on_after(_SIGKILL_WAIT_SECONDS):
+                await self._containers.watcher.wait_for_exit(container_id)
             if self._containers.watcher.process_alive(container_id):
-                raise RuntimeFailed(f"container {container_id[:12]} is alive {_SIGKILL_ANSWER_SECONDS} s after SIGKILL")
+                raise RuntimeFailed(
+                    f"container {container_id[:12]} is still running {_SIGKILL_WAIT_SECONDS} s after SIGKILL"
+                )
 
     async def remove_container(self, container_id: str) -> None:
         with contextlib.suppress(ContainerNotFound):
-            await self._end_sessions(container_id)
-            query = {"force": "true", "timeout": "0", "volumes": "true"}  # the volumes that its image declares
+            await self._kill_exec_sessions(container_id)
+            query = {"force": "true", "timeout": "0", "volumes": "true"}  # the anonymous volumes of its image
             await self._delete(f"/containers/{container_id}", query)
         self._forget(container_id)
-        await trio.to_thread.run_sync(self._log_folders.remove_container, container_id)
+        await trio.to_thread.run_sync(self._log_dirs.remove_container, container_id)
 
     async def inspect_container(self, container_id: str) -> RuntimeContainer:
         return await self._containers.inspect(container_id)
@@ -321,7 +316,7 @@ class PodmanRuntime:
 
     @contextlib.asynccontextmanager
     async def logs(self, container_id: str, options: LogOptions) -> AsyncIterator[AsyncIterator[bytes]]:
-        """Read the log's file. Podman is not asked for a known path, so that logs stay available while it is busy."""
+        """Read the log file. A known path needs no call to Podman, so logs stay available while it is busy."""
         path = self._containers.logs.get(container_id, "")
         if not path or not await trio.Path(path).exists():
             report = await self._containers.report(container_id)
@@ -330,8 +325,8 @@ class PodmanRuntime:
             raise RuntimeFailed(f"container {container_id[:12]} has no log file")
         async with contextlib.aclosing(
             read_log(path, options, functools.partial(self._containers.wait_exited, container_id))
-        ) as pieces:
-            yield pieces
+        ) as chunks:
+            yield chunks
 
     async def rotate_logs(self, files: int) -> int:
         running = [key for key, state in self._containers.states.items() if state.phase is ContainerPhase.RUNNING]
@@ -349,17 +344,17 @@ class PodmanRuntime:
         report = await self._containers.report(container_id)
         if (await self._containers.settle(report)).phase is not ContainerPhase.RUNNING:
             raise RuntimeFailed(f"container {container_id[:12]} is not running")
-        wait_ended = functools.partial(self._containers.wait_exited, container_id)
-        async with open_attachment(self._socket_path, report, spec, wait_ended) as session:
+        wait_for_exit = functools.partial(self._containers.wait_exited, container_id)
+        async with open_attachment(self._socket_path, report, spec, wait_for_exit) as session:
             yield session
 
     # -- helpers --------------------------------------------------------------------------------------
 
     async def _delete(self, path: str, query: dict[str, str]) -> None:
-        """Delete a container or pod. Try again if Podman 5 refuses because of a lost monitor.
+        """Delete a container or pod, retrying if Podman 5 fails because of a lost monitor.
 
-        It then counts that container as ended and removes it when asked again. For a sandbox, it first does so for the
-        containers and then for the first process.
+        That failure marks the container as exited, so the next attempt removes it. A sandbox can fail twice: first for
+        its containers, then for the infra container.
         """
         with self._repair.suspected_on_failure():
             for _ in range(_REMOVE_TRIES - 1):
@@ -372,16 +367,16 @@ class PodmanRuntime:
             await self._client.call("DELETE", path, query)
 
     async def _remove_stray_logs(self) -> None:
-        """Remove the logs of pods whose sandboxes went without us. The sandboxes must have been listed."""
-        with_logs = await trio.to_thread.run_sync(self._log_folders.pod_uids)
+        """Remove the logs of pods whose sandboxes were removed externally. Call this after listing the sandboxes."""
+        with_logs = await trio.to_thread.run_sync(self._log_dirs.pod_uids)
         if strays := with_logs - set(self._containers.pods.values()):
-            await trio.to_thread.run_sync(self._log_folders.remove_pods, strays)
+            await trio.to_thread.run_sync(self._log_dirs.remove_pods, strays)
 
-    async def _end_sessions(self, container_id: str) -> None:
+    async def _kill_exec_sessions(self, container_id: str) -> None:
         if container_id in self._containers_with_commands:
             await trio.to_thread.run_sync(kill_exec_monitors, container_id)
 
-    def _report_end(self, container_id: str, what: str) -> None:
+    def _publish_event(self, container_id: str, what: str) -> None:
         event = RuntimeEvent(pod_uid=self._containers.pods.get(container_id, ""), container_id=container_id, what=what)
         for subscriber in self._subscribers:
             with contextlib.suppress(trio.WouldBlock, trio.BrokenResourceError):

@@ -1,8 +1,8 @@
-"""Find out the state of each container, from Podman's reports and from the processes themselves.
+"""Determines each container's state from Podman's reports and from the processes themselves.
 
-Podman is wrong about a process that has just ended and about one whose monitor was killed. So each report is combined
-with what processes.py has seen, and read again until the exit code is known. The result is remembered, so that a list
-of many containers needs no call for those to which nothing has happened.
+Podman's report is wrong for a process that has just exited or whose monitor was killed. Each report is therefore
+combined with the observations of processes.py, and re-read until the exit code is known. Results are cached, so a
+listing needs no calls for unchanged containers.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from orchestr8.worker.runtime.processes import ProcessWatcher, is_conmon
 
 _SETTLE_POLL_SECONDS = 0.01
 _INSPECT_TRIES = 10
-_GONE = ("no such container", "container not known", "layer not known")
+_NOT_FOUND_MESSAGES = ("no such container", "container not known", "layer not known")
 
 
 class PodmanContainers:
-    """Inspect and remember the containers of our pods. ``on_end`` is called as ProcessWatcher says.
+    """Inspects our containers and caches the results. For ``on_end``, see ProcessWatcher.
 
-    ``pods`` holds the uid of each container's pod, infra containers included; ``states`` the state of each when it was
-    last inspected; ``logs`` the path of each log.
+    By container ID, ``pods`` holds the pod uid (including for infra containers), ``states`` the last inspected state,
+    and ``logs`` the log path.
     """
 
     def __init__(self, client: PodmanClient, nursery: trio.Nursery, on_end: Callable[[str, str], None]) -> None:
@@ -39,16 +39,16 @@ class PodmanContainers:
         self._killed: set[str] = set()  # containers to which we have sent SIGKILL
 
     async def report(self, container_id: str) -> dict[str, Any]:
-        """Return Podman's own description of a container.
+        """Return Podman's inspect output for a container.
 
-        Podman fails if the process dies meanwhile ("read /proc/N/cgroup: no such process"), so try again then.
-        If the container is removed meanwhile, or its removal was interrupted, it answers 500 instead of 404.
+        If the process exits during the call, Podman fails ("read /proc/N/cgroup: no such process") and the call is
+        retried. If the container is being removed, or its removal was interrupted, Podman returns 500 instead of 404.
         """
         for _ in range(_INSPECT_TRIES - 1):
             try:
                 return await self._report_once(container_id)
             except RuntimeFailed as error:
-                if any(words in error.message for words in _GONE):
+                if any(words in error.message for words in _NOT_FOUND_MESSAGES):
                     raise ContainerNotFound(error.message) from error
                 if "no such process" not in error.message:
                     raise
@@ -66,9 +66,9 @@ class PodmanContainers:
         return await self.settle(await self.report(container_id))
 
     async def settle(self, report: dict[str, Any]) -> RuntimeContainer:
-        """Return the state in the report, or in a later one if this one is not final.
+        """Return the state in the report, inspecting again until it is final.
 
-        Giving up early on a slow host would report a container that succeeded as failed with an unknown exit code.
+        Giving up early on a slow host would report a successful container as failed with an unknown exit code.
         """
         container_id = report["Id"]
         with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
@@ -84,10 +84,7 @@ class PodmanContainers:
         return state
 
     def _interpret(self, report: dict[str, Any]) -> tuple[RuntimeContainer, bool]:
-        """Return the state, and whether it is final.
-
-        It is not final while a process is gone whose monitor has yet to say how it ended.
-        """
+        """Return the state and whether it is final. It is not while the monitor has yet to report an exit code."""
         container_id, reported = report["Id"], report["State"]
         pid, monitor_pid = int(reported.get("Pid") or 0), int(reported.get("ConmonPid") or 0)
         running = reported["Status"] in ("running", "paused", "stopping")
@@ -103,10 +100,7 @@ class PodmanContainers:
         return state, alive or not running or not (monitor_alive or is_conmon(monitor_pid))
 
     def unchanged(self, item: dict[str, Any]) -> RuntimeContainer | None:
-        """Return the state as last inspected, or None if something may have happened since.
-
-        ``item`` is the container's entry in Podman's list.
-        """
+        """Return the cached state for an entry in Podman's list, or None if it may be stale."""
         state = self.states.get(item["Id"])
         if state is None or state.phase is ContainerPhase.CREATED:
             return None
@@ -114,8 +108,10 @@ class PodmanContainers:
         return state if running == self.watcher.process_alive(item["Id"]) == (item["State"] == "running") else None
 
     async def signal(self, container_id: str, signal: str) -> None:
-        """Send a signal. A process that has just ended is no failure. With a lost monitor, Podman reports an error
-        although the kernel delivers the signal."""
+        """Send a signal, ignoring a process that has just exited.
+
+        If the monitor was lost, Podman reports an error even though the signal is delivered.
+        """
         if signal == "SIGKILL":
             self._killed.add(container_id)
         try:
@@ -125,8 +121,8 @@ class PodmanContainers:
                 raise
 
     async def wait_exited(self, container_id: str) -> None:
-        """Wait until the container has ended and Podman knows it."""
-        await self.watcher.wait_ended(container_id)
+        """Wait until the container has exited and Podman has registered it."""
+        await self.watcher.wait_for_exit(container_id)
         while True:
             try:
                 state = await self.inspect(container_id)
@@ -134,7 +130,7 @@ class PodmanContainers:
                 return
             if state.phase is ContainerPhase.EXITED:
                 return
-            await self.watcher.wait_ended(container_id)
+            await self.watcher.wait_for_exit(container_id)
             await trio.sleep(_SETTLE_POLL_SECONDS)
 
     def forget(self, container_id: str) -> None:

@@ -1,7 +1,8 @@
-"""Implement the image store on Podman's socket.
+"""The image store implementation for Podman.
 
-Pulls use Podman's Docker-compatible endpoint, the only one that reports bytes (4.3 to 5.4), over a connection of their
-own: closing it ends the download. The credentials are a header of that one call, and Podman keeps them in memory.
+Pulls use Podman's Docker-compatible endpoint, the only one that reports byte counts (4.3 to 5.4). Each pull has its own
+connection, and closing it aborts the download. Credentials are sent as a header of that call, and Podman keeps them
+only in memory.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ import trio
 from orchestr8.api.images.names import parse
 from orchestr8.logs import get_logger
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
-from orchestr8.worker.runtime.client import PodmanClient, error_message, open_answer
+from orchestr8.worker.runtime.client import PodmanClient, error_message, open_podman_response
 from orchestr8.worker.runtime.image_store import (
     DiskUse,
     Image,
@@ -40,17 +41,17 @@ _DONE = ("Download complete", "Already exists", "Pull complete")
 
 
 class PullReport:
-    """Read the progress and the result of a pull from the lines with which Podman answers.
+    """Parses the progress and result of a pull from Podman's response.
 
-    The format is Docker's: one line per event of a layer, with an id of 12 digits. Bytes are reported only for layers
-    that take longer than a moment. The last "layer" is the image's configuration. ``error`` holds Podman's own words if
-    something went wrong. ``feed`` returns whether anything has changed.
+    The format is Docker's: one line per layer event, with a 12-digit ID. Byte counts appear only for layers that take a
+    while. The last "layer" is the image configuration. ``error`` holds Podman's error message, if any. ``feed`` returns
+    whether the progress changed.
     """
 
     def __init__(self) -> None:
         self.error = ""
         self._rest = b""
-        self._done: dict[str, bool] = {}  # in the order in which the layers appear
+        self._done: dict[str, bool] = {}  # in order of appearance
         self._bytes: dict[str, tuple[int, int]] = {}
 
     def feed(self, data: bytes) -> bool:
@@ -58,13 +59,13 @@ class PullReport:
         before = (dict(self._done), dict(self._bytes))
         for line in lines:
             if line.strip():
-                self._read(line)
+                self._parse_line(line)
         return before != (self._done, self._bytes)
 
     def finish(self) -> None:
-        """Read the rest when the answer is complete."""
+        """Parse any remaining data once the response is complete."""
         if self._rest.strip():
-            self._read(self._rest)
+            self._parse_line(self._rest)
         self._rest = b""
 
     def progress(self) -> PullProgress:
@@ -76,11 +77,11 @@ class PullReport:
             downloading=not self._done or not all(self._done.values()),
         )
 
-    def _read(self, line: bytes) -> None:
+    def _parse_line(self, line: bytes) -> None:
         try:
             report: dict[str, Any] = msgspec.json.decode(line, type=dict[str, Any])
         except (msgspec.DecodeError, msgspec.ValidationError):
-            self.error = self.error or f"podman answered {line[:200]!r}"
+            self.error = self.error or f"unexpected response from podman: {line[:200]!r}"
             return
         self.error = str(report.get("error") or report.get("message") or "") or self.error
         layer = str(report.get("id") or "")
@@ -97,27 +98,27 @@ class PullReport:
 
 
 _DOCKER_PREFIX = "/v1.40"
-_ANSWER_BYTES_MAX = 64 * 1024
+_RESPONSE_BYTES_MAX = 64 * 1024
 _HALF_WRITTEN = re.compile(r'for image with ID "([0-9a-f]{64})" \(consider removing the image')
 _LIST_TRIES = 5
-_WRITE_SECONDS = 1.0  # many times what a pull takes from an image's record to its manifest
+_WRITE_SECONDS = 1.0  # far longer than a pull takes between writing an image's record and its manifest
 
 
 def _ignore(progress: PullProgress) -> None:
-    """Do nothing: nobody wants to know the progress."""
+    """Discard a progress update."""
 
 
-INFRA_IMAGE = "localhost/orchestr8-pause:1"  # runs the first process of every sandbox
+INFRA_IMAGE = "localhost/orchestr8-pause:1"  # the image of every sandbox's infra container
 
 
 class PodmanImages:
-    """Pull, list and remove images with Podman (``ImageStore``)."""
+    """The implementation of ``ImageStore`` for Podman."""
 
     def __init__(self, socket_path: str, client: PodmanClient) -> None:
         self._socket_path = socket_path
         self._client = client
         self._files = RegistryFiles()
-        self._folder = ""
+        self._directory = ""
 
     async def find(self, reference: str) -> Image | None:
         try:
@@ -126,24 +127,24 @@ class PodmanImages:
             return None
 
     async def pull(
-        self, reference: str, *, login: PullCredentials | None = None, tell: OnPullProgress = _ignore
+        self, reference: str, *, login: PullCredentials | None = None, on_progress: OnPullProgress = _ignore
     ) -> Image:
-        headers = [("X-Registry-Auth", _header(login))] if login is not None else []
+        headers = [("X-Registry-Auth", _auth_header(login))] if login is not None else []
         path = f"/images/create?{urlencode({'fromImage': reference})}"
         report = PullReport()
-        async with open_answer(self._socket_path, "POST", path, prefix=_DOCKER_PREFIX, headers=headers) as (
+        async with open_podman_response(self._socket_path, "POST", path, prefix=_DOCKER_PREFIX, headers=headers) as (
             status,
-            pieces,
+            chunks,
         ):
-            async for piece in pieces:
-                if report.feed(piece):
-                    tell(report.progress())
+            async for chunk in chunks:
+                if report.feed(chunk):
+                    on_progress(report.progress())
         report.finish()
         if report.error or status >= 400:
-            raise ImagePullFailed(f"cannot pull {reference}: {report.error or f'podman answers {status}'}")
+            raise ImagePullFailed(f"cannot pull {reference}: {report.error or f'podman returned status {status}'}")
         pulled = await self.find(reference)
         if pulled is None:
-            raise ImagePullFailed(f"cannot pull {reference}: the registry answered, but the image is not here")
+            raise ImagePullFailed(f"cannot pull {reference}: the pull succeeded, but the image is not present")
         return pulled
 
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
@@ -164,53 +165,53 @@ class PodmanImages:
         return True
 
     async def list(self) -> list[Image]:
-        return [image(item) for item in await self._listed()]
+        return [image(item) for item in await self._list_raw()]
 
     async def load(self, archive: AsyncIterable[bytes]) -> None:
-        async with open_answer(self._socket_path, "POST", "/images/load", body=archive) as (status, pieces):
-            answer = b""
-            async for piece in pieces:
-                answer = (answer + piece)[:_ANSWER_BYTES_MAX]
+        async with open_podman_response(self._socket_path, "POST", "/images/load", body=archive) as (status, chunks):
+            body = b""
+            async for chunk in chunks:
+                body = (body + chunk)[:_RESPONSE_BYTES_MAX]
         if status >= 400:
-            raise ImagePullFailed(f"podman cannot load the image: {error_message(answer)}")
+            raise ImagePullFailed(f"podman cannot load the image: {error_message(body)}")
 
     async def trust(self, registries: RegistryTrust) -> None:
-        """Write the settings.
+        """Write the registry settings.
 
-        Podman reads the authorities at each pull, but the list of insecure registries only when the service is told to.
+        Podman reads the CA certificates on every pull, but the list of insecure registries only on a reload.
         """
         if await trio.to_thread.run_sync(self._files.set, registries):
             await reload_registries(self._socket_path)
 
-    async def folder(self) -> str:
-        """Return where Podman keeps images. It is asked once: the answer costs it as much as minutes of idling."""
-        if not self._folder:
-            self._folder = str((await self._client.call("GET", "/info")).json()["store"]["graphRoot"])
-        return self._folder
+    async def directory(self) -> str:
+        """Return Podman's image directory. It is cached, because the call costs as much CPU as minutes of idling."""
+        if not self._directory:
+            self._directory = str((await self._client.call("GET", "/info")).json()["store"]["graphRoot"])
+        return self._directory
 
     async def disk(self) -> DiskUse:
         try:
-            return await trio.to_thread.run_sync(disk_use, await self.folder())
+            return await trio.to_thread.run_sync(disk_use, await self.directory())
         except OSError as error:  # for example because it is not mounted
-            raise RuntimeFailed(f"{self._folder}: {error.strerror}") from error
+            raise RuntimeFailed(f"{self._directory}: {error.strerror}") from error
 
-    async def make_infra_image(self) -> None:
-        """Make the image of the sandboxes' first process from catatonit, unless it exists. No registry is asked."""
+    async def build_infra_image(self) -> None:
+        """Build the infra image from catatonit unless it exists. No registry is contacted."""
         if await self.find(INFRA_IMAGE) is not None:
             return
         catatonit = shutil.which("catatonit", path="/usr/libexec/podman:/usr/lib/podman:/usr/bin:/usr/local/bin")
         if catatonit is None:
-            raise RuntimeFailed("catatonit is not installed: every pod's first process is made of it (apt: catatonit)")
+            raise RuntimeFailed("catatonit is not installed, but every pod's infra container needs it (apt: catatonit)")
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w", dereference=True) as tar:
             tar.add(catatonit, arcname="pause")
         query = {"reference": INFRA_IMAGE, "changes": 'ENTRYPOINT ["/pause","-P"]'}
         await self._client.call("POST", "/images/import", query, archive.getvalue(), content_type="application/x-tar")
 
-    async def _listed(self) -> Any:
-        """Return Podman's list of images, which it refuses as long as one of them is half written.
+    async def _list_raw(self) -> Any:
+        """Return Podman's image list, which fails while any image is partly written.
 
-        One that stays so was left by an interrupted pull, and is removed.
+        An image that stays in that state was left by an interrupted pull, and is removed.
         """
         suspect = ""
         for _ in range(_LIST_TRIES - 1):
@@ -220,7 +221,7 @@ class PodmanImages:
                 if not (found := _HALF_WRITTEN.search(error.message)):
                     raise
             if found[1] == suspect:
-                get_logger().info("removing an image that podman has left half written", image=suspect[:12])
+                get_logger().info("removing an image that podman left partly written", image=suspect[:12])
                 await self.remove(suspect)
             else:
                 suspect = found[1]
@@ -229,7 +230,7 @@ class PodmanImages:
 
 
 def image(entry: Mapping[str, Any]) -> Image:
-    """Translate one entry of the image list or of image inspect."""
+    """Convert an entry from Podman's image list or image inspect output."""
     names = [*(entry.get("RepoTags") or ()), *(entry.get("RepoDigests") or ())]
     return Image(
         id=entry["Id"].removeprefix("sha256:"),
@@ -246,15 +247,15 @@ def _path(reference: str) -> str:
     return f"/images/{quote(reference, safe='')}"
 
 
-def _header(login: PullCredentials) -> str:
+def _auth_header(login: PullCredentials) -> str:
     fields = {"username": login.username, "password": login.password, "identitytoken": login.identity_token}
     return base64.urlsafe_b64encode(
         msgspec.json.encode({key: value for key, value in fields.items() if value})
     ).decode()
 
 
-def disk_use(folder: str) -> DiskUse:
-    """Return the use of the file system that holds ``folder``."""
-    stat = os.statvfs(folder)
+def disk_use(directory: str) -> DiskUse:
+    """Return the usage of the file system that contains a directory."""
+    stat = os.statvfs(directory)
     capacity = stat.f_blocks * stat.f_frsize
     return DiskUse(used_bytes=capacity - stat.f_bavail * stat.f_frsize, capacity_bytes=capacity)

@@ -1,14 +1,14 @@
-"""Remove what Podman leaves half made or half removed when the power is cut or its service is killed.
+"""Removes what Podman leaves partly created or partly removed after a power failure or a kill of its service.
 
-Podman keeps a container in two places, its database and its storage, and a pod's first process in a third, the pod's
-record. It changes them one after the other and never repairs them. Each of these states would last for ever:
+Podman records a container in both its database and its storage, and an infra container also in the pod's record. It
+updates them one at a time and never repairs them, so each of these states would be permanent:
 
-    a pod without its first process        no listing shows it, and its name refuses the pod a new sandbox
-    a container in the storage alone       its name refuses the container's next creation
-    a container in the database alone      it cannot be inspected, which would fail every listing
+    a pod without an infra container     invisible in listings, but its name blocks a new sandbox
+    a container only in the storage      its name blocks the container's next creation
+    a container only in the database     it cannot be inspected, which would fail every listing
 
-None of them runs anything that is wanted. The first two are also what a creation under way looks like, so they are
-looked for only at the start and after a call that failed, and never for a pod for which something is being created.
+None of them runs anything useful. The first two also match a creation in progress, so they are searched for only at
+startup and after a failed call, and never for a pod that has a creation in progress.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ from orchestr8.worker.runtime import translate
 from orchestr8.worker.runtime.base import LABEL_POD_UID, ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient
 
-# The storage keeps no labels. A pod's uid is a UUID, or 32 digits of a hash for a static pod.
+# The storage has no labels. A pod's uid is a UUID, or a 32-digit hash for a static pod.
 _OUR_NAME = re.compile(r"o8-([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32})[-.]")
-_AT_ONCE = {"force": "true", "timeout": "0", "volumes": "true"}  # the volumes that a container's image declares
+_FORCE_REMOVE = {"force": "true", "timeout": "0", "volumes": "true"}  # includes the anonymous volumes of the image
 
 
 class PodmanRepair:
-    """Find and remove the leftovers of our pods. What cannot be removed is tried again with the next listing."""
+    """Finds and removes leftovers of our pods. Failed removals are retried on the next listing."""
 
     def __init__(self, client: PodmanClient) -> None:
         self._client = client
         self._are_suspected = True
-        self._creating: list[str] = []  # the uid of the pod, once for each call under way
-        self._spared: set[str] = set()  # the same, for calls at any time since the present search began
+        self._creating: list[str] = []  # pod uids, once for each creation in progress
+        self._spared: set[str] = set()  # pod uids with a creation at any time during the current search
         self._searching = trio.Lock()
 
     @contextlib.contextmanager
@@ -54,7 +54,7 @@ class PodmanRepair:
 
     @contextlib.contextmanager
     def suspected_on_failure(self) -> Iterator[None]:
-        """Wrap a call whose failure may be the cause of a leftover, or be caused by one."""
+        """Wrap a call whose failure may cause, or be caused by, a leftover."""
         try:
             yield
         except BaseException:
@@ -62,7 +62,7 @@ class PodmanRepair:
             raise
 
     async def remove_suspected(self) -> None:
-        """Remove pods without a first process and containers that only the storage knows, if there may be any."""
+        """If leftovers are suspected, remove pods without an infra container and storage-only containers."""
         async with self._searching:
             if not self._are_suspected:
                 return
@@ -71,12 +71,12 @@ class PodmanRepair:
                 with self.suspected_on_failure():
                     await self._remove_found()
             except (ContainerNotFound, RuntimeFailed) as error:
-                get_logger().warning("podman cannot be searched for leftovers", why=error.message)
+                get_logger().warning("failed to search podman for leftovers", why=error.message)
 
     async def remove_unreadable(self, item: Mapping[str, Any]) -> None:
-        """Remove a listed container that cannot be inspected, and with a first process its pod.
+        """Remove a listed container that cannot be inspected or, for an infra container, its pod.
 
-        As a rule it has just been removed, and nothing is left to do.
+        Usually it has just been removed, and there is nothing to do.
         """
         await self._remove(f"/pods/{item['Pod']}" if item["IsInfra"] else f"/containers/{item['Id']}")
 
@@ -100,13 +100,13 @@ class PodmanRepair:
     async def _remove(self, path: str) -> None:
         try:
             try:
-                await self._client.call("DELETE", path, _AT_ONCE)
-            except RuntimeFailed:  # of a damaged container that still runs, Podman may remove only a part at first
-                await self._client.call("DELETE", path, _AT_ONCE)
+                await self._client.call("DELETE", path, _FORCE_REMOVE)
+            except RuntimeFailed:  # Podman may need two calls for a damaged container that is still running
+                await self._client.call("DELETE", path, _FORCE_REMOVE)
         except ContainerNotFound:
             return
         except RuntimeFailed as error:
             self._are_suspected = True
-            get_logger().warning("a leftover of podman cannot be removed yet", what=path, why=error.message)
+            get_logger().warning("failed to remove a podman leftover; will retry", what=path, why=error.message)
         else:
-            get_logger().info("removed a leftover of podman", what=path)
+            get_logger().info("removed a podman leftover", what=path)

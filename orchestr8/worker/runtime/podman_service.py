@@ -1,9 +1,8 @@
-"""Run Podman's API service: use it if it runs, start it as a child process if it does not, and restart it when it ends.
+"""Supervises Podman's API service: uses a running one, or starts it as a child process and restarts it on exit.
 
-Containers outlive the service and this process, because their monitor is conmon, which is nobody's child. Where systemd
-does not run, Podman makes the control groups itself (``cgroupfs``). conmon then stays in our unit's control group,
-which is why the unit has ``KillMode=process``. INVOCATION_ID is removed from the environment, so that conmon never
-carries our unit's identity.
+Containers outlive both the service and this process, because their monitor, conmon, is a daemon. Without systemd,
+Podman creates the cgroups itself (``cgroupfs``). conmon then stays in our unit's cgroup, which is why the unit has
+``KillMode=process``. INVOCATION_ID is removed from the environment so that conmon never inherits our unit's identity.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from orchestr8.worker.runtime.client import ping
 START_SECONDS = 30
 _POLL_SECONDS = 0.02
 _BACKOFF_SECONDS_FIRST = 0.1
-_BACKOFF_SECONDS_MAX = 5.0  # the node can start nothing meanwhile
+_BACKOFF_SECONDS_MAX = 5.0  # kept short, because the node cannot start anything meanwhile
 _STABLE_SECONDS = 60
 _STOP_SECONDS = 5
 _CREDENTIALS = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid and gid of the listening process
@@ -36,29 +35,29 @@ _CREDENTIALS = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid and gid of 
 
 @contextlib.asynccontextmanager
 async def open_service(
-    socket_path: str, *, foreign: bool = False, patience_seconds: float = START_SECONDS
+    socket_path: str, *, foreign: bool = False, wait_seconds: float = START_SECONDS
 ) -> AsyncIterator[bool]:
-    """Serve ``socket_path`` for the length of the context, and yield whether the service answers.
+    """Run the service at ``socket_path`` for the duration of the context, and yield whether it is responding.
 
-    If it does not answer in time, calls fail until it does. A ``foreign`` service belongs to somebody else (systemd's
-    podman.socket): it is waited for and never replaced.
+    If it does not respond in time, calls fail until it does. A ``foreign`` service is managed externally (systemd's
+    podman.socket), so it is waited for but never replaced.
     """
     async with trio.open_nursery() as nursery:
         if not foreign:
             nursery.start_soon(_keep_running, socket_path)
-        with trio.move_on_after(patience_seconds) as waiting:
-            while not await is_service_answering(socket_path):  # noqa: ASYNC110 - another process makes the socket
+        with trio.move_on_after(wait_seconds) as waiting:
+            while not await is_service_answering(socket_path):  # noqa: ASYNC110 - another process creates the socket
                 await trio.sleep(_POLL_SECONDS)
         if waiting.cancelled_caught:
             remedy = "start it (systemctl start podman.socket)" if foreign else "run `podman info` as root to see why"
             remedy = remedy if shutil.which("podman") else INSTALL
-            get_logger().warning("podman's service does not answer yet", socket=socket_path, remedy=remedy)
+            get_logger().warning("podman's service is not responding yet", socket=socket_path, remedy=remedy)
         yield not waiting.cancelled_caught
         nursery.cancel_scope.cancel()
 
 
 async def is_service_answering(socket_path: str) -> bool:
-    """Wait as long as for any call: replacing a service that is only slow would leave two of them running."""
+    """Ping with the full call timeout, because replacing a service that is only slow would leave two running."""
     try:
         await ping(socket_path)
     except RuntimeUnavailable:
@@ -67,21 +66,20 @@ async def is_service_answering(socket_path: str) -> bool:
 
 
 async def reload_registries(socket_path: str) -> None:
-    """Make the service read its files about registries again, which it does on SIGHUP. One that starts later reads them
-    then.
+    """Send SIGHUP so that the service reloads its registry configuration. A service that starts later reads it then.
 
-    Where systemd listens on the socket, the service is found by its command line.
+    With socket activation systemd is the listener, so the service is found by its command line.
     """
     try:
-        pid = await _listener(socket_path)
+        pid = await _listener_pid(socket_path)
     except OSError:
         return
-    for service in [pid] if _is_service(pid) else await trio.to_thread.run_sync(_services):
+    for service in [pid] if _is_service(pid) else await trio.to_thread.run_sync(_service_pids):
         with contextlib.suppress(ProcessLookupError):
             os.kill(service, signal.SIGHUP)
 
 
-def _services() -> list[int]:
+def _service_pids() -> list[int]:
     return [int(path.name) for path in Path("/proc").glob("[0-9]*") if _is_service(int(path.name))]
 
 
@@ -93,19 +91,19 @@ def _is_service(pid: int) -> bool:
     return Path(command[0]).name == "podman" and {"system", "service"} <= set(command)
 
 
-async def _listener(socket_path: str) -> int:
-    """Return the pid of the process that listens. Raise OSError if there is none."""
+async def _listener_pid(socket_path: str) -> int:
+    """Return the PID of the socket's listener. Raises OSError if there is none."""
     async with await trio.open_unix_socket(socket_path) as stream:
         credentials = stream.socket.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     return int(_CREDENTIALS.unpack(credentials)[0])
 
 
-async def _ended(socket_path: str) -> None:
-    """Wait until the process that serves the socket, which is not our child, has ended."""
+async def _wait_for_exit(socket_path: str) -> None:
+    """Wait for the exit of the process that serves the socket, which is not our child."""
     try:
-        descriptor = os.pidfd_open(await _listener(socket_path))
+        descriptor = os.pidfd_open(await _listener_pid(socket_path))
     except OSError:
-        return  # the process has just ended
+        return  # the process has just exited
     try:
         await trio.lowlevel.wait_readable(descriptor)
     finally:
@@ -122,30 +120,30 @@ async def _keep_running(socket_path: str) -> None:
     environment = {key: value for key, value in os.environ.items() if key not in ("INVOCATION_ID", "NOTIFY_SOCKET")}
     environment["PODMAN_IGNORE_CGROUPSV1_WARNING"] = "1"
     backoff_seconds = _BACKOFF_SECONDS_FIRST
-    if await is_service_answering(socket_path):  # a worker that was killed has left its service running
-        await _ended(socket_path)
-        get_logger().warning("podman's service of an earlier worker ended, starting another")
+    if await is_service_answering(socket_path):  # left running by a worker that was killed
+        await _wait_for_exit(socket_path)
+        get_logger().warning("the podman service of a previous worker exited; starting a new one")
     while True:
         await trio.Path(socket_path).parent.mkdir(parents=True, exist_ok=True)
         await trio.Path(socket_path).unlink(missing_ok=True)
         started = trio.current_time()
         try:
-            why = f"it ended with {await _run(command, environment, Path(socket_path).parent)}"
+            why = f"it exited with code {await _run(command, environment, Path(socket_path).parent)}"
         except OSError as error:  # for example while its package is being replaced
-            why = f"{command[0]} cannot be started: {error.strerror}"
+            why = f"cannot start {command[0]}: {error.strerror}"
         if trio.current_time() - started > _STABLE_SECONDS:
             backoff_seconds = _BACKOFF_SECONDS_FIRST
-        get_logger().warning("podman's service does not run, starting it again", why=why, in_seconds=backoff_seconds)
+        get_logger().warning("podman's service is not running; restarting it", why=why, in_seconds=backoff_seconds)
         await trio.sleep(backoff_seconds)
         backoff_seconds = min(_BACKOFF_SECONDS_MAX, 2 * backoff_seconds)
 
 
-async def _run(command: list[str], environment: Mapping[str, str], folder: Path) -> int:
-    """Run the service and return its exit code. Raise OSError when there is no such program."""
+async def _run(command: list[str], environment: Mapping[str, str], directory: Path) -> int:
+    """Run the service and return its exit code. Raises OSError if it cannot be started."""
     process = await trio.lowlevel.open_process(
         command,
         env=environment,
-        cwd=str(folder),  # conmon leaves a file named ``oom`` where it was started
+        cwd=str(directory),  # conmon creates a file named ``oom`` in its working directory
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         start_new_session=True,

@@ -1,4 +1,4 @@
-"""Read what containers use from their control groups and files. Podman itself is asked only where those are."""
+"""Reads container resource usage from cgroups and files. Podman is queried only for their locations."""
 
 from __future__ import annotations
 
@@ -28,14 +28,12 @@ class _ContainerPaths(msgspec.Struct, frozen=True):
 
 
 class PodmanStats:
-    """Measure the running containers."""
+    """Measures the running containers."""
 
     def __init__(self, client: PodmanClient, containers: PodmanContainers) -> None:
         self._client = client
         self._containers = containers
-        self._groups: dict[
-            str, tuple[int, ControlGroup]
-        ] = {}  # by id: the pid for which the group was found, and the group
+        self._groups: dict[str, tuple[int, ControlGroup]] = {}  # container ID -> (PID, its cgroup)
         self._paths: dict[str, _ContainerPaths] = {}
 
     async def containers(self) -> list[ContainerStats]:
@@ -73,7 +71,7 @@ class PodmanStats:
                 self._groups[state.id] = (state.pid, group)
             cpu, memory = group.cpu_nanoseconds(), group.memory_used()
             if cpu is None or memory is None:
-                continue  # the container has just ended
+                continue  # the container has just exited
             usage.append(
                 ContainerStats(
                     id=state.id,

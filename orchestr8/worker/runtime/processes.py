@@ -1,14 +1,13 @@
-"""Notice at once that a container's process has ended, and end the monitors (conmon) that Podman leaves behind.
+"""Detects container exits immediately, and cleans up the exec monitors (conmon) that Podman leaves behind.
 
-Podman's own events come in steps of 250 ms, and a container whose monitor was killed stays ``running`` for ever. A
-pidfd, by contrast, becomes readable at the moment of the exit, so there is one per container and one per monitor. A pid
-alone proves nothing, as the kernel uses numbers again. So a process counts as ours only while its control group carries
-the container's id. The group's count of out-of-memory kills is read at that same moment, before Podman removes the
-group.
+Podman's events arrive at 250 ms intervals, and a container whose monitor was killed stays ``running`` forever. A pidfd
+becomes readable at the moment of exit, so one is opened for each container and each monitor. PIDs are reused, so a
+process counts as ours only if its cgroup path contains the container ID. The cgroup's OOM kill count is read at the
+moment of exit, before Podman removes the cgroup.
 
-After an exec that was started through the API, its monitor sleeps for 300 s before it lets Podman forget the session.
-An exec probe every few seconds would pile up hundreds of them, and removing the container waits three seconds for them.
-SIGTERM ends the sleep, and conmon cleans up at once.
+After an exec through the API, its monitor sleeps for 300 s before cleaning up the session. An exec probe that runs
+every few seconds would accumulate hundreds of monitors, and removing the container would wait three seconds for them.
+SIGTERM interrupts the sleep, and conmon cleans up immediately.
 """
 
 from __future__ import annotations
@@ -28,10 +27,10 @@ CGROUP_ROOT = Path("/sys/fs/cgroup")
 
 
 class ProcessWatcher:
-    """Run one task per watched process in ``nursery``. All calls must come from trio's thread."""
+    """Runs one task per watched process in ``nursery``. All calls must come from the trio thread."""
 
     def __init__(self, nursery: trio.Nursery, on_end: Callable[[str, str], None]) -> None:
-        """Call ``on_end(container_id, what)`` when a process ends. ``what`` is ``"exited"`` or ``"monitor-lost"``."""
+        """Call ``on_end(container_id, what)`` on an exit, where ``what`` is ``"exited"`` or ``"monitor-lost"``."""
         self._nursery = nursery
         self._on_end = on_end
         self._processes: dict[str, trio.CancelScope] = {}
@@ -40,16 +39,16 @@ class ProcessWatcher:
         self._oom_kills: dict[str, int | None] = {}
 
     def add(self, container_id: str, pid: int, monitor_pid: int) -> bool:
-        """Watch the process from now on, and return whether it is alive. Change nothing if it is watched already."""
+        """Start watching the process unless it is already watched, and return whether it is alive."""
         if container_id in self._processes:
             return True
-        if not is_in_container(pid, container_id) or (descriptor := _open(pid)) is None:
+        if not is_in_container(pid, container_id) or (descriptor := _open_pidfd(pid)) is None:
             return False
         counter = _oom_counter(pid)
         self._ended[container_id] = trio.Event()
         scope = self._processes[container_id] = trio.CancelScope()
         self._nursery.start_soon(self._wait_process, container_id, scope, descriptor, counter)
-        if monitor_pid and (monitor := _open(monitor_pid)) is not None:
+        if monitor_pid and (monitor := _open_pidfd(monitor_pid)) is not None:
             scope = self._monitors[container_id] = trio.CancelScope()
             self._nursery.start_soon(self._wait_monitor, container_id, scope, monitor)
         return True
@@ -61,15 +60,14 @@ class ProcessWatcher:
         return container_id in self._monitors
 
     def oom_kills(self, container_id: str) -> int | None:
-        """Return the number of out-of-memory kills, or None if it is not known.
+        """Return the number of OOM kills, or None if it is unknown.
 
-        It is not known if the process ended before it was watched, or if its control group was gone before it could be
-        read.
+        It is unknown if the process exited before it was watched, or if its cgroup was removed before it could be read.
         """
         return self._oom_kills.get(container_id)
 
-    async def wait_ended(self, container_id: str) -> None:
-        """Wait until the container has ended. Return at once for a container that is not watched."""
+    async def wait_for_exit(self, container_id: str) -> None:
+        """Wait until the container has exited. Returns immediately if it is not watched."""
         if container_id in self._ended:
             await self._ended[container_id].wait()
 
@@ -86,7 +84,7 @@ class ProcessWatcher:
     ) -> None:
         with _closing(descriptor), scope:
             await trio.lowlevel.wait_readable(descriptor)
-        if scope.cancel_called:  # ``forget`` was called, perhaps at the moment of the end
+        if scope.cancel_called:  # ``forget`` was called, possibly just as the process exited
             return
         self._oom_kills[container_id] = _read_oom_kills(counter)
         self._processes.pop(container_id, None)
@@ -104,7 +102,7 @@ class ProcessWatcher:
 
 
 def is_in_container(pid: int, container_id: str) -> bool:
-    """Tell whether the process is in the container's control group."""
+    """Return whether the process is in the container's cgroup."""
     try:
         return pid > 0 and container_id in Path(f"/proc/{pid}/cgroup").read_text()
     except OSError:
@@ -112,7 +110,7 @@ def is_in_container(pid: int, container_id: str) -> bool:
 
 
 def process_age_seconds(pid: int) -> float:
-    """Return for how long the process has existed, or 0 if it has ended."""
+    """Return the age of a process, or 0 if it has exited."""
     try:
         state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
@@ -123,7 +121,7 @@ def process_age_seconds(pid: int) -> float:
 
 @contextlib.contextmanager
 def _closing(descriptor: int) -> Iterator[None]:
-    """Close the descriptor at the end of the block, and tell trio, which may still watch it."""
+    """Close the descriptor at the end of the block, first notifying trio, which may still be watching it."""
     try:
         yield
     finally:
@@ -131,7 +129,7 @@ def _closing(descriptor: int) -> Iterator[None]:
         os.close(descriptor)
 
 
-def _open(pid: int) -> int | None:
+def _open_pidfd(pid: int) -> int | None:
     try:
         return os.pidfd_open(pid)
     except OSError:
@@ -139,7 +137,7 @@ def _open(pid: int) -> int | None:
 
 
 def _oom_counter(pid: int) -> Path | None:
-    """Return the file that counts kills in the process' own memory control group, of cgroup version 1 or 2."""
+    """Return the file with the OOM kill count of the process's memory cgroup, v1 or v2."""
     try:
         lines = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
     except OSError:
@@ -163,14 +161,14 @@ def _read_oom_kills(counter: Path | None) -> int | None:
     return int(counts["oom_kill"]) if "oom_kill" in counts else None
 
 
-# -- monitors of an exec; these functions read /proc: call them in a thread -------------------------------
+# -- exec monitors; these functions read /proc, so call them in a thread ----------------------------------
 
 
 def end_exec_monitor(session_id: str) -> None:
-    """End the sleep of the session's monitor, a child of the first one, so that it cleans up.
+    """Wake the sleeping child of a finished session's monitor, so that it cleans up.
 
-    The session must have ended. On a busy host that child may not exist yet, or get the signal before it sleeps: so
-    this goes on until it has become the program that cleans up.
+    On a busy host the child may not exist yet, or may get the signal before it sleeps. The signal is therefore repeated
+    until the child has executed the cleanup program.
     """
     deadline = time.monotonic() + _MONITOR_SECONDS
     sleepers: list[int] = []

@@ -1,7 +1,8 @@
-"""Write the files that tell Podman which registries to trust. Our files are recognised by their names.
+"""Writes the files that configure which registries Podman trusts.
 
-They are where an operator's own ``podman pull`` reads them, too. Files of an earlier process are found by name and
-replaced. Source: containers-certs.d(5), containers-registries.conf.d(5).
+They are in the standard locations, so an operator's own ``podman pull`` reads them too. Our files have fixed names, by
+which those of an earlier process are found and replaced. Source: containers-certs.d(5),
+containers-registries.conf.d(5).
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ _HEAD = "# Written by orchestr8 from the ClusterSettings (spec.registries); what
 
 
 class RegistryFiles:
-    """Write and remove our files below /etc/containers."""
+    """Writes and removes our files under /etc/containers."""
 
-    def __init__(self, folder: Path = Path("/etc/containers")) -> None:
-        self._certificates = folder / "certs.d"
-        self._drop_in = folder / "registries.conf.d" / _DROP_IN
+    def __init__(self, directory: Path = Path("/etc/containers")) -> None:
+        self._certificates = directory / "certs.d"
+        self._drop_in = directory / "registries.conf.d" / _DROP_IN
 
     def set(self, trust: RegistryTrust) -> bool:
-        """Write the files. Return whether the drop-in has changed, which Podman's service reads only when told to."""
+        """Write the files. Return whether the drop-in changed, in which case Podman's service must be reloaded."""
         for stale in self._certificates.glob(f"*/{_AUTHORITY}"):
             if stale.parent.name not in trust.authorities:
                 stale.unlink(missing_ok=True)
@@ -37,20 +38,17 @@ class RegistryFiles:
         )
         if entries:
             return _write(self._drop_in, _HEAD + entries)
-        was_there = self._drop_in.exists()
+        existed = self._drop_in.exists()
         self._drop_in.unlink(missing_ok=True)
-        return was_there
+        return existed
 
 
 def _write(path: Path, text: str) -> bool:
-    """Write the file, and return whether it has changed.
-
-    The file is replaced as a whole, so that nobody reads half of it.
-    """
+    """Replace the file atomically, and return whether it changed."""
     if path.is_file() and path.read_text() == text:
         return False
     path.parent.mkdir(parents=True, exist_ok=True)
-    fresh = path.with_name(f".{path.name}.new")  # programs that read the folder ignore files with this ending
-    fresh.write_text(text)
-    fresh.replace(path)
+    temporary = path.with_name(f".{path.name}.new")  # readers of the directory ignore this suffix
+    temporary.write_text(text)
+    temporary.replace(path)
     return True

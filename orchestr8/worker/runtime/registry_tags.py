@@ -1,7 +1,7 @@
-"""Ask a registry which digest a tag has now, without pulling. Blocking.
+"""Resolves a tag to its current digest at a registry, without pulling. Blocking.
 
-Podman has no call for that. HEAD is used because registries do not count it as a pull.
-Sources: OCI distribution specification 1.1; Distribution, "Token Authentication Specification".
+Podman has no API for this. HEAD is used because registries do not count it as a pull. Sources: OCI distribution
+specification 1.1; Distribution, "Token Authentication Specification".
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _MANIFESTS = (
     "application/vnd.docker.distribution.manifest.v2+json",
 )
 _HOSTS = {"docker.io": "registry-1.docker.io"}
-_SILENT_SECONDS = 20
+_TIMEOUT_SECONDS = 20
 _TOKEN_BYTES = 64 * 1024
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
@@ -47,10 +47,10 @@ def tag_digest(reference: Reference, trust: RegistryTrust, login: PullCredential
             return _Registry(scheme, _tls(authority, insecure)).digest(reference, login)
         except urllib.error.HTTPError as error:
             error.close()
-            raise ImagePullFailed(f"{reference.registry} answers {error.code}") from error
+            raise ImagePullFailed(f"{reference.registry} returned status {error.code}") from error
         except (OSError, http.client.HTTPException, ValueError, msgspec.MsgspecError) as error:
             failures.append(str(getattr(error, "reason", error)))
-    raise ImagePullFailed(f"{reference.registry} cannot be asked: {failures[-1]}")
+    raise ImagePullFailed(f"cannot query {reference.registry}: {failures[-1]}")
 
 
 def _tls(authority: str, insecure: bool) -> ssl.SSLContext:
@@ -84,37 +84,37 @@ class _Registry:
 
     def _head(self, url: str, authorization: str) -> str:
         request = urllib.request.Request(url, method="HEAD", headers={"accept": ", ".join(_MANIFESTS)})
-        with self._open(request, authorization) as answer:
-            digest = answer.headers.get("docker-content-digest", "")
+        with self._open(request, authorization) as response:
+            digest = response.headers.get("docker-content-digest", "")
         if not _DIGEST.fullmatch(digest):
-            raise ValueError("its answer names no digest")
+            raise ValueError("the response has no digest")
         return digest
 
     def _token(self, challenge: dict[str, str], reference: Reference, login: PullCredentials | None) -> str:
         realm = challenge.get("realm", "")
         if urllib.parse.urlsplit(realm).scheme not in ("https", self._scheme):
-            raise ValueError("it wants the login sent without TLS")
-        wanted = {"service": challenge.get("service", ""), "scope": f"repository:{reference.repository}:pull"}
+            raise ValueError("its token endpoint would send credentials without TLS")
+        params = {"service": challenge.get("service", ""), "scope": f"repository:{reference.repository}:pull"}
         if login is not None and login.identity_token:
             form = {
-                **wanted,
+                **params,
                 "grant_type": "refresh_token",
                 "refresh_token": login.identity_token,
                 "client_id": "orchestr8",
             }
             request, authorization = urllib.request.Request(realm, urllib.parse.urlencode(form).encode()), ""
         else:
-            url = f"{realm}{'&' if '?' in realm else '?'}{urllib.parse.urlencode(wanted)}"
+            url = f"{realm}{'&' if '?' in realm else '?'}{urllib.parse.urlencode(params)}"
             request, authorization = urllib.request.Request(url), _basic(login)
-        with self._open(request, authorization) as answer:
-            given = msgspec.json.decode(answer.read(_TOKEN_BYTES), type=_Token)
-        return given.token or given.access_token
+        with self._open(request, authorization) as response:
+            issued = msgspec.json.decode(response.read(_TOKEN_BYTES), type=_Token)
+        return issued.token or issued.access_token
 
     def _open(self, request: urllib.request.Request, authorization: str) -> http.client.HTTPResponse:
-        if authorization:  # a redirect may lead to another's server
+        if authorization:  # a redirect may lead to a third-party server
             request.add_unredirected_header("authorization", authorization)
-        answer: http.client.HTTPResponse = self._opener.open(request, timeout=_SILENT_SECONDS)
-        return answer
+        response: http.client.HTTPResponse = self._opener.open(request, timeout=_TIMEOUT_SECONDS)
+        return response
 
 
 def _basic(login: PullCredentials | None) -> str:

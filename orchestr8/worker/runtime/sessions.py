@@ -1,14 +1,12 @@
-"""Exchange input and output with processes in containers: with a new command (exec), or with the first process
-(attach).
+"""Streams input and output for a new command in a container (exec) or for its main process (attach).
 
-Both are HTTP upgrades: after ``101`` both sides send raw bytes. Without a terminal, the output comes in frames with an
-8-byte header (channel, three zeros, length in big-endian). With a terminal there are no frames.
+Both use an HTTP upgrade: after ``101`` both sides send raw bytes. Without a terminal, output is framed with an 8-byte
+header (channel, three zeros, big-endian length). With a terminal there is no framing.
 
-Clients attach and leave at any time. With a terminal, Podman's attach does all of it. Without one, that would not work:
-conmon closes the process's standard input as soon as any attached client leaves, even one that only watched. So output
-is read from the log, which has all of it, and input is written into the pipe itself, whose writing end conmon holds.
-That end is closed only when it should be, with the first client of a container that has ``stdinOnce``, by attaching and
-leaving.
+Clients may attach and detach at any time. With a terminal, Podman's attach handles this. Without one, conmon would
+close the process's stdin as soon as any client detaches, even a read-only one. Output is therefore read from the log,
+and input is written directly to the stdin pipe, whose write end conmon holds. For the first client of a ``stdinOnce``
+container, that end is closed deliberately by attaching and detaching through Podman.
 """
 
 from __future__ import annotations
@@ -46,7 +44,7 @@ _CHANNELS = {1: "stdout", 2: "stderr"}
 
 
 class PodmanStreams:
-    """Exchange input and output with the process behind ``path`` (``Attachment``)."""
+    """The ``Attachment`` for the process at the API ``path``."""
 
     def __init__(self, socket_path: str, path: str, stream: trio.SocketStream, early: bytes, tty: bool) -> None:
         self._socket_path = socket_path
@@ -61,14 +59,14 @@ class PodmanStreams:
         try:
             await self._stream.send_all(data)
         except trio.BrokenResourceError:
-            return  # the command has ended; its output and exit code tell the rest
+            return  # the command has exited; its output and exit code give the details
 
     async def send_eof(self) -> None:
         with contextlib.suppress(trio.BrokenResourceError):
             await self._stream.send_eof()
 
     async def resize(self, columns: int, rows: int) -> None:
-        """Set the size of the terminal. Try a few times, because Podman may not know it yet right after the start."""
+        """Resize the terminal. Retry a few times, because Podman may not be ready just after the start."""
         for _ in range(_RESIZE_TRIES):
             query = {"w": str(columns), "h": str(rows)}
             status, _ = await request(self._socket_path, "POST", f"{self._path}/resize", query=query)
@@ -91,7 +89,7 @@ class PodmanStreams:
 
 
 class PodmanExec(PodmanStreams):
-    """Run one command inside a running container (``ExecSession``)."""
+    """The ``ExecSession`` of a command in a running container."""
 
     def __init__(self, socket_path: str, session_id: str, stream: trio.SocketStream, early: bytes, tty: bool) -> None:
         super().__init__(socket_path, f"/exec/{session_id}", stream, early, tty)
@@ -105,7 +103,7 @@ class PodmanExec(PodmanStreams):
                 if not session.get("Running"):
                     return int(session.get("ExitCode") or 0)
                 await trio.sleep(pause_seconds)
-        raise DeadlineExceeded("the command closed its output but did not end")
+        raise DeadlineExceeded("the command closed its output but did not exit")
 
     async def running_seconds(self) -> float:
         session = await self.inspect()
@@ -131,7 +129,7 @@ class PodmanExec(PodmanStreams):
 
 
 async def create_exec(socket_path: str, container_id: str, spec: ExecSpec) -> str:
-    """Create a session and return its id. Raise ContainerNotFound, or RuntimeFailed if the container does not run."""
+    """Create a session and return its ID. Raises ContainerNotFound, or RuntimeFailed for a stopped container."""
     body = {
         "AttachStdin": spec.stdin,
         "AttachStdout": True,
@@ -166,12 +164,12 @@ async def start_exec(socket_path: str, session_id: str, tty: bool) -> AsyncItera
 
 @contextlib.asynccontextmanager
 async def open_attach(socket_path: str, container_id: str, *, stdin: bool, tty: bool) -> AsyncIterator[PodmanStreams]:
-    """Open the streams of the container's first process. Raise ContainerNotFound, or RuntimeFailed if it does not run.
+    """Attach to the container's main process. Raises ContainerNotFound, or RuntimeFailed if it is not running.
 
-    Without a terminal, conmon closes the standard input when such a client leaves.
+    Without a terminal, conmon closes stdin when such a client detaches.
     """
     path = f"/containers/{container_id}"
-    # Empty detach keys: what a client types is the process's.
+    # Disable the detach keys, so that all input reaches the process.
     query = {"stream": "true", "stdin": str(stdin).lower(), "stdout": "true", "stderr": "true", "detachKeys": ""}
     async with open_request(socket_path, "POST", f"{path}/attach", query, None, upgrade=True) as (connection, stream):
         event = await next_event(connection, stream)
@@ -184,7 +182,7 @@ async def open_attach(socket_path: str, container_id: str, *, stdin: bool, tty: 
 
 
 class OutputFrames:
-    """Remove the 8-byte headers from the output of a command without a terminal."""
+    """Demultiplexes the framed output of a command without a terminal."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -193,33 +191,30 @@ class OutputFrames:
 
     def feed(self, data: bytes) -> list[tuple[str, bytes]]:
         self._buffer += data
-        pieces: list[tuple[str, bytes]] = []
+        chunks: list[tuple[str, bytes]] = []
         while self._buffer:
             if self._left:
-                piece = bytes(self._buffer[: self._left])
+                chunk = bytes(self._buffer[: self._left])
                 del self._buffer[: self._left]
-                self._left -= len(piece)
-                pieces.append((self._channel, piece))
+                self._left -= len(chunk)
+                chunks.append((self._channel, chunk))
             elif len(self._buffer) >= 8:
                 channel, self._left = struct.unpack(">BxxxI", self._buffer[:8])
                 del self._buffer[:8]
                 self._channel = _CHANNELS.get(channel, "stderr")
             else:
                 break
-        return pieces
+        return chunks
 
 
-# -- the first process ----------------------------------------------------------------------------------
+# -- the main process -----------------------------------------------------------------------------------
 
 
 @contextlib.asynccontextmanager
 async def open_attachment(
-    socket_path: str, inspected: dict[str, Any], spec: AttachSpec, wait_ended: Callable[[], Awaitable[None]]
+    socket_path: str, inspected: dict[str, Any], spec: AttachSpec, wait_for_exit: Callable[[], Awaitable[None]]
 ) -> AsyncIterator[Attachment]:
-    """Attach to a running container.
-
-    ``inspected`` is Podman's description of it. ``wait_ended`` returns when it has ended.
-    """
+    """Attach to a running container. ``inspected`` is its inspect output; ``wait_for_exit`` returns when it exits."""
     container_id, state = str(inspected["Id"]), inspected["State"]
     if spec.tty:
         async with open_attach(socket_path, container_id, stdin=spec.stdin, tty=True) as streams:
@@ -228,7 +223,7 @@ async def open_attachment(
     path = str(inspected["HostConfig"]["LogConfig"].get("Path") or "")
     if not path:
         raise RuntimeFailed(f"container {container_id[:12]} has no log file")
-    async with follow_output(path, wait_ended) as output:
+    async with follow_output(path, wait_for_exit) as output:
         pipe: trio.lowlevel.FdStream | None = None
         if spec.stdin:
             descriptor = await trio.to_thread.run_sync(open_stdin, int(state["Pid"]), int(state.get("ConmonPid") or 0))
@@ -242,11 +237,10 @@ async def open_attachment(
 
 
 def open_stdin(pid: int, monitor_pid: int) -> int:
-    """Return a descriptor of the writing end of the process's standard input, or -1 if that is closed or no pipe. This
-    blocks.
+    """Open the write end of the process's stdin. Return -1 if stdin is closed or not a pipe. Blocking.
 
-    It is opened through conmon, which is ours. What the process itself has as descriptor 0 is the container's choice,
-    and is only compared.
+    It is opened through conmon, which is trusted. The container controls its own descriptor 0, so that is only
+    compared.
     """
     try:
         pipe = str(Path(f"/proc/{pid}/fd/0").readlink())
@@ -256,7 +250,7 @@ def open_stdin(pid: int, monitor_pid: int) -> int:
             if str(file.readlink()) == pipe and _is_writable(monitor_pid, file.name):
                 return os.open(file, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:
-        return -1  # one of the two processes has just ended
+        return -1  # one of the two processes has just exited
     return -1
 
 
@@ -267,7 +261,7 @@ def _is_writable(pid: int, number: str) -> bool:
 
 
 class _PipeAttachment:
-    """Attach to a container without a terminal."""
+    """An attachment to a container without a terminal."""
 
     def __init__(
         self,
@@ -285,11 +279,11 @@ class _PipeAttachment:
 
     async def send(self, data: bytes) -> None:
         if self._pipe is None:
-            return  # an earlier client has closed it, or the process has no standard input
+            return  # an earlier client closed it, or the process has no stdin
         try:
             await self._pipe.send_all(data)
         except trio.BrokenResourceError:
-            return  # the process has closed it; its output says more
+            return  # the process has closed its stdin
 
     async def send_eof(self) -> None:
         pipe, self._pipe = self._pipe, None

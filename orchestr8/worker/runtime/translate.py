@@ -1,8 +1,8 @@
-"""Translate between our structs and Podman's JSON (libpod API, versions 4.3 to 5.4). Pure.
+"""Translates between our structs and Podman's JSON (libpod API, versions 4.3 to 5.4). Pure.
 
-Some of Podman's reports must be interpreted, and all of that is here. A container that was running when the host went
-down is listed as ``created`` (4.3), or as ``exited`` with code 0 and without an end (5.4). A container whose monitor
-died stays ``running``. ``OOMKilled`` is always false (4.3), or true when any process inside was killed (5.4).
+All interpretation of Podman's quirks is here. A container that was running when the host went down is listed as
+``created`` (4.3), or as ``exited`` with code 0 and no finish time (5.4). A container whose monitor died stays
+``running``. ``OOMKilled`` is always false (4.3), or true if any process inside was killed (5.4).
 """
 
 from __future__ import annotations
@@ -38,16 +38,16 @@ _FRACTION = re.compile(r"\.(\d{1,6})\d*")
 
 
 def infra_name(pod_uid: str) -> str:
-    """Return the name of the sandbox's first process, which Podman's API accepts in place of an id."""
+    """Return the name of a sandbox's infra container, which Podman's API accepts in place of an ID."""
     return f"o8-{pod_uid}-infra"
 
 
 def sandbox_body(spec: SandboxSpec, infra_image: str, podman_version: str) -> dict[str, Any]:
-    """Return the body that creates a sandbox. Its name contains the pod's uid, so that Podman itself refuses a second
-    sandbox for the pod.
+    """Return the request body that creates a sandbox. The name contains the pod uid, so Podman rejects duplicates.
 
-    Before Podman 5, the first process runs without a seccomp filter. It is catatonit, which only waits, and crun of
-    that time compiles the filter anew for 30 to 50 ms each time. The pod's containers keep theirs.
+    Before Podman 5, the infra container runs without a seccomp filter. It only runs catatonit, which just waits, and
+    crun versions of that time spend 30 to 50 ms compiling the filter on every start. The pod's own containers keep
+    their filters.
     """
     labels = {
         **spec.labels,
@@ -60,7 +60,7 @@ def sandbox_body(spec: SandboxSpec, infra_image: str, podman_version: str) -> di
     return {
         **unfiltered,
         **shared,
-        **_own_users(spec.first_user_id),
+        **_user_namespace(spec.first_user_id),
         "name": f"o8-{spec.pod_uid}",
         "infra_name": infra_name(spec.pod_uid),
         "hostname": spec.hostname,
@@ -68,12 +68,12 @@ def sandbox_body(spec: SandboxSpec, infra_image: str, podman_version: str) -> di
         "infra_image": infra_image,
         "netns": _HOST if spec.host_network else {"nsmode": "none"},
         "sysctl": dict(spec.sysctls),
-        "share_parent": False,  # after a reboot 4.3 forgets the pod's own cgroup and could add no container to it
+        "share_parent": False,  # after a reboot, 4.3 loses the pod's cgroup and cannot add containers to it
     }
 
 
-def _own_users(first_id: int) -> dict[str, Any]:
-    """Return the mapping of users. Containers take it over from the first process."""
+def _user_namespace(first_id: int) -> dict[str, Any]:
+    """Return the user namespace settings. Containers inherit them from the infra container."""
     if not first_id:
         return {}
     ids = [{"container_id": 0, "host_id": first_id, "size": _USERS}]
@@ -81,10 +81,10 @@ def _own_users(first_id: int) -> dict[str, Any]:
 
 
 def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits, log_path: str = "") -> dict[str, Any]:
-    """Return the body that creates a container. Without ``log_path``, its log is in Podman's storage.
+    """Return the request body that creates a container. Without ``log_path``, its log is in Podman's storage.
 
-    Soft and hard limits are equal, because the API of 4.3 swaps the two. No limit of processes is written as 0:
-    crun 1.8 refuses -1, and without the field Podman sets a limit of its own.
+    Soft and hard rlimits are equal, because the 4.3 API swaps them. An unlimited PID limit is written as 0: crun 1.8
+    rejects -1, and if the field is omitted Podman sets its own limit.
     """
     labels = {
         **spec.labels,
@@ -101,7 +101,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "image": spec.image,
         "env": dict(spec.env),
         "unsetenv": _added_by_podman(spec),
-        "httpproxy": False,  # the proxy variables of Podman's own service, which may hold a password
+        "httpproxy": False,  # Podman's own proxy variables may contain a password
         "labels": labels,
         "mounts": [
             {
@@ -124,7 +124,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "terminal": spec.tty,
         "stdin": spec.stdin,
         "restart_policy": "no",
-        # Turns off the image's own health check: the pod's probes replace it, and Podman would start a timer for it.
+        # Disable the image's health check: the pod's probes replace it, and Podman would start a timer for it.
         "healthconfig": {"Test": ["NONE"]},
         "log_configuration": {"driver": "k8s-file", "path": log_path, "size": spec.log_file_bytes},
     }
@@ -132,7 +132,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "entrypoint": list(spec.command),
         "command": list(spec.args),
         "work_dir": spec.working_dir,
-        "pidns": _processes(spec),
+        "pidns": _pid_namespace(spec),
         "ipcns": _HOST if spec.host_ipc else None,
         "devices": [{"path": device} for device in spec.devices],
         "stop_signal": int(signal.Signals[spec.stop_signal]) if spec.stop_signal else 0,
@@ -141,69 +141,70 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
 
 
 def _added_by_podman(spec: ContainerSpec) -> list[str]:
-    """Return the variables that Podman would set and Kubernetes does not, which sets TERM only for a terminal.
+    """Return the variables that Podman sets but Kubernetes does not. Kubernetes sets TERM only with a terminal.
 
-    Podman unsets a variable of the image too, so those are left out. The container's own are added afterwards.
+    Variables that the image defines are excluded, because Podman would unset those too. The container's own variables
+    are added afterwards.
     """
     added = ("container",) if spec.tty else ("container", "TERM")
     return [name for name in added if name not in spec.image_variables]
 
 
 def lacks_writable_shm(spec: ContainerSpec) -> bool:
-    """Return whether Podman 4.9 and later would make /dev/shm read-only together with the root file system.
+    """Return whether Podman 4.9 and later would make /dev/shm read-only along with the root file system.
 
-    Its option against that would also add writable file systems at /run, /tmp and /var/tmp.
+    Podman's option to prevent that would also add writable file systems at /run, /tmp and /var/tmp.
     """
     return spec.security.read_only_root and not any(PurePosixPath(each.target) == _SHM for each in spec.mounts)
 
 
 def shm_mount(inspected_infra: Mapping[str, Any], *, host_ipc: bool) -> Mount:
-    """Return the mount of the pod's shared memory, which Podman keeps beside the first process's OCI configuration."""
+    """Return the mount of the pod's shared memory, which Podman keeps next to the infra container's OCI config."""
     source = _SHM if host_ipc else PurePosixPath(inspected_infra["OCIConfigPath"]).with_name("shm")
     return Mount(source=str(source), target=str(_SHM))
 
 
 def update_body(limits: ResourceLimits, *, cgroup_v2: bool) -> dict[str, Any]:
-    """Return the body that changes a container's limits.
+    """Return the request body that changes a container's limits.
 
-    Podman 5.4 builds the health check anew in each update, and refuses the one that is turned off unless told so again.
+    Podman 5.4 rebuilds the health check on every update, and rejects a disabled one unless it is disabled again.
     """
     return {**oci_resources(limits, cgroup_v2=cgroup_v2), "no_healthcheck": True}
 
 
 def in_group(parent: str, *, of_one_pod: bool) -> dict[str, Any]:
-    """Return the part of a container's body that puts it in the control group of its pod or of all pods.
+    """Return the request fields that place a container in the cgroup of its pod or of all pods.
 
-    Its monitor stays outside, so that it does not compete with containers, and so that the commands that Podman runs
-    after each exit do not count against a pod. Under systemd our drop-in for the monitors' scopes moves them out, which
-    keeps them independent of Podman's service. Without systemd they stay in the group of that service.
+    Its monitor stays outside, so that it does not compete with containers and Podman's exit commands do not count
+    against a pod. Under systemd, our drop-in moves the monitors' scopes out, which keeps them independent of Podman's
+    service. Without systemd they stay in that service's cgroup.
     """
     has_drop_in = parent.endswith(".slice") and not of_one_pod
     return {"cgroup_parent": parent} | ({} if has_drop_in else {"cgroups_mode": "no-conmon"})
 
 
 def image_volume_name(pod_uid: str, volume: str) -> str:
-    """Return the name of the container whose files are a volume. No container of the pod has a dot in its name."""
+    """Return the name of the container that backs an image volume. Regular container names contain no dot."""
     return f"o8-{pod_uid}.{volume}"
 
 
 def image_volume_body(sandbox: Sandbox, volume: str, image: str) -> dict[str, Any]:
-    """Return the body that creates a container which is never started.
+    """Return the request body for the container that backs an image volume and is never started.
 
-    Podman's API mounts the files of containers, not of images, and the image stays while such a container exists. It
-    does not have our labels, so it is none of the pod's containers. It is removed with the sandbox.
+    Podman's API can mount containers but not images, and the container also keeps its image from being removed. It has
+    none of our labels, so it does not count as one of the pod's containers. It is removed with the sandbox.
     """
     return {
         "name": image_volume_name(sandbox.pod_uid, volume),
         "pod": sandbox.id,
         "image": image,
-        "command": ["none"],  # an image of files alone names no command, and Podman wants one
+        "command": ["none"],  # Podman requires a command, and a data-only image has none
         "image_volume_mode": "ignore",
         "restart_policy": "no",
     }
 
 
-def _processes(spec: ContainerSpec) -> dict[str, str] | None:
+def _pid_namespace(spec: ContainerSpec) -> dict[str, str] | None:
     if spec.process_namespace:
         return {"nsmode": "container", "value": spec.process_namespace}
     return _HOST if spec.host_pid else None
@@ -212,12 +213,11 @@ def _processes(spec: ContainerSpec) -> dict[str, str] | None:
 def container_state(
     inspected: Mapping[str, Any], *, alive: bool, monitor_alive: bool, oom_kills: int | None, killed: bool = False
 ) -> RuntimeContainer:
-    """Translate the JSON of inspect.
+    """Convert Podman's inspect output to a container state.
 
-    ``alive`` tells whether the process really exists. ``oom_kills`` is the counter of its control group, or None if
-    nobody could read it. ``killed`` tells whether we have killed it. Without the counter, a SIGKILL that we did not
-    send is counted as the kernel's if the container has a memory limit: one that takes too much memory at once is dead
-    before anybody can look.
+    ``alive`` is whether the process actually exists, and ``killed`` whether we killed it. ``oom_kills`` is its cgroup's
+    counter, or None if that could not be read, as when a container exceeds its limit immediately. In that case a
+    SIGKILL that we did not send counts as an OOM kill if the container has a memory limit.
     """
     state = inspected["State"]
     labels = inspected["Config"].get("Labels") or {}
@@ -252,10 +252,7 @@ def _phase(status: str, started: dt.datetime | None, alive: bool) -> ContainerPh
 
 
 def group_sandboxes(listed: Sequence[Mapping[str, Any]], states: Mapping[str, RuntimeContainer]) -> list[Sandbox]:
-    """Return the sandboxes in the *unfiltered* list of containers.
-
-    ``states`` holds the state of each of our containers by id.
-    """
+    """Return the sandboxes in the *unfiltered* container list. ``states`` holds our containers' states by ID."""
     members: dict[str, list[RuntimeContainer]] = {}
     for item in listed:
         if is_ours(item) and not item["IsInfra"] and item["Id"] in states:
@@ -279,12 +276,12 @@ def is_ours(item: Mapping[str, Any]) -> bool:
 
 
 def stop_signal(inspected: Mapping[str, Any]) -> str:
-    """Return the signal that stops the container. Podman 4.3 gives a number, 5.4 a name."""
+    """Return the container's stop signal. Podman 4.3 reports a number, and 5.4 a name."""
     return str(inspected["Config"].get("StopSignal") or "SIGTERM")
 
 
 def parse_time(text: str | None) -> dt.datetime | None:
-    """Parse Go's RFC 3339 with nanoseconds. Return None for Go's zero time (year 1) and for an empty text."""
+    """Parse Go's RFC 3339 time with nanoseconds. Return None for Go's zero time (year 1) or an empty string."""
     if not text or text.startswith("0001-"):
         return None
     return dt.datetime.fromisoformat(_FRACTION.sub(lambda match: f".{match[1]:0<6}", text)).astimezone(dt.UTC)

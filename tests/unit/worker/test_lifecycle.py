@@ -27,27 +27,27 @@ async def test_systemd_says_whether_the_host_shuts_down(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str, stops: bool
 ) -> None:
     systemd = systemctl(tmp_path, monkeypatch, says)
-    assert await lifecycle.host_shuts_down(tmp_path / "run", systemd) is stops
+    assert await lifecycle.is_host_shutting_down(tmp_path / "run", systemd) is stops
 
 
 async def test_without_systemd_a_mark_says_it(tmp_path: Path) -> None:
     nowhere = tmp_path / "none"
-    assert not await lifecycle.host_shuts_down(tmp_path, nowhere)
+    assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere)
     lifecycle.mark_shutdown(tmp_path)
-    assert await lifecycle.host_shuts_down(tmp_path, nowhere)
+    assert await lifecycle.is_host_shutting_down(tmp_path, nowhere)
     with lifecycle.only_worker(tmp_path):
-        assert not await lifecycle.host_shuts_down(tmp_path, nowhere), "the mark of the last boot is forgotten"
+        assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere), "the mark of the last boot is forgotten"
 
 
 async def test_a_systemd_that_does_not_answer_stops_no_pods(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "empty"))
-    assert not await lifecycle.host_shuts_down(tmp_path / "run", tmp_path)
+    assert not await lifecycle.is_host_shutting_down(tmp_path / "run", tmp_path)
 
 
 def test_a_second_worker_is_refused_and_the_first_is_known_by_its_pid(tmp_path: Path) -> None:
     assert lifecycle.running_pid(tmp_path) == 0
     with lifecycle.only_worker(tmp_path):
         assert lifecycle.running_pid(tmp_path) == os.getpid()
-        with pytest.raises(ConfigError, match="a worker runs on"), lifecycle.only_worker(tmp_path):
+        with pytest.raises(ConfigError, match="a worker is already running in"), lifecycle.only_worker(tmp_path):
             raise AssertionError("two of them")
     assert lifecycle.running_pid(tmp_path) == 0

@@ -1,8 +1,8 @@
-"""Evicts pods that write more to the node's disk than their limits of local storage allow.
+"""Evicts pods that exceed their ephemeral storage limits.
 
-Counted are what containers wrote into their own file systems, their logs, and volumes on the node's disk; memory has
-limits of its own. The disk is walked, so only pods that have a limit are looked at, and not often: what is written in
-between is the price. Source: Kubernetes, "Local ephemeral storage", "emptyDir" (sizeLimit).
+Usage includes the containers' writable layers, their logs, and volumes on the node's disk; memory has its own limits.
+Measuring walks the disk, so only pods with a limit are checked, and infrequently. A pod can therefore exceed its limit
+between checks. Source: Kubernetes, "Local ephemeral storage", "emptyDir" (sizeLimit).
 """
 
 from __future__ import annotations
@@ -20,50 +20,49 @@ from orchestr8.worker.agent.pods.observed import EVICTED, ObservedPod
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import Runtime, RuntimeFailed, RuntimeUnavailable
 
-LOOK_SECONDS = 10.0
-GRACE_SECONDS = 1.0  # as long as in Kubernetes
+CHECK_SECONDS = 10.0
+GRACE_SECONDS = 1.0  # same as Kubernetes
 _RESOURCE = "ephemeral-storage"
 
 
 def is_limited(pod: Pod) -> bool:
-    """Return whether the pod has any limit of local storage."""
+    """Return whether the pod has any ephemeral storage limit."""
     return bool(_volume_limits(pod)) or any(_limit(container) for container in pod.spec.init_and_main_containers)
 
 
 def exceeded_limit(pod: Pod, containers: Mapping[str, int], volumes: Mapping[str, int]) -> str:
-    """Return why the pod must end; empty: it keeps its limits. ``containers``, ``volumes``: name -> bytes on the
-    disk."""
+    """Return the eviction message, or "" if the pod is within its limits. Both mappings hold disk bytes by name."""
     for name, limit in _volume_limits(pod).items():
         if volumes.get(name, 0) > limit:
-            return f'Usage of EmptyDir volume "{name}" exceeds the limit "{_text(limit)}".'
+            return f'Usage of EmptyDir volume "{name}" exceeds the limit "{_format_bytes(limit)}".'
     total = _pod_limit(pod)
     if total and sum(containers.values()) + sum(volumes.values()) > total:
-        return f"Pod ephemeral local storage usage exceeds the total limit of containers {_text(total)}."
+        return f"Pod ephemeral local storage usage exceeds the total limit of containers {_format_bytes(total)}."
     for container in pod.spec.init_and_main_containers:
         limit = _limit(container)
         if limit and containers.get(container.name, 0) > limit:
-            return f"Container {container.name} exceeded its local ephemeral storage limit {_text(limit)!r}."
+            return f"Container {container.name} exceeded its local ephemeral storage limit {_format_bytes(limit)!r}."
     return ""
 
 
 class LocalStorageEviction:
-    """Ends pods that exceed their limits of local storage."""
+    """Evicts pods that exceed their ephemeral storage limits."""
 
     def __init__(self, host: Host, runtime: Runtime) -> None:
         self._host = host
         self._runtime = runtime
 
     async def run(self, tasks: Mapping[str, PodTask]) -> None:
-        """Look at the pods that have a limit, for ever. ``tasks``: uid -> task of each pod here."""
+        """Periodically check the pods that have a limit. ``tasks`` maps pod uids to their tasks."""
         while True:
-            await trio.sleep_until(next_tick(LOOK_SECONDS))
+            await trio.sleep_until(next_tick(CHECK_SECONDS))
             for uid, task in list(tasks.items()):
                 if not is_limited(task.pod) or not task.observed.running():
                     continue
                 try:
                     why = await self._check(uid, task)
                 except (RuntimeUnavailable, RuntimeFailed) as error:
-                    get_logger().info("what a pod has written is not known at the moment", why=error.message)
+                    get_logger().info("failed to measure a pod's ephemeral storage usage", why=error.message)
                     continue
                 if why:
                     task.fail(EVICTED, why, GRACE_SECONDS)
@@ -74,7 +73,7 @@ class LocalStorageEviction:
 
 
 async def container_bytes(runtime: Runtime, observed: ObservedPod) -> dict[str, int]:
-    """Return by container what its attempts have on the disk: their own files and their logs."""
+    """Return each container's disk usage: the writable layers and logs of all its attempts."""
     amounts: dict[str, int] = {}
     for name, attempts in observed.containers.items():
         for state in attempts:
@@ -84,20 +83,20 @@ async def container_bytes(runtime: Runtime, observed: ObservedPod) -> dict[str, 
 
 
 def _limit(container: Container) -> int:
-    """Return the container's limit in bytes; 0: none."""
+    """Return the container's limit in bytes, or 0 if it has none."""
     limits = container.resources.limits if container.resources else {}
     return quantity.memory_bytes(limits.get(_RESOURCE, "0"))
 
 
 def _pod_limit(pod: Pod) -> int:
-    """Return the sum of the containers' limits, counting as many containers as run at one time."""
-    beside = sum(_limit(container) for container in pod.spec.init_containers if container.is_sidecar)
-    together = beside + sum(_limit(container) for container in pod.spec.containers)
-    return max(together, *(beside + _limit(each) for each in pod.spec.init_containers if not each.is_sidecar), 0)
+    """Return the largest sum of limits among containers that run at the same time."""
+    sidecars = sum(_limit(container) for container in pod.spec.init_containers if container.is_sidecar)
+    total = sidecars + sum(_limit(container) for container in pod.spec.containers)
+    return max(total, *(sidecars + _limit(each) for each in pod.spec.init_containers if not each.is_sidecar), 0)
 
 
 def _volume_limits(pod: Pod) -> dict[str, int]:
-    """Return the limits of the emptyDir volumes on the disk; one in memory is as large as its limit."""
+    """Return the size limits of disk-backed emptyDir volumes. A memory-backed one cannot exceed its limit."""
     return {
         volume.name: quantity.memory_bytes(volume.empty_dir.size_limit)
         for volume in pod.spec.volumes
@@ -105,5 +104,5 @@ def _volume_limits(pod: Pod) -> dict[str, int]:
     }
 
 
-def _text(amount: int) -> str:
+def _format_bytes(amount: int) -> str:
     return quantity.format_bytes(amount)

@@ -1,8 +1,8 @@
-"""Keeps the host able to work: measures it, raises the node's pressure conditions, and evicts pods if it must.
+"""Node-pressure eviction: measures the host, sets the pressure conditions, and evicts pods when necessary.
 
-Each measurement shows what the one before it freed. When a disk is short, unused images are removed first; then one pod
-is ended, and the next one only when that one is gone. thresholds.py decides what is short, ranking.py which pod goes.
-Source: Kubernetes, "Node-pressure Eviction".
+Each measurement shows the effect of the previous action. Under disk pressure, unused images are removed first. Pods are
+then evicted one at a time, each only after the previous one is gone. thresholds.py decides which resource is low, and
+ranking.py picks the pod. Source: Kubernetes, "Node-pressure Eviction".
 """
 
 from __future__ import annotations
@@ -41,16 +41,16 @@ from orchestr8.worker.agent.pods.observed import EVICTED
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 
-LOOK_SECONDS = 2.0
-GONE_SECONDS = 30.0  # how long to wait for an ended pod before the next one is considered
-COLLECT_SECONDS = 30.0  # the pause after a collection that freed nothing
+CHECK_SECONDS = 2.0
+GONE_SECONDS = 30.0  # how long to wait for an evicted pod's cleanup before considering the next pod
+COLLECT_SECONDS = 30.0  # pause after a garbage collection that freed nothing
 
 
 class EvictionManager:
-    """Measures the host, and ends pods when something runs short.
+    """Measures the host and evicts pods when a resource runs low.
 
-    ``allocatable()``: what pods may have of this node. ``collect(missing_bytes)``: removes unused images, and returns
-    how many bytes that freed. ``on_change`` is called when the node's pressure conditions are others than before.
+    ``allocatable()`` returns the node's allocatable resources. ``collect(missing_bytes)`` removes unused images and
+    returns the bytes freed. ``on_change`` is called when the node's pressure conditions change.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class EvictionManager:
         self._collect_images = collect
         self._on_change = on_change
         self._pressure: Pressure = NO_PRESSURE
-        self._image_folder = ""
+        self._image_dir = ""
         self._collected_at = -COLLECT_SECONDS
 
     @property
@@ -73,45 +73,47 @@ class EvictionManager:
         return self._pressure.conditions
 
     def refusal(self, pod: Pod) -> str:
-        """Return why a new pod is not admitted now; empty: it is."""
+        """Return why a new pod cannot be admitted now, or "" if it can."""
         return ranking.refusal_reason(pod, self.conditions)
 
     async def run(self, tasks: Mapping[str, PodTask]) -> None:
-        """Measure and relieve the host for ever. ``tasks``: uid -> task of each pod here."""
+        """Periodically measure the host and reclaim resources. ``tasks`` maps pod uids to their tasks."""
         while True:
-            await self._find_images()
-            await self.look()
+            await self._locate_image_directory()
+            await self.measure()
             if self._pressure.shortages:
                 try:
-                    await self._relieve(self._pressure.shortages, tasks)
+                    await self._reclaim(self._pressure.shortages, tasks)
                 except (RuntimeUnavailable, RuntimeFailed) as error:
-                    get_logger().warning("nothing can be freed at the moment", why=error.message)
-            await trio.sleep_until(next_tick(LOOK_SECONDS))
+                    get_logger().warning("failed to reclaim resources", why=error.message)
+            await trio.sleep_until(next_tick(CHECK_SECONDS))
 
-    async def look(self) -> None:
-        """Take one measurement. What cannot be measured leaves things as they are."""
+    async def measure(self) -> None:
+        """Take one measurement and update the pressure conditions. A failed measurement changes nothing."""
         settings = self._settings()
         try:
-            measured = await self._context.host.measure(self._image_folder)
+            measured = await self._context.host.measure(self._image_dir)
         except OSError as error:
-            get_logger().error("the host cannot be measured", why=str(error))
+            get_logger().error("failed to measure the host", why=str(error))
             return
         period = settings.eviction_pressure_transition_period
         before = self.conditions
         self._pressure = advance(
             self._pressure,
             thresholds(settings),
-            signal_levels(measured) | await self._level_of_pods(measured),
+            signal_levels(measured) | await self._allocatable_memory_level(measured),
             self._context.clock.monotonic_seconds(),
             transition_seconds=durations.parse_seconds(period) if period is not None else None,
         )
         if self.conditions != before:
-            get_logger().warning("pressure has changed", before=sorted(before), now=sorted(self.conditions))
+            get_logger().warning("node pressure conditions changed", before=sorted(before), now=sorted(self.conditions))
             self._on_change()
 
-    async def _level_of_pods(self, measured: HostMeasurement) -> dict[str, SignalLevel]:
-        """Return how much memory pods leave of what they may have. They cannot use more than the whole host does, so
-        they are measured only when that is more than they may."""
+    async def _allocatable_memory_level(self, measured: HostMeasurement) -> dict[str, SignalLevel]:
+        """Return how much allocatable memory is still available to pods.
+
+        Pods cannot use more than the whole host does, so they are measured only when host usage exceeds allocatable.
+        """
         allocatable, used = quantity.memory_bytes(self._allocatable()["memory"]), measured.memory_used_bytes
         if used > allocatable or MEMORY in self.conditions:
             try:
@@ -120,24 +122,23 @@ class EvictionManager:
                 return {}
         return {ALLOCATABLE: allocatable_level(self._settings(), measured.memory_bytes, allocatable, used)}
 
-    # -- relief ---------------------------------------------------------------------------------------
+    # -- reclaiming resources -------------------------------------------------------------------------
 
-    async def _relieve(self, short: tuple[Shortage, ...], tasks: Mapping[str, PodTask]) -> None:
+    async def _reclaim(self, short: tuple[Shortage, ...], tasks: Mapping[str, PodTask]) -> None:
         first = short[0]
         message = f"Attempting to reclaim {first.threshold.resource}"
         self._context.outbox.node_warning(self._context.settings.node_name, "EvictionThresholdMet", message)
-        if first.threshold.condition == DISK and await self._collect(first):
+        if first.threshold.condition == DISK and await self._free_image_space(first):
             return
         for candidate in ranking.ranked(first.threshold.condition, await self._candidates(first, tasks)):
             task = tasks.get(candidate.uid)
-            if task is not None and await self._end(first, candidate, task):
+            if task is not None and await self._evict(first, candidate, task):
                 self._context.timings.evictions[first.threshold.signal] += 1
                 return
-        get_logger().warning("nothing is left to be ended", resource=first.threshold.resource)
+        get_logger().warning("no pods left to evict", resource=first.threshold.resource)
 
-    async def _collect(self, short: Shortage) -> bool:
-        """Remove unused images. Return whether that freed space, so that it is worth measuring again before a pod is
-        ended."""
+    async def _free_image_space(self, short: Shortage) -> bool:
+        """Remove unused images. Return whether space was freed, in which case the caller measures again first."""
         now = self._context.clock.monotonic_seconds()
         if now - self._collected_at < COLLECT_SECONDS:
             return False
@@ -145,36 +146,36 @@ class EvictionManager:
         try:
             freed_bytes = await self._collect_images(short.missing)
         except (RuntimeUnavailable, RuntimeFailed) as error:
-            get_logger().warning("unused images cannot be removed", why=error.message)
+            get_logger().warning("failed to remove unused images", why=error.message)
         if not freed_bytes:
             self._collected_at = now
         return bool(freed_bytes)
 
-    async def _end(self, short: Shortage, candidate: Candidate, task: PodTask) -> bool:
-        """End a pod, and return when it is gone or has taken too long. Return False when it had ended already."""
+    async def _evict(self, short: Shortage, candidate: Candidate, task: PodTask) -> bool:
+        """Evict a pod and wait, with a timeout, until it is gone. Return False if it was already terminating."""
         if task.status.has_finished or task.observed.ending is not None:
             return False
         text = ranking.message(short, candidate)
-        get_logger().warning("a pod is ended", pod=task.name.name, namespace=task.name.namespace, why=text)
+        get_logger().warning("evicting pod", pod=task.name.name, namespace=task.name.namespace, why=text)
         grace_seconds = self._grace_seconds(short, task.pod)
         task.fail(EVICTED, text, grace_seconds)
-        # A slow runtime must not cost a second pod while the first one still holds its memory.
+        # Wait out a slow runtime, or a second pod would be evicted while the first still holds its memory.
         with trio.move_on_after(grace_seconds + limits.PODMAN_CALL_SECONDS):
-            while task.observed.running():  # noqa: ASYNC110 - few looks, rarely
+            while task.observed.running():  # noqa: ASYNC110 - a short, infrequent poll
                 await trio.sleep(0.2)
         with trio.move_on_after(GONE_SECONDS):
-            while task.observed.sandbox is not None:  # noqa: ASYNC110 - few looks, rarely
+            while task.observed.sandbox is not None:  # noqa: ASYNC110 - a short, infrequent poll
                 await trio.sleep(0.2)
         return True
 
     def _grace_seconds(self, short: Shortage, pod: Pod) -> float:
         if short.threshold.hard:
             return 0.0
-        most = self._settings().eviction_max_pod_grace_period
-        return min(sync.pods_grace_seconds(pod), DEFAULT_SOFT_GRACE_SECONDS if most is None else most)
+        maximum = self._settings().eviction_max_pod_grace_period
+        return min(sync.spec_grace_seconds(pod), DEFAULT_SOFT_GRACE_SECONDS if maximum is None else maximum)
 
     async def _candidates(self, short: Shortage, tasks: Mapping[str, PodTask]) -> list[Candidate]:
-        """Return every pod that runs here, with what it uses of what is short."""
+        """Return every running pod with its usage of the resource that is low."""
         used: dict[str, dict[str, int]] = {}
         for each in await self._context.runtime.stats.containers():
             count = each.memory_bytes if short.threshold.condition == MEMORY else each.processes
@@ -191,12 +192,12 @@ class EvictionManager:
         volumes = {"": await self._context.host.pod_bytes(uid)}
         return volumes | await container_bytes(self._context.runtime, task.observed)
 
-    async def _find_images(self) -> None:
-        if not self._image_folder:
+    async def _locate_image_directory(self) -> None:
+        if not self._image_dir:
             try:
-                self._image_folder = await self._context.runtime.images.folder()
+                self._image_dir = await self._context.runtime.images.directory()
             except (RuntimeUnavailable, RuntimeFailed):
-                return  # It is looked for again next time. Until then its file system is not watched.
+                return  # Retried on the next cycle. Until then the image file system is not monitored.
 
     def _settings(self) -> NodeSettings:
         return self._context.assignments().settings().spec.nodes

@@ -1,8 +1,8 @@
-"""Ranks the pods to evict when something runs short, and words the message that they get. Pure.
+"""Ranks pods for eviction and builds the eviction message. Pure.
 
-Pods that use more than they requested go first, then those of lower priority, then those that use most beyond their
-request. So a Guaranteed pod, and a Burstable one within its requests, goes only when nobody else is left.
-Critical pods come last of all. Source: Kubernetes, "Node-pressure Eviction" (pod selection).
+Pods whose usage exceeds their requests are evicted first, ordered by priority and then by the size of the excess. A
+Guaranteed pod, or a Burstable pod within its requests, is therefore evicted only when no other is left. Critical pods
+come last. Source: Kubernetes, "Node-pressure Eviction" (pod selection).
 """
 
 from __future__ import annotations
@@ -22,8 +22,7 @@ _REQUESTED = {MEMORY: "memory", DISK: "ephemeral-storage"}
 
 
 class Candidate(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds a pod that runs here and may be evicted. ``used`` says how much it uses of what is short, by container; ""
-    stands for what belongs to the pod as a whole."""
+    """A running pod that may be evicted. ``used`` is its usage of the low resource by container ("" for the pod)."""
 
     pod: Pod
     used: Mapping[str, int] = {}
@@ -42,19 +41,19 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def ranked(condition: str, candidates: Iterable[Candidate]) -> list[Candidate]:
-    """Return the candidates in the order in which they are to be ended."""
+    """Return the candidates in eviction order."""
 
     def order(candidate: Candidate) -> tuple[bool, bool, int, int, str]:
-        beyond = candidate.total - requested(candidate.pod, condition)
+        excess = candidate.total - requested(candidate.pod, condition)
         priority = candidate.pod.spec.priority or 0
-        within = condition != PIDS and beyond <= 0
-        return (candidate.critical, within, priority, -beyond, candidate.uid)
+        within = condition != PIDS and excess <= 0
+        return (candidate.critical, within, priority, -excess, candidate.uid)
 
     return sorted(candidates, key=order)
 
 
 def requested(pod: Pod, condition: str) -> int:
-    """Return how much all containers that run side by side request of what the condition is about."""
+    """Return the total request of the pod's long-running containers for the condition's resource."""
     name = _REQUESTED.get(condition)
     if name is None:
         return 0
@@ -62,10 +61,10 @@ def requested(pod: Pod, condition: str) -> int:
 
 
 def message(short: Shortage, candidate: Candidate) -> str:
-    """Return the message of the pod's status and event, worded as Kubernetes does."""
+    """Return the message for the pod's status and event, in Kubernetes' wording."""
     threshold, level = short.threshold, short.level
     counted = threshold.resource in ("inodes", "pids")
-    text = str if counted else _bytes
+    text = str if counted else _format_kib
     parts = [
         f"The node was low on resource: {threshold.resource}. Threshold quantity: "
         f"{text(threshold.wanted(level.total))}, available: {text(level.available)}."
@@ -83,7 +82,7 @@ def message(short: Shortage, candidate: Candidate) -> str:
 
 
 def refusal_reason(pod: Pod, conditions: frozenset[str]) -> str:
-    """Return why a new pod is not admitted under these conditions; empty: it is. Critical pods always are."""
+    """Return why a new pod is rejected under these conditions, or "". Critical pods are always admitted."""
     if is_critical(pod.spec.priority) or not conditions:
         return ""
     if conditions == {MEMORY} and (qos_class(pod) != "BestEffort" or _tolerates_memory_pressure(pod)):
@@ -104,5 +103,5 @@ def _request(container: Container, name: str) -> int:
     return quantity.memory_bytes((container.resources.requests if container.resources else {}).get(name, "0"))
 
 
-def _bytes(count: int) -> str:
+def _format_kib(count: int) -> str:
     return f"{count // 1024}Ki"

@@ -1,13 +1,13 @@
-"""Decides from settings and measurements which resources are short, and which pressure conditions the node has. Pure.
+"""Evaluates eviction thresholds against measurements and derives the node's pressure conditions. Pure.
 
-A signal is an amount that is left of something; a threshold is how much must be left. Names, defaults and rules are
-Kubernetes' ("Node-pressure Eviction"): a hard threshold counts at once, a soft one when it was met for its grace
-period; both raise the node's condition at once. The hard threshold of memory counts twice, for the host and for what
-pods may have of it: else they could use up what is kept for the system.
+A signal is the available amount of a resource, and a threshold is the minimum that must stay available. Names, defaults
+and rules follow Kubernetes ("Node-pressure Eviction"): a hard threshold triggers eviction immediately, a soft one after
+its grace period, and both set the node condition immediately. The hard memory threshold applies both to the host and to
+allocatable memory, so that pods cannot consume the system reservation.
 
-``advance`` takes a frozen state from one measurement to the next. A condition stays for the transition period after the
-last measurement that raised it, so that it does not flap; a threshold that was met counts as met until its minimum
-reclaim is free as well.
+``advance`` computes the next immutable state from each measurement. To avoid flapping, a condition stays set for the
+transition period after the last measurement that raised it. A threshold stays met until its minimum reclaim has been
+freed as well.
 """
 
 from __future__ import annotations
@@ -21,13 +21,14 @@ from orchestr8.api.cluster.node_settings import DEFAULT_AT_MOST_BYTES, DEFAULT_E
 from orchestr8.worker.agent.host.base import HostMeasurement
 
 MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
-# After the pressure. Memory comes and goes by itself; a disk has room again because somebody made it, to go on at once.
+# How long a condition outlasts the pressure. Memory usage fluctuates, whereas disk space is usually freed by an
+# operator who expects the node to recover promptly.
 TRANSITION_SECONDS = {MEMORY: 300.0, DISK: 30.0, PIDS: 300.0}
 DEFAULT_SOFT_GRACE_SECONDS = 30
 ALLOCATABLE = "allocatableMemory.available"
 _HOST_MEMORY = "memory.available"
-_RESOURCES = {  # signal -> condition, what a message calls it; in the order in which they are dealt with
-    _HOST_MEMORY: (MEMORY, "memory"),  # first, since a lack of memory kills soonest
+_RESOURCES = {  # signal -> (condition, resource name in messages), in the order they are handled
+    _HOST_MEMORY: (MEMORY, "memory"),  # first, because running out of memory does harm soonest
     ALLOCATABLE: (MEMORY, "memory"),
     "nodefs.available": (DISK, "ephemeral-storage"),
     "nodefs.inodesFree": (DISK, "inodes"),
@@ -38,15 +39,18 @@ _RESOURCES = {  # signal -> condition, what a message calls it; in the order in 
 
 
 class SignalLevel(msgspec.Struct, frozen=True):
-    """Holds how much of something there is and how much is left, in bytes or as a count."""
+    """The total and available amounts of a resource, in bytes or as a count."""
 
     total: int
     available: int
 
 
 class Threshold(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds how much of something must be left. ``amount`` and ``reclaim`` are as written: an amount or a percentage of
-    the total, but no more than ``at_most``, where 0 means no bound."""
+    """The minimum amount of a resource that must stay available.
+
+    ``amount`` and ``reclaim`` are quantities or percentages of the total, as configured. ``at_most`` caps the amount; 0
+    means no cap.
+    """
 
     signal: str
     amount: str
@@ -71,22 +75,24 @@ class Threshold(msgspec.Struct, frozen=True, kw_only=True):
         quantity_left = amount(self.amount, total)
         return min(quantity_left, self.at_most) if self.at_most else quantity_left
 
-    def missing(self, level: SignalLevel, *, mending: bool) -> int:
-        """Return how much too little is left, 0 or less when it is enough. ``mending``: the threshold was met before,
-        and the minimum to be reclaimed counts as well."""
-        more = amount(self.reclaim, level.total) if mending else 0
+    def missing(self, level: SignalLevel, *, reclaiming: bool) -> int:
+        """Return the shortfall, which is 0 or less if enough is available.
+
+        ``reclaiming`` means that the threshold was already met, so the minimum reclaim is added.
+        """
+        more = amount(self.reclaim, level.total) if reclaiming else 0
         return self.wanted(level.total) + more - level.available
 
 
 def amount(text: str, total: int) -> int:
-    """Read ``200Mi`` or ``10%`` of ``total``."""
+    """Parse a quantity such as ``200Mi``, or a percentage of ``total`` such as ``10%``."""
     if text.endswith("%"):
         return int(total * quantity.parse(text[:-1]) / 100)
     return quantity.memory_bytes(text)
 
 
 def signal_levels(measured: HostMeasurement) -> dict[str, SignalLevel]:
-    """Return the level of each signal; without inodes where a file system does not count them."""
+    """Return the level of each signal, omitting inodes for file systems that do not count them."""
     node, images = measured.node, measured.images
     levels = {
         "memory.available": SignalLevel(measured.memory_bytes, measured.memory_available_bytes),
@@ -100,25 +106,24 @@ def signal_levels(measured: HostMeasurement) -> dict[str, SignalLevel]:
 
 
 def allocatable_level(settings: NodeSettings, host_bytes: int, allocatable_bytes: int, pods_bytes: int) -> SignalLevel:
-    """Return what pods leave of the memory that they may have, with the hard threshold on top of it. ``host_bytes``:
-    the host's whole memory."""
-    room = allocatable_bytes + hard_amount(settings, _HOST_MEMORY, host_bytes)
-    return SignalLevel(host_bytes, max(room - pods_bytes, 0))
+    """Return the unused allocatable memory plus the hard threshold. ``host_bytes`` is the host's total memory."""
+    capacity = allocatable_bytes + hard_amount(settings, _HOST_MEMORY, host_bytes)
+    return SignalLevel(host_bytes, max(capacity - pods_bytes, 0))
 
 
 def hard_amount(settings: NodeSettings, signal: str, total: int) -> int:
-    """Return what the hard threshold of a signal keeps free of ``total``; 0 when it is switched off."""
+    """Return how much of ``total`` the signal's hard threshold keeps free, or 0 if it is disabled."""
     return next((each.wanted(total) for each in _thresholds(settings) if each.key == (signal, True)), 0)
 
 
 def _hard_amounts(settings: NodeSettings) -> dict[str, str]:
-    """Return the hard threshold of each signal, without those that are switched off (0)."""
+    """Return the hard threshold of each signal, omitting disabled (zero) thresholds."""
     amounts = {**DEFAULT_EVICTION_HARD, **settings.eviction_hard}
     return {signal: text for signal, text in amounts.items() if quantity.parse(text.removesuffix("%"))}
 
 
 def thresholds(settings: NodeSettings) -> tuple[Threshold, ...]:
-    """Return the thresholds in the order in which they are dealt with."""
+    """Return the thresholds in the order they are handled."""
     order = tuple(_RESOURCES)
     return tuple(sorted(_thresholds(settings), key=lambda each: (order.index(each.signal), not each.hard)))
 
@@ -138,7 +143,7 @@ Key = tuple[str, bool]
 
 
 class Shortage(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds a threshold that must be acted on now. ``missing`` is how much must be freed, in the signal's own unit."""
+    """A threshold that requires action now. ``missing`` is the amount to free, in the signal's unit."""
 
     threshold: Threshold
     level: SignalLevel
@@ -146,8 +151,11 @@ class Shortage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Pressure(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what measurements have shown so far. ``met_since`` says since when each threshold is met, ``raised`` when
-    each condition was raised last, in monotonic seconds. ``shortages`` lists what must be acted on, in order."""
+    """The pressure state accumulated over measurements.
+
+    ``met_since`` records when each threshold was first met and ``raised`` when each condition was last raised, in
+    monotonic seconds. ``shortages`` lists the thresholds that require action, in order.
+    """
 
     met_since: Mapping[Key, float] = {}
     raised: Mapping[str, float] = {}
@@ -169,10 +177,12 @@ def advance(
     *,
     transition_seconds: float | None,
 ) -> Pressure:
-    """Return the pressure after one more measurement. What was not measured keeps no condition up.
-    ``transition_seconds`` None: the defaults."""
+    """Return the pressure state after one more measurement.
 
-    def stays(condition: str, since: float) -> bool:
+    A signal that was not measured raises no condition. If ``transition_seconds`` is None, the defaults apply.
+    """
+
+    def is_in_transition(condition: str, since: float) -> bool:
         default = TRANSITION_SECONDS[condition]
         return now - since < (default if transition_seconds is None else transition_seconds)
 
@@ -180,16 +190,16 @@ def advance(
         threshold.key: before.met_since.get(threshold.key, now)
         for threshold in thresholds
         if threshold.signal in levels
-        and threshold.missing(levels[threshold.signal], mending=threshold.key in before.met_since) > 0
+        and threshold.missing(levels[threshold.signal], reclaiming=threshold.key in before.met_since) > 0
     }
-    raised = {condition: since for condition, since in before.raised.items() if stays(condition, since)} | {
+    raised = {condition: since for condition, since in before.raised.items() if is_in_transition(condition, since)} | {
         threshold.condition: now for threshold in thresholds if threshold.key in met
     }
     short = tuple(
         Shortage(
             threshold=threshold,
             level=levels[threshold.signal],
-            missing=threshold.missing(levels[threshold.signal], mending=True),
+            missing=threshold.missing(levels[threshold.signal], reclaiming=True),
         )
         for threshold in thresholds
         if threshold.key in met and now - met[threshold.key] >= threshold.grace_seconds

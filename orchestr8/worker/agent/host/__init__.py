@@ -1,1 +1,1 @@
-"""Do on the host what pods need: files, mounts, devices, measurements and probes."""
+"""Host operations on behalf of pods: files, mounts, devices, measurements and probes."""

@@ -1,6 +1,6 @@
-"""Reads what the kernel has counted for containers, pods' networks and this process. Blocking, from /proc and /sys.
+"""Reads kernel counters for containers, pod networks and this process from /proc and /sys. Blocking.
 
-What cannot be read, because a process has just ended or a controller is off, counts as zero or is left out.
+A counter that is unreadable, because a process has just exited or a controller is disabled, is zero or omitted.
 Sources: Linux, cgroup-v2.rst, cgroup-v1/{memory,blkio-controller}.rst, scheduler/sched-bwc.rst; proc(5).
 """
 
@@ -21,7 +21,7 @@ _DISK_COUNTS_V1 = {
 
 
 class DiskCounts(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the operations and bytes of one control group on one block device."""
+    """I/O counters of one cgroup on one block device."""
 
     reads: int = 0
     writes: int = 0
@@ -30,7 +30,7 @@ class DiskCounts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GroupCounts(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the counts of a control group beside CPU time and working set. ``disks`` are by device, as /dev/sda."""
+    """Counters of a cgroup other than CPU time and working set. ``disks`` is keyed by device, such as /dev/sda."""
 
     path: str = ""
     cpu_periods: int = 0
@@ -47,7 +47,7 @@ class GroupCounts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LinkCounts(msgspec.Struct, frozen=True):
-    """Holds what one network interface has carried in one direction."""
+    """Traffic counters of one network interface in one direction."""
 
     bytes: int
     packets: int
@@ -62,7 +62,7 @@ class Interface(msgspec.Struct, frozen=True):
 
 
 class OwnProcess(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what the worker's process uses, and when the host was booted, in seconds since the epoch."""
+    """Resource usage of the worker process, and the host's boot time in seconds since the epoch."""
 
     cpu_seconds: float
     resident_bytes: int
@@ -70,20 +70,20 @@ class OwnProcess(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def group_counts(pid: int, root: Path = Path("/")) -> GroupCounts:
-    """Return the counts of the control group of a process. ``root`` is the folder that has proc and sys."""
-    entries = [line.split(":", 2) for line in _text(root / f"proc/{pid}/cgroup").splitlines()]
+    """Return the counters of a process's cgroup. ``root`` is the directory that contains proc and sys."""
+    entries = [line.split(":", 2) for line in _read_text(root / f"proc/{pid}/cgroup").splitlines()]
     paths = {name: path for _, names, path in entries for name in names.split(",")}
     groups = root / "sys/fs/cgroup"
     if "memory" in paths:
-        folders = {name: groups / name / paths.get(name, "").lstrip("/") for name in ("cpu", "memory", "blkio")}
-        return _version_1(paths["memory"], folders, root)
-    return _version_2(paths[""], groups / paths[""].lstrip("/"), root) if "" in paths else GroupCounts()
+        directories = {name: groups / name / paths.get(name, "").lstrip("/") for name in ("cpu", "memory", "blkio")}
+        return _read_cgroup_v1(paths["memory"], directories, root)
+    return _read_cgroup_v2(paths[""], groups / paths[""].lstrip("/"), root) if "" in paths else GroupCounts()
 
 
-def _version_2(path: str, folder: Path, root: Path) -> GroupCounts:
-    cpu, memory = _table(folder / "cpu.stat"), _table(folder / "memory.stat")
+def _read_cgroup_v2(path: str, directory: Path, root: Path) -> GroupCounts:
+    cpu, memory = _read_counters(directory / "cpu.stat"), _read_counters(directory / "memory.stat")
     disks = {}
-    for device, *pairs in map(str.split, _text(folder / "io.stat").splitlines()):
+    for device, *pairs in map(str.split, _read_text(directory / "io.stat").splitlines()):
         values = dict(pair.partition("=")[::2] for pair in pairs)
         counts = {name: int(values.get(key, 0)) for key, name in _DISK_COUNTS_V2.items()}
         disks[_device_name(device, root)] = DiskCounts(**counts)
@@ -92,22 +92,22 @@ def _version_2(path: str, folder: Path, root: Path) -> GroupCounts:
         cpu_periods=cpu["nr_periods"],
         throttled_periods=cpu["nr_throttled"],
         throttled_seconds=cpu["throttled_usec"] / 1e6,
-        memory_usage_bytes=int(_text(folder / "memory.current") or 0),
+        memory_usage_bytes=int(_read_text(directory / "memory.current") or 0),
         rss_bytes=memory["anon"],
         cache_bytes=memory["file"],
-        swap_bytes=int(_text(folder / "memory.swap.current") or 0),
+        swap_bytes=int(_read_text(directory / "memory.swap.current") or 0),
         page_faults=memory["pgfault"],
         major_page_faults=memory["pgmajfault"],
-        oom_kills=_table(folder / "memory.events")["oom_kill"],
+        oom_kills=_read_counters(directory / "memory.events")["oom_kill"],
         disks=disks,
     )
 
 
-def _version_1(path: str, folders: Mapping[str, Path], root: Path) -> GroupCounts:
-    cpu, memory = _table(folders["cpu"] / "cpu.stat"), _table(folders["memory"] / "memory.stat")
+def _read_cgroup_v1(path: str, directories: Mapping[str, Path], root: Path) -> GroupCounts:
+    cpu, memory = _read_counters(directories["cpu"] / "cpu.stat"), _read_counters(directories["memory"] / "memory.stat")
     disks: dict[str, dict[str, int]] = defaultdict(dict)
     for file, names in _DISK_COUNTS_V1.items():
-        for words in map(str.split, _text(folders["blkio"] / file).splitlines()):
+        for words in map(str.split, _read_text(directories["blkio"] / file).splitlines()):
             if len(words) == 3 and words[1] in names:
                 disks[words[0]][names[words[1]]] = int(words[2])
     return GroupCounts(
@@ -115,21 +115,21 @@ def _version_1(path: str, folders: Mapping[str, Path], root: Path) -> GroupCount
         cpu_periods=cpu["nr_periods"],
         throttled_periods=cpu["nr_throttled"],
         throttled_seconds=cpu["throttled_time"] / 1e9,
-        memory_usage_bytes=int(_text(folders["memory"] / "memory.usage_in_bytes") or 0),
+        memory_usage_bytes=int(_read_text(directories["memory"] / "memory.usage_in_bytes") or 0),
         rss_bytes=memory["total_rss"],
         cache_bytes=memory["total_cache"],
         swap_bytes=memory["total_swap"],
         page_faults=memory["total_pgfault"],
         major_page_faults=memory["total_pgmajfault"],
-        oom_kills=_table(folders["memory"] / "memory.oom_control")["oom_kill"],
+        oom_kills=_read_counters(directories["memory"] / "memory.oom_control")["oom_kill"],
         disks={_device_name(device, root): DiskCounts(**counts) for device, counts in disks.items()},
     )
 
 
 def interfaces(pid: int) -> tuple[Interface, ...]:
-    """Return the interfaces of the network namespace of a process, without its loopback."""
+    """Return the interfaces in a process's network namespace, excluding loopback."""
     found = []
-    for line in _text(Path(f"/proc/{pid}/net/dev")).splitlines()[2:]:
+    for line in _read_text(Path(f"/proc/{pid}/net/dev")).splitlines()[2:]:
         name, _, text = line.strip().rpartition(":")
         numbers = [int(word) for word in text.split()]
         if name != "lo":
@@ -138,26 +138,28 @@ def interfaces(pid: int) -> tuple[Interface, ...]:
 
 
 def own_process() -> OwnProcess:
-    times, pages = os.times(), int(_text(Path("/proc/self/statm")).split()[1])
+    times, pages = os.times(), int(_read_text(Path("/proc/self/statm")).split()[1])
     return OwnProcess(
         cpu_seconds=times.user + times.system,
         resident_bytes=pages * os.sysconf("SC_PAGE_SIZE"),
-        booted_at_seconds=_table(Path("/proc/stat"))["btime"],
+        booted_at_seconds=_read_counters(Path("/proc/stat"))["btime"],
     )
 
 
 def _device_name(numbers: str, root: Path) -> str:
-    """Return /dev/sda for 8:0, or the numbers if the kernel has no name for them."""
-    values = dict(line.partition("=")[::2] for line in _text(root / f"sys/dev/block/{numbers}/uevent").splitlines())
+    """Return the device path for a number (/dev/sda for 8:0), or the number itself if the device has no name."""
+    values = dict(
+        line.partition("=")[::2] for line in _read_text(root / f"sys/dev/block/{numbers}/uevent").splitlines()
+    )
     return f"/dev/{values['DEVNAME']}" if "DEVNAME" in values else numbers
 
 
-def _table(file: Path) -> defaultdict[str, int]:
-    pairs = map(str.split, _text(file).splitlines())
+def _read_counters(file: Path) -> defaultdict[str, int]:
+    pairs = map(str.split, _read_text(file).splitlines())
     return defaultdict(int, {pair[0]: int(pair[1]) for pair in pairs if len(pair) == 2 and pair[1].isdecimal()})
 
 
-def _text(file: Path) -> str:
+def _read_text(file: Path) -> str:
     try:
         return file.read_text(errors="replace").strip()
     except OSError:

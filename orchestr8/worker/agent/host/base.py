@@ -1,8 +1,7 @@
-"""Defines what the agent asks of the host: facts, files, and connections to a pod's ports.
+"""The agent's interface to the host: facts, files, and connections to pod ports.
 
-``linux.py`` serves the real host; tests and the simulation have one in memory. Files of a pod live until
-``remove_pod``. A set of files is replaced as a whole: a reader in a container sees the old set or the new one, never a
-mixture.
+``linux.py`` implements it for the real host; tests and the simulation use an in-memory host. A pod's files exist until
+``remove_pod``. A set of files is replaced atomically: a container sees either the old set or the new one.
 """
 
 from __future__ import annotations
@@ -15,20 +14,22 @@ import msgspec
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.agent.host.blobs import BlobStore
 from orchestr8.worker.agent.host.devices import HostDevices
-from orchestr8.worker.agent.host.folder import Folder
+from orchestr8.worker.agent.host.folder import FileStore
 from orchestr8.worker.agent.host.volumes.base import VolumeHost
 
 
 class ProbeFailed(Orchestr8Error):
-    """Raised when a port does not answer as it should; ``message`` says how."""
+    """Raised when a probed port does not respond as expected. ``message`` gives the details."""
 
     code = "ProbeFailed"
 
 
 class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what does not change before the next boot. ``architecture`` is in Kubernetes' words (amd64). ``app_armor``
-    says whether AppArmor is on. ``huge_pages`` maps the size of a page, such as 2Mi, to the bytes set aside for
-    them."""
+    """Host properties that do not change until the next boot.
+
+    ``architecture`` uses Kubernetes' names (amd64). ``app_armor`` is whether AppArmor is enabled. ``huge_pages`` maps a
+    page size, such as 2Mi, to the bytes reserved for it.
+    """
 
     boot_id: str
     machine_id: str
@@ -44,7 +45,7 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FileSystem(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the size of a file system. ``inodes`` is 0 when the file system does not count them."""
+    """The capacity of a file system. ``inodes`` is 0 if the file system does not count them."""
 
     total_bytes: int
     available_bytes: int
@@ -53,9 +54,11 @@ class FileSystem(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostMeasurement(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what was measured on the host at one moment. ``node`` is the file system where the agent and the pods'
-    volumes keep their files, ``images`` the one where the runtime does. ``cpu_nanoseconds`` were used by all processes
-    since some moment in the past."""
+    """A snapshot of the host's resource usage.
+
+    ``node`` is the file system of the agent's state and pod volumes, and ``images`` that of the runtime.
+    ``cpu_nanoseconds`` is the cumulative CPU time of all processes since an arbitrary starting point.
+    """
 
     memory_bytes: int
     memory_available_bytes: int
@@ -68,7 +71,7 @@ class HostMeasurement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VolumeFile(msgspec.Struct, frozen=True):
-    """Holds a file of a volume. ``gid`` None stands for the agent's own group, which is root's."""
+    """A file in a volume. A ``gid`` of None means the agent's group, root."""
 
     data: bytes
     mode: int
@@ -77,8 +80,7 @@ class VolumeFile(msgspec.Struct, frozen=True):
 
 
 class HttpRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes the request of a probe. ``host`` is where to connect; a ``Host`` among ``headers`` is sent instead of
-    it."""
+    """The request of an HTTP probe. ``host`` is the address to connect to; ``headers`` may override ``Host``."""
 
     scheme: str
     host: str
@@ -88,111 +90,111 @@ class HttpRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Host(Protocol):
-    """Gives the agent access to the host that it runs on."""
+    """The agent's access to the host that it runs on."""
 
     @property
     def volumes(self) -> VolumeHost:
-        """Return the part of the host that serves volumes which are more than files of one pod."""
+        """Return the interface for persistent volumes and mounts."""
         ...
 
     @property
     def blobs(self) -> BlobStore:
-        """Return the store with the blobs of images that were loaded by hand."""
+        """Return the blob store for manually loaded images."""
         ...
 
     @property
-    def deleted_logs(self) -> Folder:
-        """Return the folder with the logs of deleted pods."""
+    def deleted_logs(self) -> FileStore:
+        """Return the directory that holds the logs of deleted pods."""
         ...
 
     async def facts(self) -> HostFacts: ...
-    async def measure(self, image_folder: str) -> HostMeasurement:
-        """Measure the host. ``image_folder``: where the runtime keeps images; empty: where the agent keeps its
-        files."""
+    async def measure(self, image_dir: str) -> HostMeasurement:
+        """Measure the host. ``image_dir`` is the runtime's image directory, or "" for the state directory."""
         ...
 
     async def resolv_conf(self) -> str:
-        """Return the text of the node's own resolv.conf; empty when there is none."""
+        """Return the contents of the node's resolv.conf, or "" if it does not exist."""
         ...
 
     async def ssh_ports(self) -> frozenset[int]:
-        """Return the ports where the host's SSH is set to listen; empty: 22 alone."""
+        """Return the ports that the host's SSH server is configured to listen on. Empty means port 22."""
         ...
 
     async def hosts_file(self) -> str:
-        """Return the text of the node's own /etc/hosts; empty when there is none."""
+        """Return the contents of the node's /etc/hosts, or "" if it does not exist."""
         ...
 
     async def devices(self, patterns: tuple[str, ...]) -> HostDevices:
-        """Return the host's device files that match, its CDI files and graphics cards."""
+        """Return the device files that match the patterns, and the host's CDI files and GPUs."""
         ...
 
     async def has_haproxy(self) -> bool:
-        """Tell whether the package is installed of which the proxy's image is made."""
+        """Return whether HAProxy, from which the ingress proxy image is built, is installed."""
         ...
 
     async def own_image(self, reference: str) -> bytes | None:
-        """Return the archive of an image that nodes make of their own packages; None for any other.
+        """Return the archive of an image that nodes build from their installed packages, or None for any other image.
 
-        Raises VolumeFailed when the package is not installed or cannot be read.
+        Raises VolumeFailed if the package is not installed or is unreadable.
         """
         ...
 
     async def load(self, name: str) -> bytes | None:
-        """Return a small file of the agent's own; None when it was never saved. It survives a reboot. Raises
-        CorruptState when it was encrypted and this host has lost the key."""
+        """Return the contents of an agent state file, or None if it was never saved. State files survive a reboot.
+
+        Raises CorruptState if the file is encrypted and this host has lost the key.
+        """
         ...
 
     async def save(self, name: str, data: bytes) -> None:
-        """Replace a file as a whole. It is on the disk when this returns, readable by root alone. Raises
-        VolumeFailed."""
+        """Atomically and durably replace a state file, readable only by root. Raises VolumeFailed."""
         ...
 
     async def save_encrypted(self, name: str, data: bytes, key_generation: int) -> None:
-        """Save a file that holds Secrets, so that a copy of the disk without this host's keys does not reveal them.
+        """Save a state file that contains Secrets, encrypted so that it is unreadable without this host's keys.
 
-        A new key is used when there is none of ``key_generation`` yet.
+        A new key is generated if none exists for ``key_generation``.
         """
         ...
 
     async def empty_dir(self, pod_uid: str, volume: str, in_memory: bool, size_bytes: int) -> str:
-        """Return the path of a folder that is made once and kept. ``size_bytes`` 0: no limit. Raises VolumeFailed."""
+        """Create an emptyDir if needed and return its path. ``size_bytes`` 0 means no limit. Raises VolumeFailed."""
         ...
 
     async def host_path(self, path: str, kind: str) -> None:
-        """Check, or make, what a hostPath volume of Kubernetes' type ``kind`` asks for. Raises VolumeFailed."""
+        """Check or create the path of a hostPath volume of type ``kind``. Raises VolumeFailed."""
         ...
 
     async def write_files(self, pod_uid: str, volume: str, files: Mapping[str, VolumeFile], in_memory: bool) -> str:
-        """Return the path of a folder that holds exactly ``files`` (relative path -> file). Raises VolumeFailed."""
+        """Make a volume contain exactly ``files``, keyed by relative path, and return its path. Raises VolumeFailed."""
         ...
 
     async def write_pod_file(self, pod_uid: str, name: str, data: bytes) -> str:
-        """Write a single file of the pod, such as its hosts file, and return its path."""
+        """Write a pod-level file, such as the hosts file, and return its path."""
         ...
 
     async def scratch_file(self, pod_uid: str, name: str) -> str:
-        """Return the path of an empty file of the pod that every user of the pod may write to. Raises VolumeFailed."""
+        """Create an empty, world-writable pod-level file and return its path. Raises VolumeFailed."""
         ...
 
     async def read_pod_file(self, pod_uid: str, name: str, limit_bytes: int) -> bytes:
-        """Return the start of a file of the pod; empty when there is none."""
+        """Return the first ``limit_bytes`` of a pod-level file, or nothing if it does not exist."""
         ...
 
     async def read_volume_file(self, pod_uid: str, volume: str, path: str) -> bytes:
-        """Return a file that ``write_files`` wrote into memory; empty when there is none."""
+        """Return a file that ``write_files`` stored in memory, or nothing if it does not exist."""
         ...
 
     async def remove_pod(self, pod_uid: str) -> None:
-        """Remove all files and mounts of the pod; none: success. Raises VolumeFailed."""
+        """Remove all of the pod's files and mounts. Idempotent. Raises VolumeFailed."""
         ...
 
     async def pod_bytes(self, pod_uid: str) -> int:
-        """Return what the pod's volumes take on the disk; those in memory do not count. It walks all files."""
+        """Return the disk usage of the pod's volumes, excluding memory-backed ones. This walks every file."""
         ...
 
     async def volume_bytes(self, pod_uid: str) -> Mapping[str, int]:
-        """Return what each volume on the node's disk takes, by its name; see ``pod_bytes``."""
+        """Return the disk usage of each disk-backed volume by name. See ``pod_bytes``."""
         ...
 
     async def pods_with_files(self) -> frozenset[str]: ...
@@ -202,13 +204,13 @@ class Host(Protocol):
         ...
 
     async def grpc_health(self, host: str, port: int, service: str) -> None:
-        """Raise ProbeFailed unless the gRPC health service says that ``service`` ("": all of it) is serving."""
+        """Raise ProbeFailed unless the gRPC health service reports ``service`` ("" for the server) as serving."""
         ...
 
     async def tcp_connect(self, host: str, port: int) -> None:
-        """Raise ProbeFailed unless somebody accepts the connection."""
+        """Raise ProbeFailed unless the port accepts a connection."""
         ...
 
     async def answers_ping(self, ip: str) -> bool:
-        """Return whether another host answers at all."""
+        """Return whether another host responds to ping."""
         ...

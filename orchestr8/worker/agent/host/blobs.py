@@ -1,7 +1,7 @@
-"""Keeps the blobs of images that were loaded by hand on this node's disk, by their digests.
+"""On-disk, content-addressed store for the blobs of manually loaded images.
 
-A blob that comes is appended to ``HEX.part``, so that one that was cut off goes on. When it is complete it is read
-once, compared with its digest and renamed to ``HEX``. What does not match is thrown away whole.
+Incoming data is appended to ``HEX.part``, so an interrupted transfer can resume. A complete blob is verified against
+its digest and renamed to ``HEX``. A blob that does not match is discarded.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _HEX = re.compile(r"[0-9a-f]{64}")
 
 
 class Blob(msgspec.Struct, frozen=True, kw_only=True):
-    """Says how much of a blob is here. ``touched_seconds_ago`` counts from when its last byte came."""
+    """The transfer state of a blob. ``touched_seconds_ago`` is the time since its last byte arrived."""
 
     digest: str
     here_bytes: int = 0
@@ -33,53 +33,53 @@ class Blob(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BlobStore(Protocol):
-    """Keeps blobs by their digests."""
+    """A store of blobs keyed by digest."""
 
-    async def look(self, digest: str) -> Blob: ...
+    async def stat(self, digest: str) -> Blob: ...
 
     async def append(self, digest: str, offset: int, data: bytes, size_bytes: int) -> Blob:
-        """Append a piece of a blob of ``size_bytes`` in all.
+        """Append a chunk to a blob whose total size is ``size_bytes``.
 
-        Raises Conflict when it does not go on at ``offset``, Unavailable when the disk refuses, and BadRequest when
-        what is complete by now has another digest: then nothing of it is kept.
+        Raises Conflict if ``offset`` is not the current length, and Unavailable on a disk error. If the completed blob
+        does not match its digest, discards it and raises BadRequest.
         """
         ...
 
     async def read(self, digest: str, offset: int) -> bytes:
-        """Return at most PIECE_BYTES; empty at the end. Raises NotFound unless the blob is complete here."""
+        """Read up to PIECE_BYTES; the result is empty at the end. Raises NotFound unless the blob is complete."""
         ...
 
-    async def everything(self) -> list[Blob]: ...
+    async def list_blobs(self) -> list[Blob]: ...
     async def remove(self, digest: str) -> None: ...
 
 
-class FolderBlobs:
-    """Keeps blobs in a folder, which is made when the first one comes."""
+class DirectoryBlobStore:
+    """A blob store in a directory, which is created on the first write."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
 
-    async def look(self, digest: str) -> Blob:
-        return await trio.to_thread.run_sync(self._look, digest)
+    async def stat(self, digest: str) -> Blob:
+        return await trio.to_thread.run_sync(self._stat, digest)
 
     async def append(self, digest: str, offset: int, data: bytes, size_bytes: int) -> Blob:
         try:
             return await trio.to_thread.run_sync(self._append, digest, offset, data, size_bytes)
         except OSError as error:
-            raise Unavailable(f"this node's disk: {error.strerror or error}") from error
+            raise Unavailable(f"cannot write to this node's disk: {error.strerror or error}") from error
 
     async def read(self, digest: str, offset: int) -> bytes:
         return await trio.to_thread.run_sync(self._read, digest, offset)
 
-    async def everything(self) -> list[Blob]:
-        return await trio.to_thread.run_sync(self._everything)
+    async def list_blobs(self) -> list[Blob]:
+        return await trio.to_thread.run_sync(self._list_blobs)
 
     async def remove(self, digest: str) -> None:
         await trio.to_thread.run_sync(self._remove, digest)
 
-    def _look(self, digest: str) -> Blob:
-        whole, part = self._paths(digest)
-        for path, complete in ((whole, True), (part, False)):
+    def _stat(self, digest: str) -> Blob:
+        final, part = self._paths(digest)
+        for path, complete in ((final, True), (part, False)):
             with contextlib.suppress(FileNotFoundError):
                 file = path.stat()
                 ago = max(0.0, time.time() - file.st_mtime)
@@ -87,13 +87,13 @@ class FolderBlobs:
         return Blob(digest=digest)
 
     def _append(self, digest: str, offset: int, data: bytes, size_bytes: int) -> Blob:
-        whole, part = self._paths(digest)
-        blob = self._look(digest)
+        final, part = self._paths(digest)
+        blob = self._stat(digest)
         if blob.complete:
             return blob
         if offset != blob.here_bytes:
-            raise Conflict(f"{digest}: {blob.here_bytes} bytes are here, what begins at {offset} does not go on there")
-        self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+            raise Conflict(f"{digest}: cannot append at offset {offset}: {blob.here_bytes} bytes have been received")
+        self._directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         with part.open("ab") as file:
             file.write(data)
             here_bytes = offset + len(data)
@@ -106,24 +106,24 @@ class FolderBlobs:
             actual = f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
         if actual != digest:
             part.unlink()
-            raise BadRequest(f"{digest}: what came is {actual}")
-        part.replace(whole)
+            raise BadRequest(f"{digest}: digest mismatch: the received data has digest {actual}")
+        part.replace(final)
         return Blob(digest=digest, here_bytes=here_bytes, complete=True)
 
     def _read(self, digest: str, offset: int) -> bytes:
-        whole, _ = self._paths(digest)
+        final, _ = self._paths(digest)
         try:
-            with whole.open("rb") as file:
+            with final.open("rb") as file:
                 file.seek(offset)
                 return file.read(PIECE_BYTES)
         except FileNotFoundError as error:
             raise NotFound(f"{digest} is not on this node") from error
 
-    def _everything(self) -> list[Blob]:
-        if not self._folder.is_dir():
+    def _list_blobs(self) -> list[Blob]:
+        if not self._directory.is_dir():
             return []
-        digests = {f"sha256:{path.stem}" for path in self._folder.iterdir() if _HEX.fullmatch(path.stem)}
-        return [self._look(digest) for digest in sorted(digests)]
+        digests = {f"sha256:{path.stem}" for path in self._directory.iterdir() if _HEX.fullmatch(path.stem)}
+        return [self._stat(digest) for digest in sorted(digests)]
 
     def _remove(self, digest: str) -> None:
         for path in self._paths(digest):
@@ -132,5 +132,5 @@ class FolderBlobs:
     def _paths(self, digest: str) -> tuple[Path, Path]:
         kind, _, name = digest.partition(":")
         if kind != "sha256" or not _HEX.fullmatch(name):
-            raise BadRequest(f"{digest!r} is no digest: sha256: and 64 hexadecimal digits")
-        return self._folder / name, self._folder / f"{name}.part"
+            raise BadRequest(f"{digest!r} is not a valid digest: expected sha256: followed by 64 hexadecimal digits")
+        return self._directory / name, self._directory / f"{name}.part"

@@ -1,4 +1,4 @@
-"""Finds the host's device files, CDI files and graphics cards. Blocking: it reads file systems."""
+"""Discovers the host's device files, CDI files and GPUs. Blocking."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-CDI_FOLDERS = (Path("/etc/cdi"), Path("/var/run/cdi"))
+CDI_DIRECTORIES = (Path("/etc/cdi"), Path("/var/run/cdi"))
 _CDI_BYTES_MAX = 1024 * 1024
 _CDI_FILES_MAX = 100
 _DRM = Path("/sys/class/drm")
@@ -16,14 +16,14 @@ _AMD, _AMD_COMPUTE = "0x1002", "/dev/kfd"
 
 
 class Gpu(msgspec.Struct, frozen=True):
-    """Describes a graphics card. ``vendor`` is a PCI number such as 0x1002, ``files`` are the card's device files."""
+    """A GPU. ``vendor`` is a PCI vendor ID such as 0x1002, and ``files`` are its device files."""
 
     vendor: str
     files: tuple[str, ...]
 
 
 class HostDevices(msgspec.Struct, frozen=True, kw_only=True):
-    """Lists the devices of the host. ``files`` maps patterns to device files, ``cdi`` file names to their content."""
+    """The host's devices. ``files`` maps patterns to device files, and ``cdi`` maps file names to their contents."""
 
     files: Mapping[str, tuple[str, ...]] = {}
     cdi: Mapping[str, bytes] = {}
@@ -31,7 +31,7 @@ class HostDevices(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def find_devices(patterns: Iterable[str]) -> HostDevices:
-    """Return the device files that match the patterns, the host's CDI files and graphics cards."""
+    """Return the device files that match the patterns, and the host's CDI files and GPUs."""
     return HostDevices(
         files={pattern: tuple(filter(_is_device, _matching(pattern))) for pattern in patterns},
         cdi=dict(_cdi_files()),
@@ -52,17 +52,17 @@ def _is_device(path: str) -> bool:
 
 
 def _cdi_files() -> Iterator[tuple[str, bytes]]:
-    paths = [path for folder in CDI_FOLDERS if folder.is_dir() for path in sorted(folder.iterdir())]
+    paths = [path for directory in CDI_DIRECTORIES if directory.is_dir() for path in sorted(directory.iterdir())]
     for path in [path for path in paths if path.suffix in (".json", ".yaml", ".yml")][:_CDI_FILES_MAX]:
         try:
             with path.open("rb") as file:
                 yield str(path), file.read(_CDI_BYTES_MAX)
         except OSError:
-            continue  # removed since it was listed, or not readable
+            continue  # unreadable, or removed since it was listed
 
 
 def _gpus() -> Iterator[Gpu]:
-    """Return the cards with a render node; an AMD one is used through /dev/kfd as well."""
+    """Yield the GPUs that have a render node. An AMD GPU also needs /dev/kfd."""
     for node in sorted(_DRM.glob("renderD*")):
         try:
             vendor = (node / "device" / "vendor").read_text().strip()

@@ -1,11 +1,12 @@
-"""Keeps the files of pods and of the agent on the host's disk. Blocking: linux.py runs it in threads.
+"""Stores pod files and agent state on the host. Blocking: linux.py runs it in threads.
 
-    STATE/NAME                    the agent's own files
-    STATE/pods/UID/VOLUME/        volumes; STATE/pods/UID/files/ what belongs to the pod as a whole
-    RUN/UID/VOLUME/               on a tmpfs: Secrets
+    STATE/NAME                    agent state files
+    STATE/pods/UID/VOLUME/        volumes
+    STATE/pods/UID/files/         pod-level files
+    RUN/UID/VOLUME/               Secrets, on a tmpfs
 
-Volumes made of files follow Kubernetes' layout: each set lives in a folder of its own, ``..data`` points at the
-newest, and the visible names point through it, so that one rename changes all files at once.
+Volumes of generated files use Kubernetes' layout. Each version has its own directory, ``..data`` links to the newest,
+and the visible names link through ``..data``, so that a single rename updates all files atomically.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.disk import disk_bytes, remove_tree
 
-# For all generated files but those of ConfigMaps; the kernel's own limit is half the RAM.
+# Shared by all generated files except ConfigMaps. The kernel's default is half of the RAM.
 MEMORY_TMPFS_BYTES = 256 * 1024 * 1024
 _DATA = "..data"
 
 
 class HostFiles:
-    """Reads and writes the files below STATE and RUN."""
+    """Reads and writes the files under STATE and RUN."""
 
     def __init__(self, state: Path, memory: Path, keys: EncryptionKeys) -> None:
         self._state = state
@@ -38,25 +39,25 @@ class HostFiles:
         self._memory = memory
 
     def prepare(self) -> None:
-        for folder in (self._state, self._pods, self._memory):
-            folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        for directory in (self._state, self._pods, self._memory):
+            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         if not _is_tmpfs(self._memory):
             _mount_tmpfs(self._memory, MEMORY_TMPFS_BYTES)
 
-    # -- the agent's own --------------------------------------------------------------------------------------
+    # -- agent state ------------------------------------------------------------------------------------------
 
     def load(self, name: str) -> bytes | None:
-        """Read a file of the agent's own. Raises CorruptState when the key is gone."""
+        """Read a state file. Raises CorruptState if its key is missing."""
         try:
             return self._keys.decrypt((self._state / name).read_bytes())
         except FileNotFoundError:
             return None
 
     def save(self, name: str, data: bytes) -> None:
-        _replace(self._state / name, data, 0o600, sync=True)
+        _replace_file(self._state / name, data, 0o600, sync=True)
 
     def save_encrypted(self, name: str, data: bytes, key_generation: int) -> None:
-        """Save a file under the newest key, and forget older keys: no other file is encrypted with them."""
+        """Encrypt and save a file with the newest key, then delete older keys, which no other file uses."""
         self._keys.ensure_generation(key_generation)
         self.save(name, self._keys.encrypt(data))
         self._keys.remove_older()
@@ -64,43 +65,43 @@ class HostFiles:
     # -- volumes ----------------------------------------------------------------------------------------------
 
     def empty_dir(self, pod_uid: str, volume: str, in_memory: bool, size_bytes: int) -> str:
-        folder = self._pods / pod_uid / f"volume-{volume}"
-        fresh = not folder.is_dir()
-        folder.mkdir(parents=True, exist_ok=True)
-        if in_memory and not os.path.ismount(folder):
-            _mount_tmpfs(folder, size_bytes)
-            fresh = True
-        if fresh:  # later on owner and mode belong to the pod: fsGroup or its processes may have set them
-            folder.chmod(0o777)
-        return str(folder)
+        directory = self._pods / pod_uid / f"volume-{volume}"
+        is_new = not directory.is_dir()
+        directory.mkdir(parents=True, exist_ok=True)
+        if in_memory and not os.path.ismount(directory):
+            _mount_tmpfs(directory, size_bytes)
+            is_new = True
+        if is_new:  # afterwards the pod controls owner and mode, through fsGroup or its processes
+            directory.chmod(0o777)
+        return str(directory)
 
     def write_files(self, pod_uid: str, volume: str, files: Mapping[str, VolumeFile], in_memory: bool) -> str:
-        folder = (self._memory if in_memory else self._pods) / pod_uid / f"volume-{volume}"
-        folder.mkdir(parents=True, exist_ok=True)
+        directory = (self._memory if in_memory else self._pods) / pod_uid / f"volume-{volume}"
+        directory.mkdir(parents=True, exist_ok=True)
         name = f"..{_digest(files)}"
-        if not (folder / name).is_dir():
-            fresh = folder / f"{name}.new"
-            shutil.rmtree(fresh, ignore_errors=True)
+        if not (directory / name).is_dir():
+            temporary = directory / f"{name}.new"
+            shutil.rmtree(temporary, ignore_errors=True)
             for path, file in files.items():
-                target = fresh / path
+                target = temporary / path
                 target.parent.mkdir(parents=True, exist_ok=True)
                 target.write_bytes(file.data)
                 os.chown(target, file.uid, -1 if file.gid is None else file.gid)
                 target.chmod(file.mode)
-            fresh.mkdir(exist_ok=True)
-            fresh.rename(folder / name)
-        _point(folder / _DATA, name)
-        self._show(folder, {PurePosixPath(path).parts[0] for path in files})
-        for old in folder.iterdir():
+            temporary.mkdir(exist_ok=True)
+            temporary.rename(directory / name)
+        _set_symlink(directory / _DATA, name)
+        self._link_visible_names(directory, {PurePosixPath(path).parts[0] for path in files})
+        for old in directory.iterdir():
             if old.name.startswith("..") and old.name not in (_DATA, name):
                 shutil.rmtree(old, ignore_errors=True)
-        return str(folder)
+        return str(directory)
 
     def write_pod_file(self, pod_uid: str, name: str, data: bytes) -> str:
-        """Write the file in place, since it is mounted into containers by its inode."""
+        """Write the file in place, because containers bind-mount its inode."""
         path = self._pods / pod_uid / "files" / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        # A container may have made the file as large as the disk.
+        # Compare sizes before reading: a container may have grown the file to fill the disk.
         if not path.is_file() or path.stat().st_size != len(data) or path.read_bytes() != data:
             path.write_bytes(data)
             path.chmod(0o644)
@@ -109,7 +110,7 @@ class HostFiles:
     def scratch_file(self, pod_uid: str, name: str) -> str:
         path = self._pods / pod_uid / "files" / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.unlink(missing_ok=True)  # an ended container may still have the old file
+        path.unlink(missing_ok=True)  # an exited container may still reference the old file
         path.touch()
         path.chmod(0o666)
         return str(path)
@@ -129,58 +130,58 @@ class HostFiles:
 
     def remove_pod(self, pod_uid: str) -> None:
         for root in (self._pods, self._memory):
-            folder = root / pod_uid
-            for mounted in reversed(kernel.mounted_below(folder)):
+            directory = root / pod_uid
+            for mounted in reversed(kernel.mounted_below(directory)):
                 kernel.detach(mounted)
-            remove_tree(folder)
+            remove_tree(directory)
 
     def pod_bytes(self, pod_uid: str) -> int:
         return disk_bytes(str(self._pods / pod_uid))
 
     def volume_bytes(self, pod_uid: str) -> dict[str, int]:
-        folders = (self._pods / pod_uid).glob("volume-*")
+        directories = (self._pods / pod_uid).glob("volume-*")
         return {
-            folder.name.removeprefix("volume-"): disk_bytes(str(folder))
-            for folder in folders
-            if not os.path.ismount(folder)
+            directory.name.removeprefix("volume-"): disk_bytes(str(directory))
+            for directory in directories
+            if not os.path.ismount(directory)
         }
 
     def pods_with_files(self) -> frozenset[str]:
         return frozenset(entry.name for root in (self._pods, self._memory) for entry in root.iterdir())
 
     @staticmethod
-    def _show(folder: Path, names: set[str]) -> None:
+    def _link_visible_names(directory: Path, names: set[str]) -> None:
         for name in names:
-            _point(folder / name, f"{_DATA}/{name}")
-        for entry in folder.iterdir():
+            _set_symlink(directory / name, f"{_DATA}/{name}")
+        for entry in directory.iterdir():
             if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in names:
                 entry.unlink()
 
 
-def _replace(path: Path, data: bytes, mode: int, *, sync: bool) -> None:
-    fresh = path.with_name(f"{path.name}.new")
-    with open(fresh, "wb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
+def _replace_file(path: Path, data: bytes, mode: int, *, sync: bool) -> None:
+    temporary = path.with_name(f"{path.name}.new")
+    with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
         file.write(data)
         file.flush()
         if sync:
             os.fsync(file.fileno())
-    fresh.replace(path)
+    temporary.replace(path)
     if sync:
-        folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+        directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.fsync(folder)
+            os.fsync(directory)
         finally:
-            os.close(folder)
+            os.close(directory)
 
 
-def _point(link: Path, target: str) -> None:
-    """Make or move a symlink in one step."""
+def _set_symlink(link: Path, target: str) -> None:
+    """Create or retarget a symlink atomically."""
     if link.is_symlink() and str(link.readlink()) == target:
         return
-    fresh = link.with_name(f"{link.name}.new-link")
-    fresh.unlink(missing_ok=True)
-    fresh.symlink_to(target)
-    fresh.replace(link)
+    temporary = link.with_name(f"{link.name}.new-link")
+    temporary.unlink(missing_ok=True)
+    temporary.symlink_to(target)
+    temporary.replace(link)
 
 
 def _digest(files: Mapping[str, VolumeFile]) -> str:
@@ -191,16 +192,16 @@ def _digest(files: Mapping[str, VolumeFile]) -> str:
     return digest.hexdigest()[:16]
 
 
-def _mount_tmpfs(folder: Path, size_bytes: int) -> None:
+def _mount_tmpfs(directory: Path, size_bytes: int) -> None:
     options = ["nosuid,nodev,mode=0755"] + ([f"size={size_bytes}"] if size_bytes else [])
-    _run(["mount", "-t", "tmpfs", "-o", ",".join(options), "orchestr8", str(folder)])
+    _run(["mount", "-t", "tmpfs", "-o", ",".join(options), "orchestr8", str(directory)])
 
 
-def _is_tmpfs(folder: Path) -> bool:
-    """Return whether the folder is on a tmpfs, by the longest mount above it."""
+def _is_tmpfs(directory: Path) -> bool:
+    """Return whether the directory is on a tmpfs, according to its nearest enclosing mount."""
     mounts = (line.split(b" ") for line in Path("/proc/self/mounts").read_bytes().split(b"\n") if line)
     kinds = {os.fsdecode(mount[1]): mount[2] for mount in mounts}
-    above = (str(path) for path in (folder.resolve(), *folder.resolve().parents))
+    above = (str(path) for path in (directory.resolve(), *directory.resolve().parents))
     return next(kinds[path] for path in above if path in kinds) == b"tmpfs"
 
 

@@ -1,4 +1,4 @@
-"""Keeps files of the agent's own in one folder, where losing them is no harm: nothing is synced to the disk."""
+"""A directory of expendable agent files. Writes are not synced to disk."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ from orchestr8.worker.agent.host.volumes.base import volume_failures
 T = TypeVar("T")
 
 
-class Folder(Protocol):
-    """Keeps files by their names, readable by root alone. All methods raise VolumeFailed."""
+class FileStore(Protocol):
+    """A directory of files that only root can read. All methods raise VolumeFailed."""
 
     async def sizes(self) -> dict[str, int]:
-        """Return the bytes of each file."""
+        """Return the size of each file in bytes."""
         ...
 
     async def read(self, name: str, offset: int, count: int) -> bytes: ...
     async def write(self, name: str, data: bytes) -> None: ...
 
     async def remove(self, name: str) -> None:
-        """Remove a file; none: success."""
+        """Remove a file if it exists."""
         ...
 
 
-class DiskFolder:
-    """Serves ``Folder`` at a path, which is made with the first file."""
+class DiskFileStore:
+    """The on-disk implementation. The directory is created on the first write."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -1,10 +1,10 @@
-"""Makes the one gRPC call that a probe needs, grpc.health.v1.Health/Check, in as much HTTP/2 as that takes.
+"""A minimal HTTP/2 client for the one gRPC call that probes need, grpc.health.v1.Health/Check.
 
-``check`` makes it on a stream; the rest does no I/O.
+Only ``check`` does I/O. The whole request is known in advance, and the response message contains the whole result, so
+response headers are skipped and no HPACK decoder is needed.
 
-Everything a client has to send is known beforehand, and the answer's message says all there is to know: headers, which
-would need HPACK to be read, are skipped. Sources: RFC 9113 (HTTP/2) sections 3.4, 4.1, 6; RFC 7541 (HPACK) section 6
-and its static table; gRPC over HTTP/2; the gRPC health checking protocol.
+Sources: RFC 9113 (HTTP/2) sections 3.4, 4.1, 6; RFC 7541 (HPACK) section 6 and its static table; gRPC over HTTP/2; the
+gRPC health checking protocol.
 """
 
 from __future__ import annotations
@@ -19,19 +19,22 @@ _PATH = b"/grpc.health.v1.Health/Check"
 _DATA, _HEADERS, _RST_STREAM, _SETTINGS, _PING, _GOAWAY = 0, 1, 3, 4, 6, 7
 _END_STREAM, _ACK, _END_HEADERS, _PADDED = 0x1, 0x1, 0x4, 0x8
 _STREAM = 1
-_FRAME_BYTES_MAX = 16_384  # the limit of HTTP/2 until settings change it
-_MESSAGE_BYTES_MAX = 1024  # a HealthCheckResponse has a few
+_FRAME_BYTES_MAX = 16_384  # HTTP/2's default maximum frame size
+_MESSAGE_BYTES_MAX = 1024  # a HealthCheckResponse is only a few bytes
 _SERVING = 1
-_WORDS = {0: "UNKNOWN", 1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
+_STATUS_NAMES = {0: "UNKNOWN", 1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
 
 
-class BadAnswer(Exception):
-    """Raised when the other side does not speak gRPC, or ended the call."""
+class BadGrpcResponse(Exception):
+    """Raised when the server does not speak gRPC or aborts the call."""
 
 
 class HealthResult(msgspec.Struct, frozen=True):
-    """Says what a piece of the answer means. ``reply`` has bytes to send back. ``done`` says that the answer is whole.
-    ``problem`` is why the answer is bad, or empty when it is good."""
+    """The result of parsing one chunk of the response.
+
+    ``reply`` holds bytes to send back, and ``done`` is whether the response is complete. ``problem`` is why the check
+    failed, or "".
+    """
 
     reply: bytes = b""
     done: bool = False
@@ -39,31 +42,32 @@ class HealthResult(msgspec.Struct, frozen=True):
 
 
 async def check(stream: trio.abc.Stream, authority: str, service: str) -> str:
-    """Ask for the health of ``service``. Return why it is not serving; empty: it is. Raises BadAnswer, and what the
-    stream raises."""
+    """Check the health of ``service``. Return why it is not serving, or "". Raises BadGrpcResponse and stream
+    errors.
+    """
     await stream.send_all(request(authority, service))
-    answer = HealthResponse()
-    while not (outcome := answer.feed(bytes(await stream.receive_some()))).done:
+    response = HealthResponse()
+    while not (outcome := response.feed(bytes(await stream.receive_some()))).done:
         if outcome.reply:
             await stream.send_all(outcome.reply)
     return outcome.problem
 
 
 def request(authority: str, service: str) -> bytes:
-    """Return all that is sent at the start, for ``service`` or, if empty, the server as a whole."""
+    """Return the connection preface and the request for ``service``, or for the whole server if it is empty."""
     name = service.encode()
-    message = b"\x0a" + _length(len(name)) + name if name else b""
+    message = b"\x0a" + _varint(len(name)) + name if name else b""
     headers = (
         b"\x83\x86"  # :method POST, :scheme http
         + b"\x04"
-        + _text(_PATH)
+        + _hpack_string(_PATH)
         + b"\x01"
-        + _text(authority.encode())
+        + _hpack_string(authority.encode())
         + b"\x0f\x10"  # content-type
-        + _text(b"application/grpc")
+        + _hpack_string(b"application/grpc")
         + b"\x00"
-        + _text(b"te")
-        + _text(b"trailers")
+        + _hpack_string(b"te")
+        + _hpack_string(b"trailers")
     )
     body = b"\x00" + struct.pack(">I", len(message)) + message
     return (
@@ -75,22 +79,24 @@ def request(authority: str, service: str) -> bytes:
 
 
 class HealthResponse:
-    """Reads what the server sends, piece by piece."""
+    """Incremental parser for the server's response."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._message = bytearray()
 
     def feed(self, data: bytes) -> HealthResult:
-        """Take a piece of the answer; an empty one: the server closed the connection. Raises BadAnswer."""
+        """Parse a chunk of the response. Empty data means that the server closed the connection. Raises
+        BadGrpcResponse.
+        """
         if not data:
-            raise BadAnswer("the server closed the connection")
+            raise BadGrpcResponse("the server closed the connection")
         self._buffer += data
         reply = b""
         while len(self._buffer) >= 9:
             size, kind, flags = int.from_bytes(self._buffer[:3], "big"), self._buffer[3], self._buffer[4]
             if size > _FRAME_BYTES_MAX:
-                raise BadAnswer("the answer is not HTTP/2")
+                raise BadGrpcResponse("the response is not HTTP/2")
             if len(self._buffer) < 9 + size:
                 break
             payload = bytes(self._buffer[9 : 9 + size])
@@ -100,27 +106,27 @@ class HealthResponse:
             elif kind == _PING and not flags & _ACK:
                 reply += _frame(_PING, _ACK, 0, payload)
             elif kind in (_RST_STREAM, _GOAWAY):
-                raise BadAnswer("the server ended the call")
+                raise BadGrpcResponse("the server aborted the call")
             elif kind == _DATA:
                 self._message += payload[1 : len(payload) - payload[0]] if flags & _PADDED and payload else payload
                 if len(self._message) > _MESSAGE_BYTES_MAX:
-                    raise BadAnswer("the answer is longer than one about health can be")
-            if kind in (_DATA, _HEADERS) and (flags & _END_STREAM or self._is_whole()):
+                    raise BadGrpcResponse("the response is too long for a health check")
+            if kind in (_DATA, _HEADERS) and (flags & _END_STREAM or self._is_complete()):
                 return HealthResult(reply, done=True, problem=self._problem())
         return HealthResult(reply)
 
-    def _is_whole(self) -> bool:
+    def _is_complete(self) -> bool:
         return len(self._message) >= 5 and len(self._message) >= 5 + int.from_bytes(self._message[1:5], "big")
 
     def _problem(self) -> str:
-        if not self._is_whole():
-            return "the server has no health service, or does not know the service asked for"
+        if not self._is_complete():
+            return "the server has no health service, or does not know the requested service"
         status = _status(bytes(self._message[5:]))
-        return "" if status == _SERVING else f"service unhealthy (responded with {_WORDS.get(status, status)!r})"
+        return "" if status == _SERVING else f"service unhealthy (responded with {_STATUS_NAMES.get(status, status)!r})"
 
 
 def _status(message: bytes) -> int:
-    """Return field 1 of HealthCheckResponse; 0 is not sent."""
+    """Return field 1 of a HealthCheckResponse. Protobuf omits the value 0."""
     return message[1] if len(message) >= 2 and message[0] == 0x08 else 0
 
 
@@ -128,15 +134,15 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
     return struct.pack(">I", len(payload))[1:] + bytes((kind, flags)) + struct.pack(">I", stream) + payload
 
 
-def _text(value: bytes) -> bytes:
-    """Encode a literal of HPACK without Huffman code, up to 126 bytes and beyond."""
+def _hpack_string(value: bytes) -> bytes:
+    """Encode an HPACK string literal of any length without Huffman coding."""
     if len(value) < 127:
         return bytes((len(value),)) + value
-    return b"\x7f" + _length(len(value) - 127) + value
+    return b"\x7f" + _varint(len(value) - 127) + value
 
 
-def _length(number: int) -> bytes:
-    """Encode a number in seven bits a byte, the lowest first, as both HPACK and protobuf do."""
+def _varint(number: int) -> bytes:
+    """Encode a varint (seven bits per byte, least significant first), as used by HPACK and protobuf."""
     encoded = bytearray()
     while number >= 0x80:
         encoded.append(number & 0x7F | 0x80)

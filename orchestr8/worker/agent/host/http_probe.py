@@ -1,7 +1,7 @@
-"""Makes the connections and HTTP requests of probes and hooks.
+"""TCP connections and HTTP requests for probes and lifecycle hooks.
 
-Redirects are followed while they stay on the probe's host, whatever their port and scheme; one that leaves it is the
-answer. Source: Kubernetes, "Configure Liveness, Readiness and Startup Probes".
+Redirects to the same host are followed, on any port and scheme. A redirect to another host is treated as the final
+response. Source: Kubernetes, "Configure Liveness, Readiness and Startup Probes".
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ _PORTS = {"http": 80, "https": 443}
 
 
 async def get(request: HttpRequest) -> tuple[int, str]:
-    """Return the status and the start of the body of the last answer. Raises ProbeFailed."""
+    """Return the status and the start of the body of the final response. Raises ProbeFailed."""
     for _ in range(_REQUESTS_MAX):
-        status, location, body = await _ask(request)
-        following = _redirected(request, location) if status in _REDIRECTS and location else None
+        status, location, body = await _send_request(request)
+        following = _follow_redirect(request, location) if status in _REDIRECTS and location else None
         if following is None:
             return status, body
         request = following
@@ -35,24 +35,23 @@ async def get(request: HttpRequest) -> tuple[int, str]:
 
 
 async def connect(host: str, port: int) -> trio.SocketStream:
-    """Connect to a port. Raises OSError, also for a host that cannot be a name."""
+    """Connect to a port. Raises OSError, including for an invalid host name."""
     try:
         return await trio.open_tcp_stream(host, port)
     except ValueError as error:
-        raise OSError(f"{host!r} is no host name") from error
+        raise OSError(f"{host!r} is not a valid host name") from error
 
 
 def failure_reason(error: OSError) -> str:
-    """Return why a connection failed. trio wraps the failed attempts, one per address, in a group below its own
-    error."""
+    """Return why a connection failed. trio chains a group of errors, one per address, as the cause of its own."""
     inner: BaseException | None = error.__cause__
     while isinstance(inner, BaseExceptionGroup):
         inner = inner.exceptions[0]
     return error.strerror or (inner.strerror if isinstance(inner, OSError) else None) or str(error)
 
 
-def _redirected(request: HttpRequest, location: str) -> HttpRequest | None:
-    """Return the request that a redirect asks for, or None if that leaves the host."""
+def _follow_redirect(request: HttpRequest, location: str) -> HttpRequest | None:
+    """Return the request that follows a redirect, or None if it points to another host."""
     try:
         url = urlsplit(urljoin(_url(request), location))
         if url.hostname != request.host.lower():
@@ -60,7 +59,7 @@ def _redirected(request: HttpRequest, location: str) -> HttpRequest | None:
         port = url.port or _PORTS[url.scheme]
     except (ValueError, KeyError) as error:
         raise ProbeFailed(f'Get "{_url(request)}": cannot follow the redirect to {location[:200]!r}') from error
-    # A Host header of the probe's own goes along only with a relative redirect.
+    # Keep the probe's custom Host header only for a relative redirect.
     absolute = bool(urlsplit(location).scheme)
     headers = tuple(pair for pair in request.headers if not (absolute and pair[0].lower() == "host"))
     path = (url.path or "/") + (f"?{url.query}" if url.query else "")
@@ -69,15 +68,15 @@ def _redirected(request: HttpRequest, location: str) -> HttpRequest | None:
 
 @functools.cache
 def _tls_context() -> ssl.SSLContext:
-    """Return a context without authorities: a probe asks whether a server answers, not who it is."""
+    """Return a TLS context without verification: a probe checks that a server responds, not its identity."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
 
 
-async def _ask(request: HttpRequest) -> tuple[int, str, str]:
-    """Return the status, the Location and the start of the body of one answer."""
+async def _send_request(request: HttpRequest) -> tuple[int, str, str]:
+    """Send one request and return the status, the Location header and the start of the body."""
     try:
         stream: trio.abc.Stream = await connect(request.host, request.port)
     except OSError as error:
@@ -95,7 +94,7 @@ async def _exchange(stream: trio.abc.Stream, request: HttpRequest) -> tuple[int,
     headers = {"Host": _authority(request), "User-Agent": "kube-probe/1.34", "Accept": "*/*"}
     headers |= {name.title(): value for name, value in request.headers} | {"Connection": "close"}
     connection = h11.Connection(h11.CLIENT)
-    target = quote(request.path, safe=string.punctuation)  # what is escaped already stays so
+    target = quote(request.path, safe=string.punctuation)  # preserves existing escapes
     lines = [(name.encode(), value.encode()) for name, value in headers.items()]
     data = connection.send(h11.Request(method="GET", target=target, headers=lines))
     await stream.send_all((data or b"") + (connection.send(h11.EndOfMessage()) or b""))
@@ -108,7 +107,7 @@ async def _exchange(stream: trio.abc.Stream, request: HttpRequest) -> tuple[int,
             status, location = event.status_code, dict(event.headers).get(b"location", b"")
         elif isinstance(event, h11.Data):
             body += event.data
-        else:  # the end; or PAUSED, after which the server speaks another protocol
+        else:  # end of message, or PAUSED after a protocol switch
             break
     return status, location.decode(errors="replace"), body.decode(errors="replace")
 

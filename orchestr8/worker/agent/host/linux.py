@@ -1,6 +1,6 @@
-"""Serves the real host: facts from /proc, files through files.py in threads, probes over TCP.
+"""The real host: facts from /proc, files through files.py in threads, and probes over TCP.
 
-Values are read where Kubernetes' kubelet reads them: MemAvailable, the file system of the state folder, pid_max.
+Values come from the same sources as the kubelet's: MemAvailable, the state directory's file system, and pid_max.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
 from orchestr8.worker.agent.host import grpc_health, http_probe, measure, own_images
 from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
-from orchestr8.worker.agent.host.blobs import FolderBlobs
+from orchestr8.worker.agent.host.blobs import DirectoryBlobStore
 from orchestr8.worker.agent.host.devices import HostDevices, find_devices
 from orchestr8.worker.agent.host.files import HostFiles
-from orchestr8.worker.agent.host.folder import DiskFolder
+from orchestr8.worker.agent.host.folder import DiskFileStore
 from orchestr8.worker.agent.host.volumes import host_paths
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost, volume_failures
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
@@ -47,91 +47,93 @@ _PORT = re.compile(r"^\s*(?:port\s+|listenaddress\s+(?:\[\S+\]|[^\s:\[]+):)(\d{1
 
 
 class LinuxHost:
-    """Serves ``Host`` on this machine; its files live below ``state``."""
+    """The ``Host`` implementation for this machine. Its files are under ``state``."""
 
     def __init__(self, state: Path, files: HostFiles, volumes: LinuxVolumes) -> None:
         self.volumes: VolumeHost = volumes
         self._state = state
         self._files = files
-        self.blobs = FolderBlobs(state / "image-blobs")
-        self.deleted_logs = DiskFolder(state / "deleted-logs")
+        self.blobs = DirectoryBlobStore(state / "image-blobs")
+        self.deleted_logs = DiskFileStore(state / "deleted-logs")
         self._limiter = trio.CapacityLimiter(_THREADS)
 
     async def facts(self) -> HostFacts:
-        return await self._thread(_facts, self._state)
+        return await self._in_thread(_facts, self._state)
 
-    async def measure(self, image_folder: str) -> HostMeasurement:
-        return await self._thread(measure.measure, self._state, image_folder)
+    async def measure(self, image_dir: str) -> HostMeasurement:
+        return await self._in_thread(measure.measure, self._state, image_dir)
 
     async def pod_bytes(self, pod_uid: str) -> int:
-        return await self._thread(self._files.pod_bytes, pod_uid)
+        return await self._in_thread(self._files.pod_bytes, pod_uid)
 
     async def resolv_conf(self) -> str:
-        return await self._thread(resolv_conf)
+        return await self._in_thread(resolv_conf)
 
     async def ssh_ports(self) -> frozenset[int]:
-        return await self._thread(configured_ssh_ports, Path("/etc/ssh"))
+        return await self._in_thread(configured_ssh_ports, Path("/etc/ssh"))
 
     async def hosts_file(self) -> str:
-        return await self._thread(_text, "/etc/hosts")
+        return await self._in_thread(_read_text, "/etc/hosts")
 
     async def devices(self, patterns: tuple[str, ...]) -> HostDevices:
-        return await self._thread(find_devices, patterns)
+        return await self._in_thread(find_devices, patterns)
 
     async def has_haproxy(self) -> bool:
-        return await self._thread(shutil.which, own_images.HAPROXY) is not None
+        return await self._in_thread(shutil.which, own_images.HAPROXY) is not None
 
     async def own_image(self, reference: str) -> bytes | None:
-        make = _OWN_IMAGES.get(reference)
-        if make is None:
+        build = _OWN_IMAGES.get(reference)
+        if build is None:
             return None
         try:
-            made = await self._thread(make, reference)
+            archive = await self._in_thread(build, reference)
         except (OSError, subprocess.SubprocessError) as error:
-            raise VolumeFailed(f"{reference} cannot be made of this node's files: {error}") from error
-        if made is None:
-            raise VolumeFailed("install the Debian package haproxy on this node: the ingress proxy is made of it")
-        return made
+            raise VolumeFailed(f"cannot build {reference} from this node's files: {error}") from error
+        if archive is None:
+            raise VolumeFailed(
+                "the ingress proxy image is built from HAProxy: install the Debian package haproxy on this node"
+            )
+        return archive
 
     async def load(self, name: str) -> bytes | None:
-        return await self._thread(self._files.load, name)
+        return await self._in_thread(self._files.load, name)
 
     async def save(self, name: str, data: bytes) -> None:
-        await self._volume(self._files.save, name, data)
+        await self._volume_operation(self._files.save, name, data)
 
     async def save_encrypted(self, name: str, data: bytes, key_generation: int) -> None:
-        await self._volume(self._files.save_encrypted, name, data, key_generation)
+        await self._volume_operation(self._files.save_encrypted, name, data, key_generation)
 
     async def empty_dir(self, pod_uid: str, volume: str, in_memory: bool, size_bytes: int) -> str:
-        return await self._volume(self._files.empty_dir, pod_uid, volume, in_memory, size_bytes)
+        return await self._volume_operation(self._files.empty_dir, pod_uid, volume, in_memory, size_bytes)
 
     async def host_path(self, path: str, kind: str) -> None:
-        await self._volume(host_paths.ensure, path, kind)
+        await self._volume_operation(host_paths.ensure, path, kind)
 
     async def write_files(self, pod_uid: str, volume: str, files: Mapping[str, VolumeFile], in_memory: bool) -> str:
-        return await self._volume(self._files.write_files, pod_uid, volume, files, in_memory)
+        return await self._volume_operation(self._files.write_files, pod_uid, volume, files, in_memory)
 
     async def write_pod_file(self, pod_uid: str, name: str, data: bytes) -> str:
-        return await self._volume(self._files.write_pod_file, pod_uid, name, data)
+        return await self._volume_operation(self._files.write_pod_file, pod_uid, name, data)
 
     async def scratch_file(self, pod_uid: str, name: str) -> str:
-        return await self._volume(self._files.scratch_file, pod_uid, name)
+        return await self._volume_operation(self._files.scratch_file, pod_uid, name)
 
     async def read_pod_file(self, pod_uid: str, name: str, limit_bytes: int) -> bytes:
-        return await self._thread(self._files.read_pod_file, pod_uid, name, limit_bytes)
+        return await self._in_thread(self._files.read_pod_file, pod_uid, name, limit_bytes)
 
     async def read_volume_file(self, pod_uid: str, volume: str, path: str) -> bytes:
-        return await self._thread(self._files.read_volume_file, pod_uid, volume, path)
+        return await self._in_thread(self._files.read_volume_file, pod_uid, volume, path)
 
     async def remove_pod(self, pod_uid: str) -> None:
         await self.volumes.unmount(pod_uid)
-        await self._volume(self._files.remove_pod, pod_uid)
+        await self._volume_operation(self._files.remove_pod, pod_uid)
 
     async def volume_bytes(self, pod_uid: str) -> Mapping[str, int]:
-        return await self._thread(self._files.volume_bytes, pod_uid)
+        return await self._in_thread(self._files.volume_bytes, pod_uid)
 
     async def pods_with_files(self) -> frozenset[str]:
-        return await self._thread(self._files.pods_with_files) | await self.volumes.pods_with_mounts()
+        return await self._in_thread(self._files.pods_with_files) | await self.volumes.pods_with_mounts()
 
     async def grpc_health(self, host: str, port: int, service: str) -> None:
         try:
@@ -139,7 +141,7 @@ class LinuxHost:
                 problem = await grpc_health.check(stream, f"{host}:{port}", service)
         except OSError as error:
             raise ProbeFailed(f"grpc {host}:{port}: {http_probe.failure_reason(error)}") from error
-        except (grpc_health.BadAnswer, trio.BrokenResourceError) as error:
+        except (grpc_health.BadGrpcResponse, trio.BrokenResourceError) as error:
             raise ProbeFailed(f"grpc {host}:{port}: {error}") from error
         if problem:
             raise ProbeFailed(problem)
@@ -157,18 +159,20 @@ class LinuxHost:
     async def http_get(self, request: HttpRequest) -> tuple[int, str]:
         return await http_probe.get(request)
 
-    async def _thread(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         return await trio.to_thread.run_sync(functools.partial(function, *arguments), limiter=self._limiter)
 
-    async def _volume(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _volume_operation(self, function: Callable[..., T], *arguments: Any) -> T:
         with volume_failures():
-            return await self._thread(function, *arguments)
+            return await self._in_thread(function, *arguments)
 
 
-async def open_host(state: Path, run: Path, chance: Random) -> LinuxHost:
-    """Make the folders below both, and open the host. Raises VolumeFailed when ``run`` is on a disk and no tmpfs can be
-    mounted there."""
-    keys = await trio.to_thread.run_sync(EncryptionKeys, state / "pki", chance)
+async def open_host(state: Path, run: Path, random: Random) -> LinuxHost:
+    """Create the directories under ``state`` and ``run``, and return the host.
+
+    Raises VolumeFailed if ``run`` is on a disk and a tmpfs cannot be mounted there.
+    """
+    keys = await trio.to_thread.run_sync(EncryptionKeys, state / "pki", random)
     files, volumes = HostFiles(state, run / "volumes", keys), LinuxVolumes(state, run)
     await trio.to_thread.run_sync(files.prepare)
     await trio.to_thread.run_sync(volumes.prepare)
@@ -176,10 +180,10 @@ async def open_host(state: Path, run: Path, chance: Random) -> LinuxHost:
 
 
 def _facts(state: Path) -> HostFacts:
-    release = dict(line.split("=", 1) for line in _text("/etc/os-release").splitlines() if "=" in line)
+    release = dict(line.split("=", 1) for line in _read_text("/etc/os-release").splitlines() if "=" in line)
     return HostFacts(
-        boot_id=_text("/proc/sys/kernel/random/boot_id").strip(),
-        machine_id=_text("/etc/machine-id").strip(),
+        boot_id=_read_text("/proc/sys/kernel/random/boot_id").strip(),
+        machine_id=_read_text("/etc/machine-id").strip(),
         hostname=socket.gethostname(),
         cpu_count=len(os.sched_getaffinity(0)),
         memory_bytes=measure.memory_total(),
@@ -188,11 +192,11 @@ def _facts(state: Path) -> HostFacts:
         kernel_version=platform.release(),
         huge_pages=measure.huge_pages(),
         os_image=release.get("PRETTY_NAME", "Linux").strip('"'),
-        app_armor=_text("/sys/module/apparmor/parameters/enabled").startswith("Y"),
+        app_armor=_read_text("/sys/module/apparmor/parameters/enabled").startswith("Y"),
     )
 
 
-def _text(path: str) -> str:
+def _read_text(path: str) -> str:
     try:
         return Path(path).read_text(errors="replace")
     except FileNotFoundError:
@@ -200,11 +204,11 @@ def _text(path: str) -> str:
 
 
 def ssh_ports_in(texts: Iterable[str]) -> frozenset[int]:
-    """Return the ports that texts of sshd_config(5) name. Empty: they name none, and it is 22."""
+    """Return the ports set in sshd_config(5) texts. Empty means the default, 22."""
     return frozenset(int(number) for text in texts for number in _PORT.findall(text))
 
 
-def configured_ssh_ports(folder: Path) -> frozenset[int]:
-    """Return where this host's SSH listens: no pod or Service may take these ports from its owner. Blocking."""
-    files = [folder / "sshd_config", *sorted(folder.glob("sshd_config.d/*.conf"))]
+def configured_ssh_ports(directory: Path) -> frozenset[int]:
+    """Return the host's SSH ports, which pods and Services must not take over. Blocking."""
+    files = [directory / "sshd_config", *sorted(directory.glob("sshd_config.d/*.conf"))]
     return ssh_ports_in(file.read_text(errors="replace") for file in files if file.is_file())

@@ -1,6 +1,6 @@
-"""Opens the files and lists the folders below the host's /var/log for the kubelet's /logs. Blocking.
+"""Opens files and lists directories under the host's /var/log for the kubelet's /logs endpoint. Blocking.
 
-A pod that mounts the folder can leave links in it. So what a path leads to is checked after it was resolved, on the
+A pod that mounts the directory can plant symlinks in it. The path is therefore checked after resolution, on the same
 descriptor that is then read.
 """
 
@@ -14,13 +14,13 @@ from typing import BinaryIO
 from orchestr8.errors import NotFound
 
 
-def open_below(folder: Path, relative: str) -> BinaryIO | list[str]:
-    """Return a regular file, opened, or the sorted names in a folder (of folders with a slash). Raises NotFound."""
+def open_below(directory: Path, relative: str) -> BinaryIO | list[str]:
+    """Open a regular file, or list a directory in order with a slash after each subdirectory. Raises NotFound."""
     try:
-        descriptor = os.open(folder / relative.lstrip("/"), os.O_PATH | os.O_CLOEXEC)
+        descriptor = os.open(directory / relative.lstrip("/"), os.O_PATH | os.O_CLOEXEC)
         try:
             held, mode = Path(f"/proc/self/fd/{descriptor}"), os.fstat(descriptor).st_mode
-            if held.readlink().is_relative_to(folder.resolve()):
+            if held.readlink().is_relative_to(directory.resolve()):
                 if stat.S_ISDIR(mode):
                     with os.scandir(held) as entries:
                         return sorted(each.name + "/" * each.is_dir(follow_symlinks=False) for each in entries)

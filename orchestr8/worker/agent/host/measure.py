@@ -1,7 +1,7 @@
-"""Measures the host: memory, file systems, processes, CPU. Blocking, from /proc, statvfs and control groups.
+"""Measures the host's memory, file systems, processes and CPU from /proc, statvfs and cgroups. Blocking.
 
-A host that is itself inside a limit (a container, a slice of a larger machine) has what the limit leaves, not what the
-machine has. Sources: Kubernetes, "Node-pressure Eviction" (signals); proc(5), statvfs(3).
+If the host itself runs under a cgroup limit (in a container, or a slice of a larger machine), the limit is its
+capacity. Sources: Kubernetes, "Node-pressure Eviction" (signals); proc(5), statvfs(3).
 """
 
 from __future__ import annotations
@@ -15,9 +15,8 @@ from orchestr8.worker.cgroups import ControlGroup, kernel_text
 _HUGE_PAGES = Path("/sys/kernel/mm/hugepages")
 
 
-def measure(state: Path, image_folder: str) -> HostMeasurement:
-    """Measure the host. ``state``: the agent's folder. An image folder that is not there counts as on the same file
-    system."""
+def measure(state: Path, image_dir: str) -> HostMeasurement:
+    """Measure the host. If the image directory does not exist, the state directory's file system is used."""
     group, memory = ControlGroup.whole_host(), _meminfo()
     total, available = memory["MemTotal"], memory["MemAvailable"]
     used, limit = group.memory_used(), group.memory_limit()
@@ -28,7 +27,7 @@ def measure(state: Path, image_folder: str) -> HostMeasurement:
     inside, bound = group.processes(), group.processes_limit()
     if bound is not None and inside is not None and bound < allowed:
         processes, allowed = inside, bound
-    images = Path(image_folder) if image_folder else state
+    images = Path(image_dir) if image_dir else state
     cpu = group.cpu_nanoseconds()
     return HostMeasurement(
         memory_bytes=total,
@@ -48,17 +47,17 @@ def memory_total() -> int:
 
 
 def huge_pages() -> dict[str, int]:
-    """Return for each size of page, such as ``2Mi``, the bytes that the kernel has set aside for them."""
+    """Return the bytes that the kernel has reserved for each huge page size, such as ``2Mi``."""
     sizes = {}
-    for folder in sorted(_HUGE_PAGES.glob("hugepages-*kB")):
-        kib = int(folder.name.removeprefix("hugepages-").removesuffix("kB"))
+    for directory in sorted(_HUGE_PAGES.glob("hugepages-*kB")):
+        kib = int(directory.name.removeprefix("hugepages-").removesuffix("kB"))
         size = f"{kib // 1024**2}Gi" if kib % 1024**2 == 0 else f"{kib // 1024}Mi" if kib % 1024 == 0 else f"{kib}Ki"
-        sizes[size] = int((folder / "nr_hugepages").read_text()) * kib * 1024
+        sizes[size] = int((directory / "nr_hugepages").read_text()) * kib * 1024
     return sizes
 
 
-def file_system(folder: Path) -> FileSystem:
-    stats = os.statvfs(folder)
+def file_system(directory: Path) -> FileSystem:
+    stats = os.statvfs(directory)
     return FileSystem(
         total_bytes=stats.f_blocks * stats.f_frsize,
         available_bytes=stats.f_bavail * stats.f_frsize,
@@ -81,7 +80,7 @@ def _processes_allowed() -> int:
 
 
 def _cpu_nanoseconds() -> int:
-    """Return the time of all processors: user, nice, system, irq, softirq and stolen time, proc_stat(5)."""
+    """Return the total CPU time: user, nice, system, irq, softirq and steal. See proc_stat(5)."""
     values = [int(text) for text in kernel_text("/proc/stat").split("\n", 1)[0].split()[1:9]]
     ticks = sum(values) - values[3] - values[4]
     return ticks * (1_000_000_000 // os.sysconf("SC_CLK_TCK"))

@@ -1,12 +1,12 @@
-"""Makes images of this host's own files, so that the ingress proxy and the example need no registry. Blocking.
+"""Builds images from the host's own files, so that the ingress proxy and the example need no registry. Blocking.
 
-HAProxy's image is empty but for links into ``/usr``: its container sees the host's (``pods/container_spec.py``), and so
-each update of a package. Caddy's holds the program, the libraries that it is linked to, and the authorities that the
-host trusts. The image of the example that `orchestr8 example` prints is made of the Python that runs this worker: a web
-server that says who answers, a shell, and a few programs to look around with.
+The HAProxy image contains only links into ``/usr``. Its container mounts the host's ``/usr``
+(``pods/container_spec.py``) and so picks up package updates. The Caddy image contains the binary, its shared libraries
+and the host's CA certificates. The image for `orchestr8 example` is built from the worker's own Python: it has a web
+server that identifies its pod, a shell, and a few basic tools.
 
-An archive is what ``podman load`` takes, and the same whenever the files are the same. Source: the docker-archive
-format, OCI image specification 1.0 (configuration).
+Archives are reproducible and suitable for ``podman load``. Sources: the docker-archive format, OCI image specification
+1.0 (configuration).
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ _OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 _LINKER_SECONDS = 120
-_AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
-_PROXY_FOLDERS = ("config", "data", "run/caddy", "run/haproxy", "tmp", "etc", "etc/ssl/certs", "usr")
+_CA_BUNDLE = Path("/etc/ssl/certs/ca-certificates.crt")
+_PROXY_DIRECTORIES = ("config", "data", "run/caddy", "run/haproxy", "tmp", "etc", "etc/ssl/certs", "usr")
 CADDY, HAPROXY = "/usr/bin/caddy", "/usr/sbin/haproxy"
 _MERGED_INTO_USR = ("bin", "lib", "lib64", "sbin")
 EXAMPLE_IMAGE = "localhost/orchestr8-example:1"
 _PYTHON_SECONDS = 120
 _TOOLS = ("sh", "ls", "cat", "env", "id", "sleep", "hostname", "readlink")
 _PATH = "/usr/local/bin:/usr/bin:/bin"
-# Every name is imported before the files are counted: what Python loads late must be there, too.
+# Import everything up front, so that modules that Python loads lazily are included in the image.
 _SERVER = """\
 import http.server, os, signal, socket, sys
 import encodings.ascii, encodings.idna, encodings.latin_1, encodings.utf_8
@@ -77,14 +77,17 @@ def image_archive(
     configuration: Mapping[str, Any],
     files: Iterable[Path],
     *,
-    folders: Iterable[str] = (),
+    directories: Iterable[str] = (),
     texts: Mapping[str, str] | None = None,
     links: Mapping[str, str] | None = None,
 ) -> bytes:
-    """Make the archive of an image. ``files`` keep their paths; ``folders`` are empty, ``texts`` are small files made
-    here, ``links`` are symbolic. Raises OSError."""
-    layer = _layer(dict.fromkeys(files), folders, texts or {}, links or {})
-    described = {
+    """Build an image archive. Raises OSError.
+
+    ``files`` are copied from the host and keep their paths. The other arguments add empty directories, small generated
+    files and symlinks.
+    """
+    layer = _layer(dict.fromkeys(files), directories, texts or {}, links or {})
+    image_config = {
         "architecture": _OCI_ARCHITECTURES.get(platform.machine(), platform.machine()),
         "os": "linux",
         "config": configuration,
@@ -93,26 +96,30 @@ def image_archive(
     manifest = [{"Config": "config.json", "RepoTags": [reference], "Layers": ["layer.tar"]}]
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
-        _add(tar, "manifest.json", json.dumps(manifest).encode())
-        _add(tar, "config.json", json.dumps(described).encode())
-        _add(tar, "layer.tar", layer)
+        _add_file(tar, "manifest.json", json.dumps(manifest).encode())
+        _add_file(tar, "config.json", json.dumps(image_config).encode())
+        _add_file(tar, "layer.tar", layer)
     return out.getvalue()
 
 
 def linked_libraries(program: str | Path) -> list[Path]:
-    """Return the libraries that the linker finds: ``libc.so.6 => /lib/... (0x...)`` or ``/lib64/ld-linux...
-    (0x...)``."""
+    """Return a program's shared libraries according to ldd.
+
+    Lines have the form ``libc.so.6 => /lib/... (0x...)`` or ``/lib64/ld-linux... (0x...)``.
+    """
     command = ["ldd", str(program)]
     output = subprocess.run(command, capture_output=True, text=True, timeout=_LINKER_SECONDS, check=False)
     paths = [path for line in output.stdout.splitlines() for path in line.split() if path.startswith("/")]
     return [Path(path) for path in dict.fromkeys(paths) if not path.endswith(":")]
 
 
-def _layer(files: Iterable[Path], folders: Iterable[str], texts: Mapping[str, str], links: Mapping[str, str]) -> bytes:
+def _layer(
+    files: Iterable[Path], directories: Iterable[str], texts: Mapping[str, str], links: Mapping[str, str]
+) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", dereference=True) as tar:
-        for folder in folders:
-            member = tarfile.TarInfo(folder)
+        for directory in directories:
+            member = tarfile.TarInfo(directory)
             member.type, member.mode = tarfile.DIRTYPE, 0o755
             tar.addfile(member)
         for name, target in links.items():
@@ -120,20 +127,20 @@ def _layer(files: Iterable[Path], folders: Iterable[str], texts: Mapping[str, st
             member.type, member.linkname = tarfile.SYMTYPE, target
             tar.addfile(member)
         for name, text in texts.items():
-            _add(tar, name, text.encode())
+            _add_file(tar, name, text.encode())
         for file in files:
-            tar.add(file, arcname=str(file).lstrip("/"), filter=_plain)
+            tar.add(file, arcname=str(file).lstrip("/"), filter=_strip_metadata)
     return out.getvalue()
 
 
-def _add(tar: tarfile.TarFile, name: str, data: bytes) -> None:
+def _add_file(tar: tarfile.TarFile, name: str, data: bytes) -> None:
     member = tarfile.TarInfo(name)
     member.size = len(data)
     tar.addfile(member, io.BytesIO(data))
 
 
-def _plain(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    """Leave out owners and times, so that the same files make the same image."""
+def _strip_metadata(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    """Strip owners and timestamps, so that the image is reproducible."""
     member.uid = member.gid = 0
     member.uname = member.gname = ""
     member.mtime = 0
@@ -141,20 +148,19 @@ def _plain(member: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 def proxy_image(reference: str, program: str) -> bytes | None:
-    """Make the image of a proxy; None when the package is not installed. Raises OSError and
-    subprocess.SubprocessError."""
+    """Build a proxy image, or return None if the package is not installed. Raises OSError and SubprocessError."""
     if shutil.which(program) is None:
         return None
     configuration = {"Entrypoint": [program], "Env": ["PATH=/usr/sbin:/usr/bin:/bin"]}
     if program == HAPROXY:
         links = {name: f"usr/{name}" for name in _MERGED_INTO_USR}
-        return image_archive(reference, configuration, (), folders=_PROXY_FOLDERS, links=links)
-    files = [Path(program), *linked_libraries(program), *([_AUTHORITIES] if _AUTHORITIES.exists() else [])]
-    return image_archive(reference, configuration, files, folders=_PROXY_FOLDERS)
+        return image_archive(reference, configuration, (), directories=_PROXY_DIRECTORIES, links=links)
+    files = [Path(program), *linked_libraries(program), *([_CA_BUNDLE] if _CA_BUNDLE.exists() else [])]
+    return image_archive(reference, configuration, files, directories=_PROXY_DIRECTORIES)
 
 
 def example_image(reference: str) -> bytes:
-    """Make the image of the example. Raises OSError and subprocess.SubprocessError."""
+    """Build the example image. Raises OSError and subprocess.SubprocessError."""
     python = Path(getattr(sys, "_base_executable", sys.executable)).resolve()
     script = _SERVER.partition("if __name__")[0] + _FILES
     output = subprocess.run(
@@ -164,10 +170,11 @@ def example_image(reference: str) -> bytes:
     tools = [Path(path) for name in _TOOLS if (path := shutil.which(name, path=_PATH))]
     files = [python, Path("/bin/sh"), *tools, *(Path(module) for module in modules)]
     linked = [file for file in files if file.suffix != ".py"]
-    if release := tree.running_tree():  # its Python is a script that starts the interpreter with the tree's libraries
+    # a release's Python is a script that runs the interpreter with bundled libraries
+    if release := tree.running_tree():
         linked = [file for file in linked if not file.is_relative_to(release)]
         files += [release / tree.LOADER, release / tree.INTERPRETER, *sorted(release.glob(f"{tree.LIBRARIES}/*.so*"))]
-        # Without bytecode, every container would compile these modules at its start.
+        # Without bytecode, every container would compile these modules at startup.
         compiled = (Path(cache_from_source(module)) for module in modules if module.endswith(".py"))
         files += filter(Path.exists, compiled)
     files += [library for file in linked for library in linked_libraries(file)]
@@ -179,6 +186,6 @@ def example_image(reference: str) -> bytes:
         reference,
         configuration,
         files,
-        folders=("tmp", str(Path(modules[0]).parent / "lib-dynload").lstrip("/")),
+        directories=("tmp", str(Path(modules[0]).parent / "lib-dynload").lstrip("/")),
         texts={"server.py": _SERVER, "etc/passwd": "root:x:0:0:root:/:/bin/sh\n"},
     )

@@ -1,7 +1,7 @@
-"""Removes unused images from the node, and puts the cluster's settings of registries in force.
+"""Garbage-collects unused images and applies the cluster's registry settings.
 
-Only images that pull_records.py says we have pulled are ever removed, by their names and never by force: the runtime
-refuses for what a container is made of, whoever made the container.
+Only images that this agent pulled (pull_records.py) are removed. They are removed by name and never by force, so the
+runtime protects any image that a container uses, even a container that orchestr8 did not create.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 
 FILE = "images"
-LOOK_SECONDS = 60.0
+CHECK_SECONDS = 60.0
 _PAUSE_SECONDS = 5.0
 
 
 class ImageGarbageCollector:
-    """Removes unused images, and puts the settings of registries in force."""
+    """Removes unused images and applies the registry settings."""
 
     def __init__(self, context: AgentContext, images: ImageManager) -> None:
         self._context = context
@@ -35,7 +35,7 @@ class ImageGarbageCollector:
         self._settings_changed = Wakeup()
 
     async def load_records(self) -> None:
-        """Load what this node had pulled before its agent was restarted."""
+        """Load the pull records that a previous run of the agent saved."""
         self._images.records = pull_records.load(await self._context.host.load(FILE))
 
     def settings_changed(self) -> None:
@@ -43,20 +43,22 @@ class ImageGarbageCollector:
         thresholds = self._context.assignments().settings().spec.images
         if thresholds != self._thresholds:
             self._thresholds = thresholds
-            self._images.look_now.set()
+            self._images.collect_now.set()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._images.shared_pulls.run)
             task_status.started()
-            nursery.start_soon(self._follow_settings)
-            nursery.start_soon(self._save)
-            nursery.start_soon(self._collect_for_ever)
+            nursery.start_soon(self._apply_registry_settings)
+            nursery.start_soon(self._save_records)
+            nursery.start_soon(self._collect_periodically)
 
     async def free(self, needed_bytes: int) -> int:
-        """Remove so many bytes of unused images for a node under disk pressure, below the thresholds, too. Return how
-        many bytes that freed. Raises what the runtime raises."""
-        if not self._context.assignments().revision:  # images that were loaded by hand are not known yet
+        """Remove ``needed_bytes`` of unused images to relieve disk pressure, regardless of the thresholds.
+
+        Return the bytes freed. Runtime errors propagate.
+        """
+        if not self._context.assignments().revision:  # manually loaded images are not known yet
             return 0
         disk = self._context.runtime.images.disk
         before = (await disk()).used_bytes
@@ -64,8 +66,10 @@ class ImageGarbageCollector:
         return max(before - (await disk()).used_bytes, 0)
 
     async def collect(self, needed_bytes: int = 0) -> int:
-        """Remove images that are due. Return how many bytes are still missing to the low threshold, or of those needed.
-        Raises what the runtime raises."""
+        """Remove eligible images. Return how many more bytes the low threshold or ``needed_bytes`` requires.
+
+        Runtime errors propagate.
+        """
         context, now = self._context, self._context.clock.now().timestamp()
         images = await context.runtime.images.list()
         changed = self._images.records.after_listing(images, now)
@@ -78,7 +82,7 @@ class ImageGarbageCollector:
         removable = [image for image in images if loaded.isdisjoint(image.names)]
         unused, missing_bytes = pull_records.images_to_remove(changed, removable, settings, disk, now, needed_bytes)
         for victim in unused:
-            if self._images.records.wanted_since(victim.names, now):  # a pod has come since the listing
+            if self._images.records.wanted_since(victim.names, now):  # a pod has requested it since the listing
                 continue
             for name in victim.names:
                 await context.runtime.images.remove(name)
@@ -88,25 +92,25 @@ class ImageGarbageCollector:
         if missing_bytes:
             percent = 100 * disk.used_bytes // max(1, disk.capacity_bytes)
             message = (
-                f"The file system of the images is {percent} % full (threshold {settings.high_threshold_percent} %);"
-                f" {missing_bytes} bytes too many are left when all unused images are removed"
+                f"The image file system is {percent} % full (threshold {settings.high_threshold_percent} %); "
+                f"{missing_bytes} more bytes must be freed, but no unused images are left to remove"
             )
             context.outbox.node_warning(context.settings.node_name, "FreeDiskSpaceFailed", message)
         return missing_bytes
 
-    async def _collect_for_ever(self) -> None:
+    async def _collect_periodically(self) -> None:
         images = self._images
         while True:
             try:
-                if self._context.assignments().revision:  # else the settings and loaded images are not known yet
+                if self._context.assignments().revision:  # the settings and loaded images must be known first
                     await self.collect()
             except (RuntimeUnavailable, RuntimeFailed) as error:
-                get_logger().warning("cannot look after the images", why=error.message)
+                get_logger().warning("image garbage collection failed", why=error.message)
             await trio.sleep(_PAUSE_SECONDS)
-            with trio.move_on_after(LOOK_SECONDS - _PAUSE_SECONDS):
-                await images.look_now.wait()
+            with trio.move_on_after(CHECK_SECONDS - _PAUSE_SECONDS):
+                await images.collect_now.wait()
 
-    async def _follow_settings(self) -> None:
+    async def _apply_registry_settings(self) -> None:
         while True:
             settings = self._context.assignments().settings().spec.registries
             if settings != self._applied_registries:
@@ -114,18 +118,18 @@ class ImageGarbageCollector:
                     await self._context.runtime.images.trust(registries.trust(settings))
                     self._applied_registries = settings
                 except (RuntimeFailed, RuntimeUnavailable, OSError) as error:
-                    get_logger().error("the settings of registries are not in force", why=str(error))
+                    get_logger().error("failed to apply the registry settings", why=str(error))
                     await trio.sleep(_PAUSE_SECONDS)
                     continue
             await self._settings_changed.wait()
 
-    async def _save(self) -> None:
+    async def _save_records(self) -> None:
         images = self._images
         while True:
             await images.changed.wait()
             try:
                 await self._context.host.save(FILE, pull_records.dump(images.records))
             except VolumeFailed as error:
-                get_logger().error("what was pulled cannot be saved", why=error.message)
+                get_logger().error("failed to save the image pull records", why=error.message)
                 images.changed.set()
                 await trio.sleep(_PAUSE_SECONDS)

@@ -1,8 +1,8 @@
-"""Brings every image that was loaded by hand to this node, and removes those that are gone.
+"""Replicates manually loaded images to this node, and removes those that were deleted.
 
-What is missing of an image is asked of the masters, who hand it on from a node that has it; what is here is never asked
-for again, and a blob that was cut off is continued. An image goes only when a master that has heard the others says
-that it was removed: a master of an older version, which knows nothing of such images, does not answer that question.
+Missing blobs are requested from the masters, which relay them from a node that has them. Existing blobs are never
+fetched again, and interrupted transfers resume. An image is removed only when an up-to-date master confirms its
+deletion; older masters, which do not support loaded images, never do.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 from orchestr8.worker.runtime.image_store import ImagePullFailed
 
 FILE = "loaded-images"
-_LOOK_SECONDS = 60.0
+_RESYNC_SECONDS = 60.0
 _RETRY_SECONDS = 3.0
 _CALL_SECONDS = 10.0
-_SILENT_SECONDS = 30.0  # without a byte of a blob that is fetched
-_ORPHAN_SECONDS = 3600.0  # after this time blobs that never became an image are removed
+_IDLE_TIMEOUT_SECONDS = 30.0  # the longest wait for more data of a blob
+_ORPHAN_SECONDS = 3600.0  # blobs that never became part of an image are removed after this time
 
 
 class LoadedRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """Records what this node has loaded of one LoadedImage."""
+    """This node's record of one LoadedImage."""
 
     names: tuple[str, ...]
     digests: tuple[str, ...]
@@ -47,8 +47,7 @@ class _Saved(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LoadedImages:
-    """Loads images that were loaded by hand, and removes them. ``connection()``: the one to the present master, if
-    any."""
+    """Syncs this node's manually loaded images. ``connection()`` returns the current master connection, if any."""
 
     def __init__(
         self, context: AgentContext, images: ImageManager, connection: Callable[[], RpcConnection | None]
@@ -57,20 +56,20 @@ class LoadedImages:
         self._images = images
         self._find_connection = connection
         self._records: dict[str, LoadedRecord] = {}
-        self._checked: set[str] = set()  # images that the runtime was found to have since the agent started
+        self._checked: set[str] = set()  # images confirmed to be in the runtime since the agent started
         self._received: dict[str, int] = {}
-        self._loaded: dict[str, LoadedOn] = {}  # as reported to the masters; what they show may be older
-        self._expected: set[str] = set()  # blobs of images that are being sent here
+        self._loaded: dict[str, LoadedOn] = {}  # as last reported; the masters' copy may lag
+        self._expected: set[str] = set()  # blobs of uploads in progress
         self._woken = Wakeup()
 
     def changed(self) -> None:
         self._woken.set()
 
     def received(self, digest: str, count: int) -> None:
-        """Count the bytes of a blob that came.
+        """Count received bytes of a blob.
 
-        0 bytes: an operator is about to load an image with this blob. If it belongs to no known image, it must stay
-        until the new one is known, whatever has become of an earlier image with it.
+        A count of 0 means that an operator is about to load an image with this blob. If no known image uses the blob,
+        it must be kept until the new image is known, even if an earlier image that used it is deleted.
         """
         images = self._context.assignments().loaded_images()
         if not any(blob.digest == digest for image in images for blob in image.spec.blobs):
@@ -83,32 +82,32 @@ class LoadedImages:
             assigned = {image.metadata.name: image for image in self._context.assignments().loaded_images()}
             settled = True
             for image in assigned.values():
-                settled = await self._settle(image) and settled
-            settled = await self._remove_others(assigned) and settled
-            await self._tidy(assigned)
-            with trio.move_on_after(_LOOK_SECONDS if settled else _RETRY_SECONDS):
+                settled = await self._sync_image(image) and settled
+            settled = await self._remove_deleted(assigned) and settled
+            await self._remove_orphaned_blobs(assigned)
+            with trio.move_on_after(_RESYNC_SECONDS if settled else _RETRY_SECONDS):
                 await self._woken.wait()
 
-    # -- bringing -------------------------------------------------------------------------------------
+    # -- loading --------------------------------------------------------------------------------------
 
-    async def _settle(self, image: LoadedImage) -> bool:
-        """Bring the image to this node. Return whether nothing is left to do."""
+    async def _sync_image(self, image: LoadedImage) -> bool:
+        """Load the image on this node and report its state. Return whether nothing is left to do."""
         try:
-            await self._bring(image)
+            await self._load_image(image)
             return await self._report(image, LOADED)
         except (Unavailable, NotFound, Conflict, RuntimeUnavailable, trio.TooSlowError) as error:
-            get_logger().info("an image has yet to come", image=image.spec.names, why=str(error) or "no answer")
+            get_logger().info("waiting for an image's blobs", image=image.spec.names, why=str(error) or "timed out")
             await self._report(image, FETCHING)
         except (BadRequest, ImagePullFailed, RuntimeFailed, VolumeFailed) as error:
-            get_logger().error("an image cannot be loaded", image=image.spec.names, why=str(error))
+            get_logger().error("failed to load an image", image=image.spec.names, why=str(error))
             await self._report(image, FAILED, str(error))
         return False
 
-    async def _bring(self, image: LoadedImage) -> None:
+    async def _load_image(self, image: LoadedImage) -> None:
         name, store = image.metadata.name, self._context.runtime.images
         before = self._records.get(name)
         same = before is not None and before.names == image.spec.normalized_names
-        if same and (name in self._checked or await self._is_here(image)):
+        if same and (name in self._checked or await self._is_in_runtime(image)):
             self._checked.add(name)
             return
         for blob in image.spec.blobs:
@@ -128,28 +127,30 @@ class LoadedImages:
         self._checked.add(name)
         get_logger().info("loaded an image", image=image.spec.names)
 
-    async def _is_here(self, image: LoadedImage) -> bool:
+    async def _is_in_runtime(self, image: LoadedImage) -> bool:
         return all([await self._context.runtime.images.find(name) is not None for name in image.spec.normalized_names])
 
     async def _fetch(self, blob: ImageBlob) -> None:
-        """Fetch a blob from the masters. Raises BadRequest when another one came than was asked for."""
+        """Fetch a blob from the masters. Raises BadRequest if the data does not match the digest."""
         blobs = self._context.host.blobs
-        received = await blobs.look(blob.digest)
+        received = await blobs.stat(blob.digest)
         if received.complete:
             return
         params = {"digest": blob.digest, "offset": received.here_bytes}
         async with self._connection().stream("image.fetch", params) as stream:
             while not received.complete:
-                with trio.fail_after(_SILENT_SECONDS):
+                with trio.fail_after(_IDLE_TIMEOUT_SECONDS):
                     try:
-                        piece = bytes(await stream.receive())
+                        chunk = bytes(await stream.receive())
                     except trio.EndOfChannel:
-                        raise Unavailable(f"{blob.digest} ended after {received.here_bytes} bytes") from None
-                received = await blobs.append(blob.digest, received.here_bytes, piece, blob.size_bytes)
-                self.received(blob.digest, len(piece))
+                        raise Unavailable(
+                            f"the transfer of {blob.digest} stopped after {received.here_bytes} bytes"
+                        ) from None
+                received = await blobs.append(blob.digest, received.here_bytes, chunk, blob.size_bytes)
+                self.received(blob.digest, len(chunk))
 
     async def _report(self, image: LoadedImage, state: str, message: str = "") -> bool:
-        """Report the state of the image here. Return whether the masters know it."""
+        """Report the image's state on this node. Return whether the masters have it."""
         node = self._context.settings.node_name
         reported = next((entry for entry in image.status.nodes if entry.node == node), None)
         count = sum(self._received.get(blob.digest, 0) for blob in dict.fromkeys(image.spec.blobs))
@@ -168,64 +169,68 @@ class LoadedImages:
             with trio.fail_after(_CALL_SECONDS):
                 await self._connection().call("image.loaded", params)
         except (Orchestr8Error, trio.TooSlowError) as error:
-            get_logger().info("no master takes down what is loaded here", why=str(error) or "no answer")
+            get_logger().info("failed to report a loaded image's state", why=str(error) or "timed out")
             return False
-        if state == LOADED:  # a blob that another image has, too, counts once
+        if state == LOADED:  # count a blob that several images share only once
             self._loaded[image.metadata.name] = entry
             for blob in image.spec.blobs:
                 self._received.pop(blob.digest, None)
         return True
 
-    # -- taking away ----------------------------------------------------------------------------------
+    # -- removal --------------------------------------------------------------------------------------
 
-    async def _remove_others(self, assigned: Mapping[str, LoadedImage]) -> bool:
-        """Remove images that a master says are gone. Return whether one has answered. What a container is made of
-        stays, and is tried again later."""
-        doubtful = [name for name in self._records if name not in assigned]
-        if not doubtful:
+    async def _remove_deleted(self, assigned: Mapping[str, LoadedImage]) -> bool:
+        """Remove the images whose deletion a master confirms. Return whether a master responded.
+
+        An image that a container still uses is kept and retried later.
+        """
+        unassigned = [name for name in self._records if name not in assigned]
+        if not unassigned:
             return True
         try:
             with trio.fail_after(_CALL_SECONDS):
-                answer: Any = await self._connection().call("image.check", {"images": doubtful})
-            for name in answer["gone"]:
+                response: Any = await self._connection().call("image.check", {"images": unassigned})
+            for name in response["gone"]:
                 record = self._records[name]
-                still = {each for image in assigned.values() for each in image.spec.normalized_names}
+                assigned_names = {each for image in assigned.values() for each in image.spec.normalized_names}
                 removed = [
-                    await self._context.runtime.images.remove(each) for each in record.names if each not in still
+                    await self._context.runtime.images.remove(each)
+                    for each in record.names
+                    if each not in assigned_names
                 ]
                 if all(removed):
                     del self._records[name]
                     self._loaded.pop(name, None)
                     self._checked.discard(name)
                     await self._save()
-                    await self._drop(record.digests, assigned)
+                    await self._remove_unneeded_blobs(record.digests, assigned)
             self._images.forget_all()
         except (Orchestr8Error, trio.TooSlowError, KeyError) as error:
-            get_logger().info("images that may have been removed stay for now", why=str(error) or "no answer")
+            get_logger().info("failed to remove deleted images; will retry", why=str(error) or "timed out")
             return False
         return True
 
-    async def _drop(self, digests: tuple[str, ...], assigned: Mapping[str, LoadedImage]) -> None:
-        needed = self._needed(assigned)
+    async def _remove_unneeded_blobs(self, digests: tuple[str, ...], assigned: Mapping[str, LoadedImage]) -> None:
+        needed = self._needed_digests(assigned)
         for digest in digests:
             if digest not in needed and digest not in self._expected:
                 await self._context.host.blobs.remove(digest)
                 self._received.pop(digest, None)
 
-    async def _tidy(self, assigned: Mapping[str, LoadedImage]) -> None:
-        """Remove blobs of a load that was given up."""
-        needed = self._needed(assigned)
+    async def _remove_orphaned_blobs(self, assigned: Mapping[str, LoadedImage]) -> None:
+        """Remove the blobs of abandoned uploads."""
+        needed = self._needed_digests(assigned)
         self._expected -= needed
-        for blob in await self._context.host.blobs.everything():
+        for blob in await self._context.host.blobs.list_blobs():
             if blob.digest not in needed and blob.touched_seconds_ago > _ORPHAN_SECONDS:
                 await self._context.host.blobs.remove(blob.digest)
                 self._expected.discard(blob.digest)
 
-    def _needed(self, assigned: Mapping[str, LoadedImage]) -> set[str]:
+    def _needed_digests(self, assigned: Mapping[str, LoadedImage]) -> set[str]:
         needed = {blob.digest for image in assigned.values() for blob in image.spec.blobs}
         return needed | {digest for record in self._records.values() for digest in record.digests}
 
-    # -- inside ---------------------------------------------------------------------------------------
+    # -- helpers --------------------------------------------------------------------------------------
 
     def _connection(self) -> RpcConnection:
         connection = self._find_connection()
@@ -238,7 +243,7 @@ class LoadedImages:
 
 
 def _load(data: bytes | None) -> dict[str, LoadedRecord]:
-    """Read the records. An unreadable file makes the node load its images again."""
+    """Decode the records. If the file is unreadable, the node loads its images again."""
     try:
         saved = msgspec.json.decode(data or b"{}", type=_Saved).images
     except (msgspec.DecodeError, msgspec.ValidationError):

@@ -1,8 +1,8 @@
-"""Brings images to the node, for all its pods.
+"""Pulls images for all pods on the node.
 
-Pods that want the same image with the same pull secrets share one pull, which ends early only when the last of them is
-gone. Back-off belongs to the pod (pods/backoff.py); here a failure is only reported. A pull has no deadline of its own
-but must get on: when nothing comes for ``pullProgressDeadlineSeconds`` it is given up.
+Pods that need the same image with the same pull secrets share one pull, which is cancelled only when no pod is waiting
+for it. This module only reports failures; backoff is per pod (pods/backoff.py). A pull has no overall timeout, but is
+aborted after ``pullProgressDeadlineSeconds`` without progress.
 """
 
 from __future__ import annotations
@@ -35,35 +35,37 @@ from orchestr8.worker.runtime.image_store import (
 )
 
 _TAG_CHARS = 12
-_PIECE_BYTES = 256 * 1024
-_LOOK_SECONDS = 0.5
+_CHUNK_BYTES = 256 * 1024
+_POLL_SECONDS = 0.5
 
-MakeOwnImage = Callable[
-    [str], Awaitable[bytes | None]
-]  # the archive of an image that nodes make themselves; None: not one
+# Returns the archive of an image that nodes build locally, or None for any other image.
+MakeOwnImage = Callable[[str], Awaitable[bytes | None]]
 
 
 class ImageNeverPulled(Orchestr8Error):
-    """Raised when the policy forbids to pull and the image is not here; shown as ErrImageNeverPull."""
+    """Raised when the image is not present and the pull policy is Never. Shown as ErrImageNeverPull."""
 
     code = "ImageNeverPulled"
 
 
 class ImageManager:
-    """Brings images to the node. ``assignments()``: as accepted last, for the settings and the secrets that they name.
-    ``own(image)``: the archive of an image that the host makes itself."""
+    """Makes images available on the node.
+
+    ``assignments()`` supplies the settings and the Secrets that they refer to. ``own(image)`` returns the archive of an
+    image that the host builds locally.
+    """
 
     def __init__(
         self, store: ImageStore, assignments: Callable[[], Assignments], clock: Clock, own: MakeOwnImage
     ) -> None:
         self.records = pull_records.PullRecords()
         self.changed = Wakeup()  # set when the records change; garbage_collection.py saves them
-        self.look_now = Wakeup()  # set when a pull found no space; garbage_collection.py collects at once
+        self.collect_now = Wakeup()  # set when a pull runs out of space, to trigger garbage collection
         self.shared_pulls = SharedPulls()
         self._store = store
         self._assignments = assignments
         self._clock = clock
-        self._make_own = own
+        self._build_archive = own
         self._cached: dict[str, Image] = {}
         self._unrecorded: set[str] = set()
         self._locks: dict[str, trio.Lock] = {}
@@ -73,17 +75,17 @@ class ImageManager:
     async def ensure(
         self, image: str, policy: str, secrets: Sequence[Secret], *, had_it: bool
     ) -> Literal["here", "missing"]:
-        """Return whether the image is here for a pod with these pull secrets, or ``missing`` and must be pulled.
+        """Return whether a pod with these pull secrets can use the local image or must pull it.
 
-        ``had_it``: the pod has run the image on this node, and needs no secret to go on, as after a boot without
-        masters. Raises InvalidImageName, ImageNeverPulled, and what ``find`` raises.
+        ``had_it`` means that the pod has already run the image on this node. It then needs no secret, which matters
+        after a reboot without masters. Raises InvalidImageName, ImageNeverPulled and runtime errors.
         """
         reference = parse(image)
         if policy == "Always":
             return "missing"
-        found = await self.look(image)
-        if found is not None and (had_it or self._admits(found, reference, secrets)):
-            self._keep_records(self.records.touched(reference.exact, self._now()))
+        found = await self.find(image)
+        if found is not None and (had_it or self._is_usable(found, reference, secrets)):
+            self._update_records(self.records.touched(reference.exact, self._now()))
             return "here"
         if policy == "Never":
             if found is None and await self._load_own_image(image):
@@ -91,56 +93,56 @@ class ImageManager:
             raise ImageNeverPulled(f'Container image "{image}" is not present with pull policy of Never')
         return "missing"
 
-    async def pull(self, image: str, policy: str, secrets: Sequence[Secret], tell: OnPullProgress) -> PullResult:
-        """Pull an image. ``secrets``: the pod's pull secrets. Raises InvalidImageName, ImagePullFailed."""
+    async def pull(self, image: str, policy: str, secrets: Sequence[Secret], on_progress: OnPullProgress) -> PullResult:
+        """Pull an image with the pod's pull secrets. Raises InvalidImageName or ImagePullFailed."""
         reference = parse(image)
-        asks = self._pull_sources(reference, secrets)
+        sources = self._pull_sources(reference, secrets)
 
-        async def work(tell: OnPullProgress) -> PullResult:
-            return await self._pull_in_turn(reference, policy, secrets, asks, tell)
+        async def work(on_progress: OnPullProgress) -> PullResult:
+            return await self._pull_when_free(reference, policy, secrets, sources, on_progress)
 
-        return await self.shared_pulls.join((reference.exact, policy == "Always", asks), work, tell)
+        return await self.shared_pulls.join((reference.exact, policy == "Always", sources), work, on_progress)
 
-    async def look(self, image: str) -> Image | None:
-        """Return what a container of this image would be made of now."""
+    async def find(self, image: str) -> Image | None:
+        """Return the local image that this name currently resolves to."""
         reference, cached = complete(image), self._cached
-        image_here = cached.get(reference) or await self._store.find(reference)
-        if image_here is not None:
-            cached[reference] = image_here  # has no effect if the cache was replaced meanwhile
-        return image_here
+        local = cached.get(reference) or await self._store.find(reference)
+        if local is not None:
+            cached[reference] = local  # no effect if the cache was replaced during the lookup
+        return local
 
     def forget(self, image: str) -> None:
-        """Look for the image again next time, since the runtime says that it is not here after all."""
+        """Drop an image from the cache after the runtime has reported it missing."""
         self._cached = {name: cached for name, cached in self._cached.items() if name != complete(image)}
 
     def forget_all(self) -> None:
-        """Look for every image again, since images have been removed or replaced."""
+        """Clear the cache after images were removed or replaced."""
         self._cached = {}
 
-    # -- inside ---------------------------------------------------------------------------------------
+    # -- helpers --------------------------------------------------------------------------------------
 
     async def _load_own_image(self, image: str) -> bool:
-        """Make an image that nodes make themselves. Return whether it is one, and is here now."""
-        async with self._building:  # the replicas of a workload all ask at once, and one build serves them all
-            return await self.look(image) is not None or await self._build_own_image(image)
+        """Build and load the image if nodes build it locally. Return whether it is now present."""
+        async with self._building:  # a workload's replicas all arrive at once and share one build
+            return await self.find(image) is not None or await self._build_own_image(image)
 
     async def _build_own_image(self, image: str) -> bool:
         try:
-            archive = await self._make_own(complete(image))
+            archive = await self._build_archive(complete(image))
         except VolumeFailed as error:
             raise ImageNeverPulled(error.message) from error
         if archive is None:
             return False
 
-        async def pieces() -> AsyncIterator[bytes]:
-            for at in range(0, len(archive), _PIECE_BYTES):
-                yield archive[at : at + _PIECE_BYTES]
+        async def chunks() -> AsyncIterator[bytes]:
+            for at in range(0, len(archive), _CHUNK_BYTES):
+                yield archive[at : at + _CHUNK_BYTES]
 
-        await self._store.load(pieces())
-        return await self.look(image) is not None
+        await self._store.load(chunks())
+        return await self.find(image) is not None
 
-    def _admits(self, image: Image, reference: Reference, secrets: Sequence[Secret]) -> bool:
-        """Return whether a pod with these pull secrets may use an image that is here without asking its registry."""
+    def _is_usable(self, image: Image, reference: Reference, secrets: Sequence[Secret]) -> bool:
+        """Return whether a pod with these pull secrets may use a local image without contacting its registry."""
         if reference.exact in self._unrecorded:
             return False
         admitted = self.records.admits(image, reference.name, [registries.secret_id(each) for each in secrets])
@@ -153,30 +155,30 @@ class ImageManager:
         assignments = self._assignments()
         return registries.pull_sources(reference, secrets, assignments.settings().spec.registries, assignments.secret)
 
-    async def _pull_in_turn(
+    async def _pull_when_free(
         self,
         reference: Reference,
         policy: str,
         secrets: Sequence[Secret],
-        asks: Sequence[PullSource],
-        tell: OnPullProgress,
+        sources: Sequence[PullSource],
+        on_progress: OnPullProgress,
     ) -> PullResult:
-        if policy != "Always" and (image := await self._from_other_nodes(reference)) is not None:
+        if policy != "Always" and (image := await self._wait_for_loaded_image(reference)) is not None:
             return PullResult(image=image, seconds=0.0)
         lock = self._locks.setdefault(reference.exact, trio.Lock())
         self._limiter.total_tokens = self._assignments().settings().spec.images.parallel_pulls
         try:
             async with lock, self._limiter:
                 image = await self._store.find(reference.exact)
-                began = self._clock.monotonic_seconds()
-                if image is None or policy == "Always" or not self._admits(image, reference, secrets):
+                started_at = self._clock.monotonic_seconds()
+                if image is None or policy == "Always" or not self._is_usable(image, reference, secrets):
                     with self._until_recorded(reference) if image is None else contextlib.nullcontext():
-                        image = await self._pull_anywhere(reference, asks, image, tell)
+                        image = await self._pull_from_sources(reference, sources, image, on_progress)
                 self._cached[reference.exact] = image
-                return PullResult(image=image, seconds=self._clock.monotonic_seconds() - began)
+                return PullResult(image=image, seconds=self._clock.monotonic_seconds() - started_at)
         except ImagePullFailed as error:
             if "no space left" in error.message:
-                self.look_now.set()
+                self.collect_now.set()
             raise
         finally:
             if not lock.locked():
@@ -184,65 +186,67 @@ class ImageManager:
 
     @contextlib.contextmanager
     def _until_recorded(self, reference: Reference) -> Iterator[None]:
-        """Give the image to no other pod in this block: the runtime has it before we know whose it is."""
+        """Withhold the image from other pods during the block: the runtime has it before its owner is recorded."""
         self._unrecorded.add(reference.exact)
         try:
             yield
         finally:
             self._unrecorded.discard(reference.exact)
 
-    async def _from_other_nodes(self, reference: Reference) -> Image | None:
-        """Wait for an image that was loaded by hand and is on its way (loaded_images.py): no registry may know it.
-        Return None when it is no such image, or does not come."""
+    async def _wait_for_loaded_image(self, reference: Reference) -> Image | None:
+        """Wait for a manually loaded image that is being replicated (loaded_images.py) and may be in no registry.
+
+        Return None if it is not such an image or does not arrive in time.
+        """
         assignments = self._assignments()
         if not self._is_loaded(reference):
             return None
         with trio.move_on_after(assignments.settings().spec.images.pull_progress_deadline_seconds):
-            while (loaded := await self._store.find(reference.exact)) is None:  # noqa: ASYNC110 - Podman tells nobody
-                await trio.sleep(_LOOK_SECONDS)
+            while (loaded := await self._store.find(reference.exact)) is None:  # noqa: ASYNC110 - nothing to wait on
+                await trio.sleep(_POLL_SECONDS)
             self._cached[reference.exact] = loaded
             return loaded
         return None
 
-    async def _pull_anywhere(
-        self, reference: Reference, asks: Sequence[PullSource], known: Image | None, tell: OnPullProgress
+    async def _pull_from_sources(
+        self, reference: Reference, sources: Sequence[PullSource], known: Image | None, on_progress: OnPullProgress
     ) -> Image:
-        """Ask one source after the other. ``known``: the image that has this name on the node now."""
+        """Try each source in order. ``known`` is the local image that currently has this name."""
         before = {image.id for image in await self._store.list()}
         problems: list[str] = []
-        for name, login, secrets in asks:
+        for name, login, secrets in sources:
             pull_name = f"{name}@{reference.digest}" if reference.digest else f"{name}:{reference.tag}"
             try:
-                pulled = await self._pull_once(pull_name, login, tell)
+                pulled = await self._pull_once(pull_name, login, on_progress)
             except ImagePullFailed as error:
                 problems.append(error.message)
                 continue
-            # What every pod could use before stays so, whoever pulls it again.
+            # An image that all pods could use stays public, even if a pod pulls it again with a secret.
             if known is None or known.id != pulled.id or not self.records.admits(known, reference.name, ()):
-                self._keep_records(self.records.opened_by(pulled, reference.name, secrets, self._now()))
-            own = await self._under_own_name(reference, name, pull_name)
-            self._keep_records(self.records.with_pulled(pulled, own, before, self._now()))
+                self._update_records(self.records.opened_by(pulled, reference.name, secrets, self._now()))
+            own = await self._retag_mirrored(reference, name, pull_name)
+            self._update_records(self.records.with_pulled(pulled, own, before, self._now()))
             return await self._store.find(reference.exact) or pulled
         raise ImagePullFailed("; ".join(dict.fromkeys(problems)))
 
-    async def _pull_once(self, pull_name: str, login: PullCredentials | None, tell: OnPullProgress) -> Image:
-        patience = self._assignments().settings().spec.images.pull_progress_deadline_seconds
+    async def _pull_once(self, pull_name: str, login: PullCredentials | None, on_progress: OnPullProgress) -> Image:
+        timeout = self._assignments().settings().spec.images.pull_progress_deadline_seconds
         last = PullProgress()
 
-        def heard(progress: PullProgress) -> None:
+        def extend_deadline(progress: PullProgress) -> None:
             nonlocal last
             last = progress
-            # Unpacking reports no progress for long, and no registry is to blame for that.
-            scope.deadline = trio.current_time() + (patience if progress.downloading else limits.IMAGE_UNPACK_SECONDS)
-            tell(progress)
+            # Unpacking can go a long time without reporting progress, which is not the registry's fault.
+            scope.deadline = trio.current_time() + (timeout if progress.downloading else limits.IMAGE_UNPACK_SECONDS)
+            on_progress(progress)
 
-        with trio.CancelScope(deadline=trio.current_time() + patience) as scope:
-            return await self._store.pull(pull_name, login=login, tell=heard)
-        got = f", got {last.text()}" if last.text() else ""
-        raise ImagePullFailed(f"cannot pull {pull_name}: the registry sent nothing for {patience} s{got}")
+        with trio.CancelScope(deadline=trio.current_time() + timeout) as scope:
+            return await self._store.pull(pull_name, login=login, on_progress=extend_deadline)
+        downloaded = f" after {last.text()}" if last.text() else ""
+        raise ImagePullFailed(f"cannot pull {pull_name}: the registry sent nothing for {timeout} s{downloaded}")
 
-    async def _under_own_name(self, reference: Reference, name: str, pull_name: str) -> str:
-        """Return the name by which the image is here now. What a mirror brought is named as if its own registry had."""
+    async def _retag_mirrored(self, reference: Reference, name: str, pull_name: str) -> str:
+        """Retag an image that came from a mirror with its original registry's name, and return its local name."""
         if name == reference.name:
             return reference.exact
         tag = reference.tag if not reference.digest else f"sha256-{reference.digest.partition(':')[2][:_TAG_CHARS]}"
@@ -250,10 +254,10 @@ class ImageManager:
             await self._store.tag(pull_name, reference.name, tag)
             await self._store.remove(pull_name)
         except RuntimeFailed as error:
-            raise ImagePullFailed(f"cannot name what {name} has sent: {error.message}") from error
+            raise ImagePullFailed(f"cannot tag the image pulled from {name}: {error.message}") from error
         return f"{reference.name}:{tag}"
 
-    def _keep_records(self, changed: pull_records.PullRecords) -> None:
+    def _update_records(self, changed: pull_records.PullRecords) -> None:
         if changed != self.records:
             self.records = changed
             self.changed.set()
@@ -263,7 +267,7 @@ class ImageManager:
 
 
 class PullResult(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds a pulled image. ``seconds`` is how long the pull itself took, without waiting for its turn."""
+    """A pulled image. ``seconds`` is the duration of the pull, excluding time spent queued."""
 
     image: Image
     seconds: float
@@ -273,7 +277,7 @@ Work = Callable[[OnPullProgress], Awaitable[PullResult]]
 
 
 class SharedPulls:
-    """Shares each pull that is under way among those who want it. ``run`` must run for any pull to go on."""
+    """Deduplicates concurrent pulls. Pulls make progress only while ``run`` is running."""
 
     def __init__(self) -> None:
         self._pulls: dict[Hashable, _SharedPull] = {}
@@ -285,20 +289,19 @@ class SharedPulls:
             task_status.started()
             await trio.sleep_forever()
 
-    async def join(self, key: Hashable, work: Work, tell: OnPullProgress) -> PullResult:
-        """Return the result of ``work``, which is begun unless a pull with this key is under way. Raises what it
-        raises."""
+    async def join(self, key: Hashable, work: Work, on_progress: OnPullProgress) -> PullResult:
+        """Return the result of ``work``, starting it unless a pull with this key is in progress. Errors propagate."""
         assert self._nursery is not None  # the agent starts ``run`` before any pod
         shared = self._pulls.get(key)
         if shared is None:
             shared = self._pulls[key] = _SharedPull()
             self._nursery.start_soon(self._run_pull, key, shared, work)
-        shared.listeners.append(tell)
-        tell(shared.progress)
+        shared.listeners.append(on_progress)
+        on_progress(shared.progress)
         try:
             await shared.finished.wait()
         finally:
-            shared.listeners.remove(tell)
+            shared.listeners.remove(on_progress)
             if not shared.listeners and not shared.finished.is_set():
                 shared.scope.cancel()
                 self._pulls.pop(key, None)

@@ -1,7 +1,7 @@
-"""Find out what the tags of this node's pods stand for at their registries, if ClusterSettings ask for it.
+"""Resolves the image tags of this node's pods at their registries, if ClusterSettings enable the check.
 
-The node asks, because it has the pull secrets, the mirrors and the way to the registry. It only reports: the masters
-compare with what runs (master/problems/ageing.py), and nothing is pulled or restarted.
+The node makes the requests because it has the pull secrets, the mirrors and network access to the registry. It only
+reports the digests. The masters compare them with the running images, and nothing is pulled or restarted.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, ImageSt
 
 CHECK_SECONDS = 6 * 3600.0
 RETRY_SECONDS = 900.0
-_ANSWER_SECONDS = 90.0
+_TIMEOUT_SECONDS = 90.0
 _TAGS_MAX = 200
 _ERROR_CHARS = 200
 
 
 class NewestImages:
-    """Asks for each tag when a pod first names it or the registries' settings change, and every six hours.
+    """Resolves each tag when a pod first uses it, when the registry settings change, and every six hours.
 
-    Set ``changed`` with the assignments.
+    The caller sets ``changed`` whenever the assignments change.
     """
 
     def __init__(
@@ -38,11 +38,11 @@ class NewestImages:
         self._store = store
         self._assignments = assignments
         self._on_change = on_change
-        self._known: dict[Reference, tuple[float, NewestImage]] = {}  # when to ask again, and the last answer
+        self._known: dict[Reference, tuple[float, NewestImage]] = {}  # time of the next check, and the last result
 
-    def report(self, here: Sequence[Image]) -> tuple[NewestImage, ...]:
-        """Return the answers. An image of several architectures has two digests: each of those here counts."""
-        own = {name.partition("@")[2]: image.digest for image in here for name in image.names}
+    def report(self, local_images: Sequence[Image]) -> tuple[NewestImage, ...]:
+        """Return the results. A multi-architecture image has two digests, so the local image's digest is added."""
+        own = {name.partition("@")[2]: image.digest for image in local_images for name in image.names}
         return tuple(
             msgspec.structs.replace(
                 each, digests=tuple(dict.fromkeys((*each.digests, *filter(None, map(own.get, each.digests)))))
@@ -55,23 +55,23 @@ class NewestImages:
         while True:
             wanted = tags_to_check(self._assignments())
             if registries != (registries := self._assignments().settings().spec.registries):
-                self._known = {reference: (0.0, answer) for reference, (_, answer) in self._known.items()}
+                self._known = {reference: (0.0, result) for reference, (_, result) in self._known.items()}
             for gone in self._known.keys() - wanted.keys():
                 del self._known[gone]
                 self._on_change()
             for reference, sources in wanted.items():
                 if reference not in self._known or self._known[reference][0] <= trio.current_time():
-                    answer = await self._ask(reference, sources)
-                    due_at = trio.current_time() + (RETRY_SECONDS if answer.error else CHECK_SECONDS)
-                    self._known[reference] = (due_at, answer)
+                    result = await self._resolve_tag(reference, sources)
+                    due_at = trio.current_time() + (RETRY_SECONDS if result.error else CHECK_SECONDS)
+                    self._known[reference] = (due_at, result)
                     self._on_change()
             with trio.move_on_at(min((due_at for due_at, _ in self._known.values()), default=float("inf"))):
                 await self.changed.wait()
 
-    async def _ask(self, reference: Reference, sources: Sequence[PullSource]) -> NewestImage:
-        error = f"no answer within {_ANSWER_SECONDS:.0f} s"
+    async def _resolve_tag(self, reference: Reference, sources: Sequence[PullSource]) -> NewestImage:
+        error = f"timed out after {_TIMEOUT_SECONDS:.0f} s"
         trusted = trust(self._assignments().settings().spec.registries)
-        with trio.move_on_after(_ANSWER_SECONDS):
+        with trio.move_on_after(_TIMEOUT_SECONDS):
             for name, login, _ in sources:
                 try:
                     digest = await self._store.tag_digest(f"{name}:{reference.tag}", trusted, login)
@@ -83,7 +83,7 @@ class NewestImages:
 
 
 def tags_to_check(assignments: Assignments) -> dict[Reference, tuple[PullSource, ...]]:
-    """Return where to ask for each tag that comes from a registry."""
+    """Return the pull sources of each tag that comes from a registry."""
     settings = assignments.settings().spec
     if not settings.images.check_for_newer:
         return {}

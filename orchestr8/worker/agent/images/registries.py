@@ -1,10 +1,10 @@
-"""Decides where an image is asked for, with which logins, and what a node must trust for it. Pure.
+"""Decides where to pull an image from, which credentials to use, and which registries to trust. Pure.
 
-A mirror is a registry like any other: its authority, its credentials and whether plain HTTP will do are those of the
-entry whose prefix it has. So a password goes to the registry it was given for and to no other.
+A mirror is treated like any other registry: its CA, credentials and plain-HTTP setting come from the entry that matches
+its own prefix. A password is therefore sent only to the registry that it was configured for.
 
-A pull secret lists registries; a key may have a path, and ``*`` for a part of the host's name. Of several that match,
-the most specific is tried first. Logins are never written to a disk: each goes along with the one call that needs it.
+A pull secret lists registries. A key may include a path, and ``*`` as part of the host name. If several keys match, the
+most specific is tried first. Credentials are never written to disk; they are passed with each call that needs them.
 Source: Kubernetes, "Images", "Interpretation of config.json".
 """
 
@@ -30,8 +30,11 @@ _DOCKER_HUB = ("index.docker.io", "registry-1.docker.io")
 
 
 class PullSource(NamedTuple):
-    """Says where to ask for an image (a name without tag) and with which login. ``secrets`` identifies the pod's pull
-    secrets that hold the login; it is empty where every pod could ask in the same way."""
+    """A repository (without tag) to pull from, and the credentials to use.
+
+    ``secrets`` identifies the pod's pull secrets that hold the credentials. It is empty if any pod could make the same
+    request.
+    """
 
     name: str
     login: PullCredentials | None
@@ -44,23 +47,23 @@ def pull_sources(
     registries: Sequence[RegistrySettings],
     secret: Callable[[str, str], Secret | None],
 ) -> tuple[PullSource, ...]:
-    """Return where to ask for the image of a pod with these pull secrets, in order. ``secret``: finds a Secret."""
+    """Return the sources to try, in order, for a pod with these pull secrets. ``secret`` looks up a Secret."""
     sources = []
     for name in pull_names(reference, registries):
-        of_cluster = cluster_logins(name, registries, secret)
-        for login in logins((*registry_logins(secrets), *of_cluster), name) or (None,):
-            holders = (secret_id(each) for each in secrets if login in logins(_of_secret(each), name))
-            sources.append(PullSource(name, login, () if login in logins(of_cluster, name) else tuple(holders)))
+        cluster_wide = cluster_logins(name, registries, secret)
+        for login in logins((*registry_logins(secrets), *cluster_wide), name) or (None,):
+            holders = (secret_id(each) for each in secrets if login in logins(_parse_pull_secret(each), name))
+            sources.append(PullSource(name, login, () if login in logins(cluster_wide, name) else tuple(holders)))
     return tuple(sources)
 
 
 def secret_id(secret: Secret) -> str:
-    """Return what tells a Secret from all others, also from a later one of its name."""
+    """Return an ID that distinguishes a Secret from all others, including a later one with the same name."""
     return f"{secret.metadata.namespace}/{secret.metadata.name}/{secret.metadata.uid}"
 
 
 def pull_names(reference: Reference, registries: Sequence[RegistrySettings]) -> tuple[str, ...]:
-    """Return the names (no tag) under which to ask for the image, in order; the last is its own."""
+    """Return the repositories to try, in order: the mirrors, then the image's own."""
     own = reference.name
     entry = entry_for(own, registries)
     if entry is None:
@@ -70,13 +73,13 @@ def pull_names(reference: Reference, registries: Sequence[RegistrySettings]) -> 
 
 
 def entry_for(name: str, registries: Sequence[RegistrySettings]) -> RegistrySettings | None:
-    """Return the entry with the longest prefix that ``name`` has, at a border of its parts."""
-    fitting = [entry for entry in registries if _covered_part(entry.prefix, name)]
-    return max(fitting, key=lambda entry: len(_covered_part(entry.prefix, name)), default=None)
+    """Return the entry with the longest prefix that matches whole path components of ``name``."""
+    matching = [entry for entry in registries if _covered_part(entry.prefix, name)]
+    return max(matching, key=lambda entry: len(_covered_part(entry.prefix, name)), default=None)
 
 
 def _covered_part(prefix: str, name: str) -> str:
-    """Return the start of ``name`` that the prefix stands for, or "" if it does not match.
+    """Return the leading part of ``name`` that the prefix matches, or "" if it does not match.
 
     The prefix ``docker.io/nginx`` covers both that user's images and the official image ``docker.io/library/nginx``.
     """
@@ -91,17 +94,16 @@ def _covered_part(prefix: str, name: str) -> str:
 def cluster_logins(
     name: str, registries: Sequence[RegistrySettings], secret: Callable[[str, str], Secret | None]
 ) -> tuple[RegistryLogin, ...]:
-    """Return the logins that the settings give for an image of this name. ``secret(namespace, name)``: finds a
-    Secret."""
+    """Return the cluster-wide credentials for an image name. ``secret(namespace, name)`` looks up a Secret."""
     entry = entry_for(name, registries)
     if entry is None or entry.credentials is None or not entry.credentials.name:
         return ()
-    held = secret(SECRETS_NAMESPACE, entry.credentials.name)
-    return registry_logins_for(held, entry.prefix) if held is not None else ()
+    found = secret(SECRETS_NAMESPACE, entry.credentials.name)
+    return registry_logins_for(found, entry.prefix) if found is not None else ()
 
 
 def trust(registries: Sequence[RegistrySettings]) -> RegistryTrust:
-    """Return what the node must trust of the registries."""
+    """Return the registry CAs and insecure registries that the node must trust."""
     authorities: dict[str, str] = {}
     for entry in registries:
         if entry.ca_bundle:
@@ -112,19 +114,19 @@ def trust(registries: Sequence[RegistrySettings]) -> RegistryTrust:
 
 
 class RegistryLogin(msgspec.Struct, frozen=True):
-    """Holds a login for a registry. ``registry`` is its host, perhaps with port and path."""
+    """Credentials for a registry. ``registry`` is a host with an optional port and path."""
 
     registry: str
     login: PullCredentials
 
 
 def registry_logins(secrets: Iterable[Secret]) -> tuple[RegistryLogin, ...]:
-    """Return the logins that pull secrets hold; what cannot be read is left out."""
-    return tuple(entry for secret in secrets for entry in _of_secret(secret))
+    """Return the credentials in the pull secrets, skipping malformed ones."""
+    return tuple(entry for secret in secrets for entry in _parse_pull_secret(secret))
 
 
 def registry_logins_for(secret: Secret, prefix: str) -> tuple[RegistryLogin, ...]:
-    """Return the logins of a secret that does not say itself for which registry it is."""
+    """Return a Secret's credentials. A basic-auth Secret names no registry, so it applies to ``prefix``."""
     if secret.type != BASIC_AUTH_SECRET:
         return registry_logins([secret])
     user, password = (secret.data.get(key, b"").decode(errors="replace") for key in ("username", "password"))
@@ -132,15 +134,15 @@ def registry_logins_for(secret: Secret, prefix: str) -> tuple[RegistryLogin, ...
 
 
 def logins(known: Iterable[RegistryLogin], name: str) -> tuple[PullCredentials, ...]:
-    """Return the logins for an image of this name (host and path, no tag), best first. Empty: the pull is anonymous."""
-    fitting = [entry for entry in known if _matches(entry.registry, name)]
-    fitting.sort(
+    """Return the credentials for a repository (host and path), best match first. Empty means an anonymous pull."""
+    matching = [entry for entry in known if _matches(entry.registry, name)]
+    matching.sort(
         key=lambda entry: (-len(entry.registry.partition("/")[2]), entry.registry.count("*"), -len(entry.registry))
     )
-    return tuple(dict.fromkeys(entry.login for entry in fitting))
+    return tuple(dict.fromkeys(entry.login for entry in matching))
 
 
-def _of_secret(secret: Secret) -> list[RegistryLogin]:
+def _parse_pull_secret(secret: Secret) -> list[RegistryLogin]:
     key = _KEYS.get(secret.type or "")
     if key is None:
         return []
@@ -150,13 +152,13 @@ def _of_secret(secret: Secret) -> list[RegistryLogin]:
         return [
             RegistryLogin(_registry_name(key_name), login)
             for key_name, login_entry in listed.items()
-            if (login := _login(login_entry)) is not None
+            if (login := _parse_auth_entry(login_entry)) is not None
         ]
     except (msgspec.DecodeError, UnicodeDecodeError, KeyError, AttributeError, TypeError):
         return []
 
 
-def _login(entry: Any) -> PullCredentials | None:
+def _parse_auth_entry(entry: Any) -> PullCredentials | None:
     user, password = str(entry.get("username") or ""), str(entry.get("password") or "")
     token = str(entry.get("identitytoken") or "")
     if entry.get("auth") and not user:

@@ -1,8 +1,8 @@
-"""Sends heartbeats while the agent's event loop has no time for them.
+"""Sends heartbeats while the agent's event loop is stalled.
 
-As a rule the session (session.py) sends them. When the loop is held up, by a host under load or a long computation, a
-thread does it instead, with a loop and a connection of its own. It does so no longer than systemd's watchdog waits: a
-loop that never comes back must not look alive.
+Normally the session (session.py) sends them. When host load or a long computation blocks the loop, a thread takes over,
+with its own event loop and connection. It stops after the systemd watchdog's timeout, so that a permanently stuck loop
+does not look alive.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.network import Network
 
-_LATE_PERIODS = 2  # periods without a heartbeat of the loop
+_LATE_PERIODS = 2  # the thread takes over after this many periods without a heartbeat from the loop
 _STUCK_PERIODS = 30
-_ANSWER_SECONDS = 10.0  # on an overloaded host, each abandoned TLS handshake only adds to the load
+_TIMEOUT_SECONDS = 10.0  # generous: on an overloaded host, every abandoned TLS handshake adds to the load
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """Describes a heartbeat that a master answered. ``master`` is the master's address."""
+    """A heartbeat that a master acknowledged. ``master`` is the master's address."""
 
     master: str
     boot_id: str
@@ -35,7 +35,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
 
 
 class HeartbeatThread:
-    """Runs for the length of the block. ``sent`` is called in the event loop, everything else happens in the thread."""
+    """Context manager that runs the thread. ``sent`` is called from the event loop; the rest runs in the thread."""
 
     def __init__(self, network: Network, period_seconds: float = limits.HEARTBEAT_SECONDS) -> None:
         self._network = network
@@ -53,8 +53,7 @@ class HeartbeatThread:
         self._stopping.set()
 
     def sent(self, beat: Heartbeat | None) -> None:
-        """Note that the loop has just sent this heartbeat; None: it has no master, or one that takes no heartbeats but
-        its own."""
+        """Record a heartbeat sent by the loop. None means no master, or one that accepts only in-session heartbeats."""
         self._last = (beat, time.monotonic())
 
     def _run(self) -> None:
@@ -70,14 +69,14 @@ class HeartbeatThread:
         return beat if late and not self._stopping.is_set() else None
 
     async def _send(self, beat: Heartbeat) -> None:
-        """Send heartbeats until the loop does again. A master that does not answer is asked anew a period later."""
-        get_logger().warning("the worker is held up: its heartbeats come from a thread")
+        """Send heartbeats until the loop resumes. If the master does not respond, ``_run`` retries a period later."""
+        get_logger().warning("the event loop is stalled; sending heartbeats from a thread")
         try:
-            with trio.fail_after(_ANSWER_SECONDS) as patience:
+            with trio.fail_after(_TIMEOUT_SECONDS) as timeout:
                 async with connect(self._network, beat.master) as connection:
                     while self._overdue() is not None:
-                        patience.deadline = trio.current_time() + _ANSWER_SECONDS
+                        timeout.deadline = trio.current_time() + _TIMEOUT_SECONDS
                         await connection.call("node.heartbeat", {"boot_id": beat.boot_id, "sequence": beat.sequence})
                         await trio.sleep(self._period_seconds)
         except (Orchestr8Error, trio.TooSlowError) as error:
-            get_logger().info("no heartbeat from the thread", why=str(error))
+            get_logger().info("failed to send a heartbeat from the thread", why=str(error))

@@ -1,8 +1,8 @@
-"""Holds what the rest of the agent may know of its masters; session.py alone writes it.
+"""The agent's view of its masters. Only session.py updates it.
 
-Each master tells with every registration and heartbeat where all of them are now, and that is kept on the disk. So a
-worker finds the cluster again although every master has moved since its settings were written, one after another. What
-the settings name is tried as well, for ever: it may be all that is left that answers.
+Every registration and heartbeat response lists the current addresses of all masters, and the list is saved to disk. A
+worker therefore finds the cluster even if all masters have moved, one by one, since it was configured. The configured
+addresses are always tried too, because they may be the only ones that still respond.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from orchestr8.clock import Clock
 from orchestr8.rpc.connection import RpcConnection
 
 MASTERS_FILE = "masters"
-_ADDRESSES_AT_MOST = 32
+_MAX_ADDRESSES = 32
 _ADDRESS_CHARS = 256
 
 
 class MasterLink:
-    """Holds the state of this node's link to the masters.
+    """The state of this node's link to the masters.
 
-    ``connection`` leads to the master of the present session and is None between two sessions. ``reconnect_due`` is set
-    when the present session should end, because this host has another address than when it began.
+    ``connection`` belongs to the current session and is None between sessions. ``reconnect_due`` is set when the
+    session should be replaced because the host's address has changed.
     """
 
     def __init__(self, configured: Sequence[str], remembered: Sequence[str], clock: Clock, random: Random) -> None:
@@ -35,34 +35,36 @@ class MasterLink:
         self.connection: RpcConnection | None = None
         self.reconnect_due = trio.Event()
         self._clock = clock
-        self._answered_at = -float("inf")  # when the last heartbeat was sent that a master in touch answered
-        self._is_current = False  # whether the assignments are of this session, not from before it
+        self._answered_at = -float("inf")  # send time of the last heartbeat acknowledged by a master with quorum
+        self._is_current = False  # whether the assignments were received in this session
 
     def addresses(self) -> tuple[str, ...]:
         """Return the addresses of all known masters, as ``host:port``."""
         return (self.book.current, *self.book.others)
 
     def in_touch(self) -> bool:
-        """Return whether the masters could have told this node by now whatever they decided about it."""
+        """Return whether this node is connected well enough to have received the masters' latest decisions."""
         silent_seconds = self._clock.monotonic_seconds() - self._answered_at
         return self._is_current and silent_seconds <= limits.ANNOUNCER_ALONE_SECONDS
 
     def reconnect(self) -> None:
-        """Ask for another session, since the connection from the host's old address would only fall silent."""
+        """Request a new session, because the connection from the host's old address would hang."""
         self.reconnect_due.set()
 
     def answered(self, sent_at: float) -> None:
-        """Note that a master in touch with the others answered the heartbeat that was sent then."""
+        """Record that a master with quorum acknowledged the heartbeat sent at ``sent_at``."""
         self._answered_at = sent_at
 
     def assignments_are_current(self, current: bool) -> None:
-        """Note whether the assignments known here are of this session."""
+        """Record whether the assignments were received in this session."""
         self._is_current = current
 
 
 class MasterAddresses:
-    """Orders the masters' addresses by which to try next. ``configured``: those of the settings; ``reported``: those
-    that a master named last (from the disk at the start)."""
+    """The masters' addresses, in the order to try them.
+
+    ``configured`` comes from the settings. ``reported`` is the last list from a master, initially loaded from disk.
+    """
 
     def __init__(self, configured: Sequence[str], reported: Sequence[str], random: Random) -> None:
         self._configured = tuple(configured)
@@ -73,7 +75,7 @@ class MasterAddresses:
 
     @property
     def current(self) -> str:
-        """Return the address that is in use or to be tried now."""
+        """Return the address that is in use or is to be tried next."""
         return self._order[0]
 
     @property
@@ -81,7 +83,7 @@ class MasterAddresses:
         return tuple(self._order[1:])
 
     def move_current_last(self) -> None:
-        """Try the current master last, since it has failed us."""
+        """Move the current master to the end of the list after it has failed."""
         self._order.append(self._order.pop(0))
 
     def prefer(self, address: str) -> None:
@@ -89,8 +91,10 @@ class MasterAddresses:
         self._order.insert(0, address)
 
     def update(self, addresses: Any) -> bool:
-        """Take the addresses that a master names. Return whether they are news; nonsense, and nothing (an older
-        master), are none."""
+        """Adopt the addresses that a master reported, and return whether they changed.
+
+        An invalid or missing list (from an older master) is ignored.
+        """
         reported = read_addresses(addresses)
         if not reported or set(reported) == set(self.reported):
             return False
@@ -106,7 +110,7 @@ class MasterAddresses:
 
 
 def load_addresses(data: bytes | None) -> tuple[str, ...]:
-    """Read what ``dump`` wrote; nothing if that cannot be read: the settings still name masters."""
+    """Decode the output of ``dump``. Invalid data yields no addresses, which leaves the configured ones."""
     try:
         return read_addresses(msgspec.json.decode(data)) if data else ()
     except msgspec.DecodeError:
@@ -117,4 +121,4 @@ def read_addresses(value: Any) -> tuple[str, ...]:
     """Return the strings in a list, bounded in number and length."""
     texts: Iterable[Any] = value if isinstance(value, list | tuple) else ()
     valid = [text for text in texts if isinstance(text, str) and 0 < len(text) <= _ADDRESS_CHARS]
-    return tuple(dict.fromkeys(valid[:_ADDRESSES_AT_MOST]))
+    return tuple(dict.fromkeys(valid[:_MAX_ADDRESSES]))

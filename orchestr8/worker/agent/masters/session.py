@@ -1,9 +1,9 @@
-"""Holds one session with one master at a time: registers, sends heartbeats and statuses, receives assignments.
+"""The agent's session with one master at a time: registration, heartbeats, status reports and assignments.
 
-Any master will do. When the session ends, for whatever reason, another master is tried after a short, random pause, and
-after a longer one when all were tried; link.py knows which there are. A master that has lost the others turns
-heartbeats away, and is left. When all that answer do so, there is no quorum: then the worker stays with one of them, so
-that logs can be read and commands run through it, and looks every other second whether another one is in touch again.
+Any master will do. When a session ends for any reason, the next master (link.py) is tried after a short random pause,
+and after a longer one once all have been tried. A master that has lost contact with the others rejects heartbeats, and
+the worker moves on. If every reachable master rejects them, there is no quorum. The worker then stays connected to one,
+so that logs and exec keep working, and checks every two seconds whether another has regained quorum.
 """
 
 from __future__ import annotations
@@ -30,21 +30,22 @@ from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink
 
 _CALL_SECONDS = 10.0
-_HEARTBEAT_ANSWER_SECONDS = 3.0
+_HEARTBEAT_TIMEOUT_SECONDS = 3.0
 _PAUSE_SECONDS_FIRST = 0.1
-_PAUSE_SECONDS_MAX = 2.0  # masters that come back hear from this node well before they count it as silent
-_LIVED_SECONDS = 5.0
-_LOOK_SECONDS = 2.0
+_PAUSE_SECONDS_MAX = 2.0  # short enough to reach recovering masters well before they consider this node lost
+_STABLE_SESSION_SECONDS = 5.0
+_PROBE_SECONDS = 2.0
 
 Deliver = Callable[[Mapping[str, Any]], None]
 Registered = Callable[[Mapping[str, Any]], None]
 
 
 class Session:
-    """Keeps a session with one of the masters.
+    """Maintains a session with one of the masters.
 
-    ``node()`` makes the Node object to register; ``on_registered`` gets the answer, ``deliver`` each message of
-    assignments; ``on_session`` is called when a session begins; ``on_heartbeat``: see heartbeat_thread.py.
+    ``node()`` builds the Node object to register, and ``on_registered`` receives the response. ``deliver`` receives
+    each assignments message. ``on_session`` is called when a session starts. For ``on_heartbeat``, see
+    heartbeat_thread.py.
     """
 
     def __init__(
@@ -72,33 +73,32 @@ class Session:
         self._link = link
         self._book = link.book
         self._random = random
-        self._in_vain: set[str] = set()  # masters that were tried since one was last in touch
+        self._failed_masters: set[str] = set()  # masters tried since the last successful heartbeat
         self._addresses_changed = Wakeup()
-        self._in_touch = trio.Event()  # the master of this session answers heartbeats
+        self._in_touch = trio.Event()  # set while this session's master acknowledges heartbeats
         self._status_scope = trio.CancelScope()
         self._sequence = 0
 
     async def run(self) -> None:
-        """Keep up sessions for ever, one after the other."""
+        """Run one session after another until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._save_addresses)
-            await self._try_all()
+            await self._cycle_masters()
 
-    async def _try_all(self) -> None:
-        """Try the masters in turn. The next one is tried at once, and a longer pause is made only when all were tried:
-        of several one may be well."""
+    async def _cycle_masters(self) -> None:
+        """Try the masters in turn. Back off only after all have failed, because the next one may be healthy."""
         tried, pause_seconds = 0, _PAUSE_SECONDS_FIRST
         context = self._context
         while True:
-            address, began = self._book.current, context.clock.monotonic_seconds()
-            why = await self._hold_session(address)
-            lived_seconds = context.clock.monotonic_seconds() - began
-            get_logger().info("the session with a master ended", master=address, why=why, seconds=round(lived_seconds))
+            address, started_at = self._book.current, context.clock.monotonic_seconds()
+            why = await self._run_session(address)
+            lived_seconds = context.clock.monotonic_seconds() - started_at
+            get_logger().info("master session ended", master=address, why=why, seconds=round(lived_seconds))
             if self._book.current == address:
-                self._in_vain.add(address)
+                self._failed_masters.add(address)
                 self._book.move_current_last()
             tried += 1
-            if lived_seconds > _LIVED_SECONDS:
+            if lived_seconds > _STABLE_SESSION_SECONDS:
                 tried, pause_seconds = 0, _PAUSE_SECONDS_FIRST
             elif tried % (len(self._book.others) + 1) == 0:
                 pause_seconds = min(2 * pause_seconds, _PAUSE_SECONDS_MAX)  # all were tried
@@ -106,21 +106,21 @@ class Session:
                 continue
             await trio.sleep(self._random.uniform(0.5, 1.0) * _PAUSE_SECONDS_FIRST)
 
-    async def _hold_session(self, address: str) -> str:
-        """Hold one session. Return why it ended."""
-        ends: list[str] = []
+    async def _run_session(self, address: str) -> str:
+        """Run one session and return why it ended."""
+        reasons: list[str] = []
         self._link.reconnect_due = trio.Event()
 
-        async def part(name: str, function: Callable[..., Any], *arguments: Any) -> None:
+        async def run_part(name: str, function: Callable[..., Any], *arguments: Any) -> None:
             try:
                 await function(*arguments)
-                ends.append(f"{name} ended")
+                reasons.append(f"{name} ended")
             except Orchestr8Error as error:
-                ends.append(f"{name}: {error.message}")
+                reasons.append(f"{name}: {error.message}")
             except trio.TooSlowError:
-                ends.append(f"{name}: no answer in time")
+                reasons.append(f"{name}: timed out")
             except trio.BrokenResourceError as error:
-                ends.append(f"{name}: {error}")
+                reasons.append(f"{name}: {error}")
             nursery.cancel_scope.cancel()
 
         try:
@@ -128,33 +128,33 @@ class Session:
                 with trio.fail_after(_CALL_SECONDS):
                     await self._register(connection)
                 self._context.outbox.resend_all()
-                get_logger().info("a session with a master began", master=address)
+                get_logger().info("master session started", master=address)
                 self._link.connection = connection
                 self._on_session()
                 self._in_touch = trio.Event()
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(part, "connection", connection.wait_closed)
-                    nursery.start_soon(part, "the old address", self._link.reconnect_due.wait)
-                    nursery.start_soon(part, "heartbeat", self._heartbeats, connection)
-                    nursery.start_soon(part, "assignments", self._assignments, connection)
-                    nursery.start_soon(part, "status", self._statuses, connection)
+                    nursery.start_soon(run_part, "connection", connection.wait_closed)
+                    nursery.start_soon(run_part, "use of the old node IP", self._link.reconnect_due.wait)
+                    nursery.start_soon(run_part, "heartbeat", self._send_heartbeats, connection)
+                    nursery.start_soon(run_part, "assignments", self._receive_assignments, connection)
+                    nursery.start_soon(run_part, "status", self._send_statuses, connection)
         except Orchestr8Error as error:
-            ends.append(error.message)
+            reasons.append(error.message)
         except trio.TooSlowError:
-            ends.append("no answer to the registration")
+            reasons.append("registration timed out")
         finally:
             self._link.connection = None
             self._on_heartbeat(None)
-        return ends[0] if ends else "closed"
+        return reasons[0] if reasons else "closed"
 
     async def _register(self, connection: RpcConnection) -> None:
-        answer = await connection.call("node.register", {"node": codec.encode(self._node())})
-        self._update_addresses(answer)
-        self._on_registered(answer)
+        response = await connection.call("node.register", {"node": codec.encode(self._node())})
+        self._update_addresses(response)
+        self._on_registered(response)
 
-    def _update_addresses(self, answer: Mapping[str, Any]) -> None:
-        """Take the addresses of all masters from an answer."""
-        if self._book.update(answer.get("masters")):
+    def _update_addresses(self, response: Mapping[str, Any]) -> None:
+        """Update the list of master addresses from a response."""
+        if self._book.update(response.get("masters")):
             self._addresses_changed.set()
 
     async def _save_addresses(self) -> None:
@@ -163,27 +163,27 @@ class Session:
             try:
                 await self._context.host.save(MASTERS_FILE, self._book.dump())
             except VolumeFailed as error:
-                get_logger().error("the addresses of the masters cannot be saved", why=error.message)
+                get_logger().error("failed to save the master addresses", why=error.message)
 
-    async def _heartbeats(self, connection: RpcConnection) -> None:
+    async def _send_heartbeats(self, connection: RpcConnection) -> None:
         while True:
-            began, due = self._context.clock.monotonic_seconds(), next_tick(limits.HEARTBEAT_SECONDS)
+            started_at, due = self._context.clock.monotonic_seconds(), next_tick(limits.HEARTBEAT_SECONDS)
             try:
-                with trio.fail_after(_HEARTBEAT_ANSWER_SECONDS):
-                    answer = await self._send_heartbeat(connection)
-                self._update_addresses(answer)
-                self._link.answered(began)
-                if answer.get("apart"):
+                with trio.fail_after(_HEARTBEAT_TIMEOUT_SECONDS):
+                    response = await self._send_heartbeat(connection)
+                self._update_addresses(response)
+                self._link.answered(started_at)
+                if response.get("apart"):
                     self._on_heartbeat(Heartbeat(self._book.current, self._context.facts.boot_id, self._sequence))
-                self._in_vain.clear()
+                self._failed_masters.clear()
                 self._in_touch.set()
             except NotFound:
                 with trio.fail_after(_CALL_SECONDS):
                     await self._register(connection)
                 self._context.outbox.resend_all()
             except Unavailable:
-                if not self._in_vain.issuperset(self._book.others):
-                    raise  # another master may be in touch
+                if not self._failed_masters.issuperset(self._book.others):
+                    raise  # another master may have quorum
                 if self._in_touch.is_set():
                     self._in_touch = trio.Event()
                     self._status_scope.cancel()
@@ -191,50 +191,49 @@ class Session:
             await trio.sleep_until(due)
 
     async def leave(self) -> None:
-        """Tell the masters that this worker is started again and that nothing has happened to the node."""
+        """Notify the masters that this worker is only restarting and that the node is healthy."""
         connection = self._link.connection
         if connection is not None:
-            with trio.move_on_after(_HEARTBEAT_ANSWER_SECONDS), contextlib.suppress(Orchestr8Error):
+            with trio.move_on_after(_HEARTBEAT_TIMEOUT_SECONDS), contextlib.suppress(Orchestr8Error):
                 await self._send_heartbeat(connection, leaving=True)
 
     async def _send_heartbeat(self, connection: RpcConnection, *, leaving: bool = False) -> Mapping[str, Any]:
         self._sequence += 1
         params = {"boot_id": self._context.facts.boot_id, "sequence": self._sequence, "leaving": leaving}
-        answer: Mapping[str, Any] = await connection.call("node.heartbeat", params)
-        return answer
+        response: Mapping[str, Any] = await connection.call("node.heartbeat", params)
+        return response
 
     async def _check_other_masters(self) -> None:
-        """Ask all other masters at once. Raises Unavailable, which ends this session, when one of them is in touch."""
+        """Probe all other masters concurrently. If one has quorum, raise Unavailable to end this session."""
         in_touch: list[str] = []
 
-        async def ask(address: str) -> None:
+        async def probe(address: str) -> None:
             try:
                 async with connect(self._network, address, self._service) as connection:
-                    with contextlib.suppress(NotFound):  # it is in touch, and asks us to register
+                    with contextlib.suppress(NotFound):  # it has quorum, but this node must register first
                         await self._send_heartbeat(connection)
             except Orchestr8Error:
                 return
             in_touch.append(address)
             nursery.cancel_scope.cancel()
 
-        with trio.move_on_after(_LOOK_SECONDS):
+        with trio.move_on_after(_PROBE_SECONDS):
             async with trio.open_nursery() as nursery:
                 for address in self._book.others:
-                    nursery.start_soon(ask, address)
+                    nursery.start_soon(probe, address)
         if in_touch:
             self._book.prefer(in_touch[0])
-            raise Unavailable(f"{in_touch[0]} is in touch with the other masters again")
+            raise Unavailable(f"{in_touch[0]} has regained quorum")
 
-    async def _statuses(self, connection: RpcConnection) -> None:
-        """Send statuses while the master is in touch with the others: else it could not write them and would answer too
-        late."""
+    async def _send_statuses(self, connection: RpcConnection) -> None:
+        """Send statuses only while the master has quorum. Otherwise it cannot store them and the calls time out."""
         while True:
             await self._in_touch.wait()
             with trio.CancelScope() as self._status_scope:
                 await self._context.outbox.send(connection)
             self._context.outbox.resend_all()
 
-    async def _assignments(self, connection: RpcConnection) -> None:
+    async def _receive_assignments(self, connection: RpcConnection) -> None:
         params = {"revision": self._context.assignments().revision}
         self._link.assignments_are_current(False)
         async with connection.stream("node.assignments", params) as stream:

@@ -1,7 +1,7 @@
-"""Has the kernel enforce the node's allocatable resources on all pods together.
+"""Enforces the node's allocatable resources with a cgroup limit on all pods together.
 
-Eviction reacts within seconds, and a pod can fill the memory faster than that. With the limit, the kernel then kills a
-container instead of the host's own services. Source: Kubernetes, "Reserve Compute Resources for System Daemons".
+Eviction takes seconds to react, and a pod can fill memory faster than that. With the limit, the kernel kills a
+container instead of one of the host's services. Source: Kubernetes, "Reserve Compute Resources for System Daemons".
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _RETRY_SECONDS = 10.0
 
 
 async def enforce_allocatable(context: AgentContext, settings_changed: Wakeup) -> None:
-    """Apply the limits now, and again whenever the node's reserve changes."""
+    """Apply the limits now, and again whenever the system reservation changes."""
     applied = None
     while True:
         wanted = all_pods_limits(context.facts, context.settings, context.assignments().settings().spec.nodes)

@@ -1,7 +1,7 @@
-"""Computes what pods may have of a node: its capacity without what the system keeps for itself. Pure.
+"""Computes a node's capacity and allocatable resources. Pure.
 
-The reserve grows with the host; what this host's own configuration says wins over the cluster's settings, which win
-over the default. The hard eviction thresholds are kept free as well, as Kubernetes does ("Reserve Compute Resources").
+The default system reservation grows with the host. The host's own configuration overrides the cluster settings, which
+override the default. As in Kubernetes ("Reserve Compute Resources"), the hard eviction thresholds are subtracted too.
 """
 
 from __future__ import annotations
@@ -56,19 +56,18 @@ def default_reserve(facts: HostFacts) -> SystemReserve:
 
 
 def capacity(facts: HostFacts, settings: AgentSettings) -> dict[str, str]:
-    """Return what the node has in all."""
+    """Return the node's total capacity."""
     return {
         "cpu": quantity.format_cpu(1000 * facts.cpu_count),
-        "memory": _bytes(facts.memory_bytes),
-        "ephemeral-storage": _bytes(facts.storage_bytes),
+        "memory": _format_bytes(facts.memory_bytes),
+        "ephemeral-storage": _format_bytes(facts.storage_bytes),
         "pods": str(settings.max_pods),
         **{f"hugepages-{size}": quantity.format_bytes(count) for size, count in facts.huge_pages.items()},
     }
 
 
 def allocatable(facts: HostFacts, settings: AgentSettings, nodes: NodeSettings) -> dict[str, str]:
-    """Return what pods may have, for the scheduler. Memory that is set aside as huge pages is not available as
-    memory."""
+    """Return the resources that the scheduler may allocate to pods. Huge pages do not count as memory."""
     reserved = reserve(facts, settings, nodes)
     memory_hard = hard_amount(nodes, "memory.available", facts.memory_bytes)
     storage_hard = hard_amount(nodes, "nodefs.available", facts.storage_bytes)
@@ -76,16 +75,17 @@ def allocatable(facts: HostFacts, settings: AgentSettings, nodes: NodeSettings) 
     return {
         **capacity(facts, settings),
         "cpu": quantity.format_cpu(max(1000 * facts.cpu_count - reserved.cpu_millis, 0)),
-        "memory": _bytes(max(facts.memory_bytes - reserved.memory_bytes - memory_hard - huge, 0)),
-        "ephemeral-storage": _bytes(max(facts.storage_bytes - reserved.storage_bytes - storage_hard, 0)),
+        "memory": _format_bytes(max(facts.memory_bytes - reserved.memory_bytes - memory_hard - huge, 0)),
+        "ephemeral-storage": _format_bytes(max(facts.storage_bytes - reserved.storage_bytes - storage_hard, 0)),
     }
 
 
 def all_pods_limits(facts: HostFacts, settings: AgentSettings, nodes: NodeSettings) -> ResourceLimits:
-    """Return the kernel's limits for all pods together.
+    """Return the cgroup limits for all pods together.
 
-    The memory limit includes the eviction threshold, so that pods are normally evicted before the kernel kills one. A
-    reserve that leaves pods no memory sets no limit: the node admits no pod with a request, and evicts the others.
+    The memory limit includes the eviction threshold, so that pods are normally evicted before the kernel kills one. If
+    the reservation leaves no memory for pods, no limit is set: the node rejects pods that have a request and evicts the
+    others.
     """
     reserved = reserve(facts, settings, nodes)
     return ResourceLimits(
@@ -94,5 +94,5 @@ def all_pods_limits(facts: HostFacts, settings: AgentSettings, nodes: NodeSettin
     )
 
 
-def _bytes(count: int) -> str:
+def _format_bytes(count: int) -> str:
     return quantity.format_bytes(count // 1024 * 1024)

@@ -1,4 +1,4 @@
-"""Picks what the cluster's DNS on this node needs out of the assignments."""
+"""Extracts the data for this node's cluster DNS server from the assignments."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from orchestr8.worker.dns.base import DnsData
 
 
 def dns_data(assignments: Assignments, node_name: str, own_ips: tuple[str, ...], service_cidr: str) -> DnsData:
-    """Return the data from which the cluster's DNS of this node answers."""
+    """Return the data from which this node answers DNS queries."""
     spec = assignments.settings().spec
     pods = {node.metadata.name: node.spec.pod_ranges for node in assignments.nodes()}
     services = filter(None, (service_cidr, spec.network.service_cidr_v6))

@@ -1,6 +1,6 @@
-"""Checks this host and the ways from it to the masters and the other nodes, when a master asks for `orchestr8 doctor`.
+"""Runs the `orchestr8 doctor` checks of this host and of its connectivity to the masters and other nodes.
 
-Only members of the cluster are probed, at the addresses that this node knows of them.
+Only cluster members are probed, at the addresses that this node already knows.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 
-_SURVEY_SECONDS = 35.0  # then the rest is answered without the overlay, while the master still waits
+_SURVEY_SECONDS = 35.0  # after this, respond without the overlay results before the master times out
 
 
 def examination_service(
     context: AgentContext, instruments: Instruments, network: PodNetwork, masters: Callable[[], tuple[str, ...]]
 ) -> RpcService:
-    """Return the service by which masters ask. ``masters()``: their addresses, as ``host:port``."""
+    """Return the RPC service for the checks. ``masters()`` returns the masters' addresses as ``host:port``."""
 
     async def examine() -> Examination:
         overlay: OverlaySurvey | None = None
@@ -44,9 +44,9 @@ def examination_service(
 
 
 def _targets(assignments: Assignments, masters: tuple[str, ...]) -> list[tuple[str, int]]:
-    """Return the ports of the masters.
+    """Return the master addresses and ports to probe.
 
-    The addresses that this worker joined with may be no master's any more; the API's endpoints say which are.
+    The addresses that this worker joined with may no longer belong to masters, so the API endpoints are authoritative.
     """
     api, rpc = assignments.api_endpoints(), [split_address(each) for each in masters]
     serving = [address for each in api.endpoints for address in each.addresses] if api is not None else []

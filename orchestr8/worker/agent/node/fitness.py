@@ -1,10 +1,10 @@
-"""Checks whether this host lets pods work, and answers masters whether another node's host is still there.
+"""Checks the host for problems that affect pods, and pings other nodes on behalf of the masters.
 
-What hinders pods is mended where it is ours to mend, else reported as a condition of the node. It is looked at often,
-since a firewall's restart may change it at any time; without changes that costs next to nothing.
+A problem is fixed if orchestr8 owns the setting, and otherwise reported as a node condition. The check runs often
+because a firewall restart can cause a problem at any time; it costs almost nothing when nothing has changed.
 
-Masters ask with ``host.ping`` {node}. Only nodes of the cluster are looked for: a master names them, and this node
-knows where they are.
+Masters call ``host.ping`` {node}. Only cluster nodes can be pinged: the master gives a name, and this node looks up its
+address.
 """
 
 from __future__ import annotations
@@ -28,13 +28,16 @@ from orchestr8.worker.agent.node.network import NodeNetworkReport
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 
-LOOK_SECONDS = 2.0
+CHECK_SECONDS = 2.0
 _PURPOSE = "the master on this host"
 
 
 class HostFitness:
-    """Finds what hinders pods on this host. ``node_ips()``: this host's own addresses. ``masters()``: the addresses of
-    all known masters, as ``host:port``. ``on_change`` is called when the problems have changed."""
+    """Detects host problems that affect pods.
+
+    ``node_ips()`` returns this host's addresses, and ``masters()`` those of all known masters as ``host:port``.
+    ``on_change`` is called when the problems change.
+    """
 
     def __init__(
         self,
@@ -54,7 +57,7 @@ class HostFitness:
         self._problems: tuple[HostProblem, ...] | None = None
 
     def with_findings(self, network: NodeNetworkReport) -> NodeNetworkReport:
-        """Return the report with the condition HostFitsPods added."""
+        """Return the report with the HostFitsPods condition added."""
         problems = self._problems
         if problems is None:
             return network
@@ -62,23 +65,23 @@ class HostFitness:
         return msgspec.structs.replace(network, conditions=(*network.conditions, row))
 
     async def run(self) -> None:
-        """Look at the host for ever."""
+        """Check the host periodically."""
         await self._ready.wait()
         while True:
             try:
                 problems = await self._network.check_host(self._required_ports())
             except NetworkFailed as error:
-                get_logger().warning("this host cannot be looked at", why=error.message)
+                get_logger().warning("failed to check the host", why=error.message)
             else:
                 if problems != self._problems:
                     for each in problems:
-                        get_logger().warning("this host hinders pods", name=each.name, why=each.message)
+                        get_logger().warning("found a host problem that affects pods", name=each.name, why=each.message)
                     self._problems = problems
                     self._on_change()
-            await trio.sleep_until(next_tick(LOOK_SECONDS))
+            await trio.sleep_until(next_tick(CHECK_SECONDS))
 
     def _required_ports(self) -> tuple[RequiredPort, ...]:
-        """Return the ports of a master on this host, which must stay open."""
+        """Return the ports that must stay open for a master on this host."""
         own = self._node_ips()
         rpc = {port for host, port in map(split_address, self._masters()) if host in own}
         api = self._assignments().api_endpoints()
@@ -88,7 +91,7 @@ class HostFitness:
 
 
 def message(problems: tuple[HostProblem, ...]) -> str:
-    """Return the message of the condition, one problem a line."""
+    """Return the condition's message, with one problem per line."""
     return "\n".join(each.message for each in problems)
 
 
@@ -97,14 +100,14 @@ class PingParams(msgspec.Struct, frozen=True):
 
 
 def peer_service(host: Host, assignments: Callable[[], Assignments]) -> RpcService:
-    """Return the service by which masters ask about other nodes."""
+    """Return the RPC service through which masters ping other nodes."""
 
     async def ping(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         name = msgspec.convert(params, PingParams).node
         node = assignments().node(name)
         ip = reachable_address(node) if node is not None else ""
         if not ip:
-            raise NotFound(f"this node knows no address of node {name}")
+            raise NotFound(f"this node has no address for node {name}")
         await stream.send({"answers": await host.answers_ping(ip)})
 
     return RpcService(streams={"host.ping": ping}, roles=(MASTERS,))

@@ -1,10 +1,10 @@
-"""Keeps the routes to the other nodes' pods up to date, and reports the state of the node's network.
+"""Maintains the routes to pods on other nodes, and reports the state of the node's network.
 
-It needs no master: the nodes are those of the assignments accepted last. Every change wakes it, and now and then it
-puts back what somebody else changed; sooner while keys or modes change.
+It works from the last accepted assignments, so it needs no master. It reconciles on every change, and periodically to
+undo external changes; the period is shorter during a key rotation or mode change.
 
-``NetworkUnavailable`` is Kubernetes' own condition: no pod is placed on such a node. ``TrafficEncrypted`` says whether
-packets to other nodes' pods are; ``PathMTUVerified`` whether packets of the pods' size really pass.
+``NetworkUnavailable`` is the Kubernetes condition that keeps pods off a node. ``TrafficEncrypted`` reports whether
+traffic to pods on other nodes is encrypted, and ``PathMTUVerified`` whether packets of the pod MTU get through.
 """
 
 from __future__ import annotations
@@ -29,21 +29,23 @@ from orchestr8.worker.network import families
 from orchestr8.worker.network.base import NetworkFailed, OverlayReport, PodNetwork
 from orchestr8.worker.network.overlay.desired import node_routes, overlay_spec
 
-NETWORK_SECONDS = 0.2  # the least time between two updates of the routes
-MEND_SECONDS = 10.0
+NETWORK_SECONDS = 0.2  # minimum interval between route updates
+RESYNC_SECONDS = 10.0
 PENDING_SECONDS = 0.5
 PROBE_SECONDS = 60.0
-PROBE_SOON_SECONDS = 3.0  # after a change, when the other nodes have it, too; and while packets are lost
+PROBE_SOON_SECONDS = 3.0  # after a change (once other nodes have applied it), and during packet loss
 _RETRY_SECONDS = 1.0
 UNAVAILABLE, ENCRYPTED, VERIFIED = "NetworkUnavailable", "TrafficEncrypted", "PathMTUVerified"
-_UNANSWERED = "in the clear until WireGuard answers (do firewalls let its UDP ports pass?): packets to {}"
+_WAITING_FOR_WIREGUARD = (
+    "traffic to {} is unencrypted until WireGuard responds; check that firewalls allow its UDP ports"
+)
 
 
 class NodeNetwork:
-    """Prepares the host's network and keeps its routes.
+    """Prepares the host's network and maintains its routes.
 
-    ``ready``: the host is prepared and has routes, so that Services may be translated to pods (services.py).
-    ``on_change`` is called when the report has changed, ``on_move`` when the host has other addresses.
+    ``ready`` is set once the host is prepared and has routes, so that Service rules can be loaded (services.py).
+    ``on_change`` is called when the report changes, and ``on_move`` when the host's addresses change.
     """
 
     def __init__(
@@ -78,7 +80,7 @@ class NodeNetwork:
         return self._service_cidr
 
     def node_ips(self) -> tuple[str, ...]:
-        """Return this host's own addresses of the moment: IPv4 first, then the IPv6 address if the cluster has both."""
+        """Return the host's current addresses: IPv4 first, then IPv6 in a dual-stack cluster."""
         return self._node_ips
 
     def report(self) -> NodeNetworkReport:
@@ -88,36 +90,36 @@ class NodeNetwork:
         self._woken.set()
 
     def use(self, *, pod_cidrs: tuple[str, ...] = (), service_cidr: str = "") -> None:
-        """Take the ranges that a master names; an empty one was not named."""
+        """Adopt the CIDRs that a master sent. An empty value leaves the current one unchanged."""
         self._service_cidr = service_cidr or self._service_cidr
         self._pod_cidrs = families.first_of_each(pod_cidrs) or self._pod_cidrs
         self._woken.set()
 
     async def follow_addresses(self) -> None:
-        """Watch the host's addresses for ever, since they may change while it runs."""
+        """Watch for changes of the host's addresses."""
 
-        def look() -> None:
+        def on_address_change() -> None:
             self._addresses_changed = True
             self._woken.set()
 
-        await self._network.follow_addresses(look)
+        await self._network.follow_addresses(on_address_change)
 
     async def run(self) -> None:
-        """Keep the network up to date for ever."""
+        """Reconcile the network until cancelled."""
         opened: object = None
-        done: object = None
-        mend_at = 0.0
+        applied: object = None
+        resync_at = 0.0
         while True:
-            with trio.move_on_at(mend_at) if self._pod_cidrs else trio.CancelScope():
+            with trio.move_on_at(resync_at) if self._pod_cidrs else trio.CancelScope():
                 await self._woken.wait()
             assignments = self._assignments()
             inputs = self._inputs(assignments)
-            due = trio.current_time() >= mend_at or self._addresses_changed
-            if not self._pod_cidrs or (inputs == done and not due):
+            due = trio.current_time() >= resync_at or self._addresses_changed
+            if not self._pod_cidrs or (inputs == applied and not due):
                 await trio.sleep(NETWORK_SECONDS)
                 continue
             self._addresses_changed = False
-            done = None
+            applied = None
             try:
                 ranges = (await self._own_ips(assignments), self._pod_cidrs, self._service_cidrs(assignments))
                 if opened != ranges:
@@ -125,15 +127,15 @@ class NodeNetwork:
                     await self._network.open(*ranges)
                     opened = ranges
                 await self._sync(assignments)
-                done = inputs
+                applied = inputs
             except NetworkFailed as error:
                 await self._report_failure(error.message)
             pending = self._report is not None and self._report.pending
-            mend_at = trio.current_time() + PENDING_SECONDS if pending else next_tick(MEND_SECONDS)
+            resync_at = trio.current_time() + PENDING_SECONDS if pending else next_tick(RESYNC_SECONDS)
             await trio.sleep(NETWORK_SECONDS)
 
     async def probe(self) -> None:
-        """Check now and then, for ever, whether packets of the pods' size pass to all other nodes."""
+        """Periodically check that packets of the pod MTU reach all other nodes."""
         while True:
             with trio.move_on_after(PROBE_SOON_SECONDS if self._paths else PROBE_SECONDS):
                 await self._probe_now.wait()
@@ -143,30 +145,28 @@ class NodeNetwork:
             try:
                 survey = await self._network.survey_overlay()
             except NetworkFailed as error:
-                get_logger().warning("paths to other nodes cannot be probed", why=error.message)
+                get_logger().warning("failed to probe the paths to other nodes", why=error.message)
                 continue
-            # Where not even small packets pass, the other host may just be off.
+            # If even small packets are lost, the other host may simply be down.
             self._paths = tuple(each for each in survey.paths if each.is_narrow)
             self._publish_report()
 
     def _inputs(self, assignments: Assignments) -> object:
-        """Return everything in the assignments that the network depends on: pods come and go by the hundred without
-        touching it."""
+        """Return the parts of the assignments that the network depends on, so that pod churn causes no work."""
         routes = node_routes(assignments.nodes(), self._settings.node_name)
         return (self._pod_cidrs, self._service_cidrs(assignments), routes, assignments.settings())
 
     async def _sync(self, assignments: Assignments) -> None:
-        """Set the routes. From here on pods get addresses, unless traffic must be encrypted and cannot be: then they
-        may not run."""
-        wish = overlay_spec(assignments.settings())
+        """Set the routes and start allocating pod IPs, unless encryption is required but unavailable."""
+        spec = overlay_spec(assignments.settings())
         routes = node_routes(assignments.nodes(), self._settings.node_name)
-        if wish.mode != WIREGUARD and self._report is None:
+        if spec.mode != WIREGUARD and self._report is None:
             self._addresses.use(self._pod_cidrs)  # even if the routes to other nodes fail
         before = self._report
-        self._report = await self._network.sync_routes(routes, wish)
+        self._report = await self._network.sync_routes(routes, spec)
         self._failed = ""
         if self._report.failed and (before is None or before.failed != self._report.failed):
-            get_logger().error("a way to another node cannot be set", why=self._report.failed)
+            get_logger().error("failed to set a route to another node", why=self._report.failed)
         if self._report.refused:
             self._addresses.close(self._report.refused)
         else:
@@ -177,7 +177,7 @@ class NodeNetwork:
         self._publish_report()
 
     async def _report_failure(self, why: str) -> None:
-        get_logger().error("the node's network cannot be set", why=why)
+        get_logger().error("failed to configure the node network", why=why)
         self._failed = why
         self._publish_report()
         self._woken.set()
@@ -190,11 +190,11 @@ class NodeNetwork:
             self._on_change()
 
     async def _own_ips(self, assignments: Assignments) -> tuple[str, ...]:
-        """Return the host's own addresses, and report when they have changed: that may happen while it runs."""
-        both = assignments.settings().spec.network.pod_cidr_v6 is not None
-        ips = await self._network.own_ips(self._node_ips[0], self._settings.towards, both)
+        """Return the host's addresses, and call the callbacks if they have changed."""
+        dual_stack = assignments.settings().spec.network.pod_cidr_v6 is not None
+        ips = await self._network.own_ips(self._node_ips[0], self._settings.towards, dual_stack)
         if ips != self._node_ips:
-            get_logger().warning("this host has another address", before=self._node_ips, now=ips)
+            get_logger().warning("the host's IP address changed", before=self._node_ips, now=ips)
             self._node_ips = ips
             self._on_change()
             self._on_move()
@@ -205,7 +205,7 @@ class NodeNetwork:
         return (*ranges, *single_routes(assignments, ranges))
 
 
-ConditionRow = tuple[str, bool, str, str]  # type, whether it is True, reason, message ("": none)
+ConditionRow = tuple[str, bool, str, str]  # type, status, reason, message (may be empty)
 
 
 class NodeNetworkReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -219,10 +219,10 @@ NO_NETWORK_REPORT = NodeNetworkReport()
 def network_report(
     report: OverlayReport | None, failed: str, paths: tuple[ProbedPath, ...] | None, settings: ClusterSettings
 ) -> NodeNetworkReport:
-    """Return the report of the node's network.
+    """Return the report on the node's network.
 
-    ``report``: None until the network was set for the first time. ``failed``: why it cannot be prepared; "": it is.
-    ``paths``: None until they were probed.
+    ``report`` is None until the network has been configured once. ``failed`` is the configuration error, or "".
+    ``paths`` is None until the first probe.
     """
     if report is None:
         return (
@@ -230,9 +230,9 @@ def network_report(
             if failed
             else NO_NETWORK_REPORT
         )
-    rows = [_unavailable(report, failed), _encrypted(report, settings)]
+    rows = [_unavailable_condition(report, failed), _encrypted_condition(report, settings)]
     if paths is not None:
-        rows.append(_verified(paths))
+        rows.append(_path_mtu_condition(paths))
     overlay = NodeOverlay(
         wireguard=not report.problem,
         problem=report.problem or None,
@@ -246,42 +246,47 @@ def network_report(
     return NodeNetworkReport(conditions=tuple(rows), overlay=overlay)
 
 
-def _unavailable(report: OverlayReport, failed: str) -> ConditionRow:
+def _unavailable_condition(report: OverlayReport, failed: str) -> ConditionRow:
     if report.refused:
-        mend = (
-            "install what is missing on this node, or give encryption up for the whole cluster: orchestr8 edit"
-            " clustersettings cluster, spec.network.encrypt: none"
+        remedy = (
+            "install what is missing on this node, or disable encryption for the whole cluster: orchestr8 edit "
+            "clustersettings cluster, spec.network.encrypt: none"
         )
         return (
             UNAVAILABLE,
             True,
             "EncryptionImpossible",
-            as_message(f"{report.refused}; no pod is started here", mend),
+            as_message(f"{report.refused}; this node will not start pods", remedy),
         )
     if failed:
         return (UNAVAILABLE, True, "NetworkNotPrepared", failed)
     gaps = listed([f"{node} ({why})" for node, why in sorted(report.unreachable.items())])
-    messages = [f"no way to the pods of {gaps}" if gaps else "", f"refused: {report.failed}" if report.failed else ""]
+    messages = [f"no route to the pods on {gaps}" if gaps else "", f"failed: {report.failed}" if report.failed else ""]
     return (UNAVAILABLE, False, "RoutesSet", "; ".join(filter(None, messages)))
 
 
-def _encrypted(report: OverlayReport, settings: ClusterSettings) -> ConditionRow:
-    clear = listed(sorted(report.unencrypted))
+def _encrypted_condition(report: OverlayReport, settings: ClusterSettings) -> ConditionRow:
+    unencrypted_nodes = listed(sorted(report.unencrypted))
     if report.mode == WIREGUARD:
-        if clear:
+        if unencrypted_nodes:
             return (
                 ENCRYPTED,
                 False,
                 "ChangingOver",
-                _UNANSWERED.format(clear),
+                _WAITING_FOR_WIREGUARD.format(unencrypted_nodes),
             )
         return (ENCRYPTED, True, "WireGuard", "")
     decided = settings.status.network
-    why = decided.message or report.problem or "no WireGuard was asked for"
-    return (ENCRYPTED, False, decided.reason or "NotEncrypted", f"packets to other nodes' pods are in the clear: {why}")
+    why = decided.message or report.problem or "WireGuard is not enabled"
+    return (
+        ENCRYPTED,
+        False,
+        decided.reason or "NotEncrypted",
+        f"traffic to pods on other nodes is not encrypted: {why}",
+    )
 
 
-def _verified(paths: tuple[ProbedPath, ...]) -> ConditionRow:
+def _path_mtu_condition(paths: tuple[ProbedPath, ...]) -> ConditionRow:
     if not paths:
         return (VERIFIED, True, "LargePacketsPass", "")
     problem = large_packets_lost("", paths)

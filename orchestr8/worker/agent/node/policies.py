@@ -1,6 +1,6 @@
-"""Keeps the kernel's rules for NetworkPolicies up to date with the assignments.
+"""Keeps the kernel's NetworkPolicy rules in sync with the assignments.
 
-It works from the assignments accepted last, so it needs no master. Rules of an earlier run stay in force until the
+It works from the last accepted assignments, so it needs no master. The rules of a previous run stay in effect until the
 first load.
 """
 
@@ -18,15 +18,18 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 
-LOAD_SECONDS = 0.05  # the least time between two loads
-MEND_SECONDS = 10.0  # after this time rules that somebody else flushed are back
+LOAD_SECONDS = 0.05  # minimum interval between loads
+RESYNC_SECONDS = 10.0  # rules that another program flushed are restored within this time
 _RETRY_SECONDS = 1.0
 _KINDS = ("Pod", "NetworkPolicy", "PeerSet")
 
 
 class NodeNetworkPolicies:
-    """Loads the rules of network policies. ``gate`` learns which are in force. ``node_ips()``: this host's own
-    addresses. ``masters()``: the addresses of all known masters, as ``host:port``; looked at now and then."""
+    """Loads the network policy rules and notifies ``gate`` of the policies in effect.
+
+    ``node_ips()`` returns this host's addresses. ``masters()`` returns those of all known masters as ``host:port``, and
+    is polled on each cycle.
+    """
 
     def __init__(
         self,
@@ -47,7 +50,7 @@ class NodeNetworkPolicies:
         self._woken = Wakeup()
 
     def changed(self) -> None:
-        """Wake the loader if the assignments have changed in what concerns policies, which most changes do not."""
+        """Wake the loader if the assignments changed in a way that affects policies. Most changes do not."""
         assignments = self._assignments()
         relevant = (
             bool(assignments.revision),
@@ -59,15 +62,15 @@ class NodeNetworkPolicies:
             self._woken.set()
 
     async def run(self) -> None:
-        """Keep the rules up to date for ever. Nothing is touched before any assignments are known."""
-        done: PodPolicies | None = None
-        last: PodPolicies | None = None  # the policies in force, as far as we know
+        """Sync the rules until cancelled. Nothing is changed until assignments are known."""
+        applied: PodPolicies | None = None
+        last: PodPolicies | None = None  # the policies last known to be in effect
         while True:
-            with trio.move_on_at(next_tick(MEND_SECONDS) if done is not None else trio.current_time()) as quiet:
+            with trio.move_on_at(next_tick(RESYNC_SECONDS) if applied is not None else trio.current_time()) as timeout:
                 await self._woken.wait()
             assignments = self._assignments()
             if not assignments.revision:
-                # No assignments are known, not even from the disk: the rules in force stay.
+                # There are no assignments yet, not even saved ones, so keep the existing rules.
                 await self._woken.wait()
                 continue
             pods = assignments.pods()
@@ -77,13 +80,13 @@ class NodeNetworkPolicies:
             )
             policies = with_masters(policies, self._masters(), self._node_ips())
             try:
-                if policies != done or quiet.cancelled_caught:
+                if policies != applied or timeout.cancelled_caught:
                     await self._network.sync_policies(policies)
-                done = last = policies
+                applied = last = policies
                 self._gate.put(policies)
             except NetworkFailed as error:
-                get_logger().error("the rules of network policies cannot be set", why=error.message)
+                get_logger().error("failed to apply network policy rules", why=error.message)
                 self._gate.fail(error.message)
-                done = None
+                applied = None
                 await trio.sleep(_RETRY_SECONDS)
             await trio.sleep(LOAD_SECONDS)

@@ -1,8 +1,8 @@
 """Decides whether the container runtime is healthy, slow or down.
 
-Health is a ping on a connection of its own, so it never waits behind container starts or image loads. Containers run
-without the runtime's service, so a slow runtime only keeps new pods off the node. A runtime that is down makes the node
-NotReady, which takes its pods out of Services and eventually evicts them.
+The health check is a ping on a dedicated connection, so it never queues behind container starts or image loads.
+Containers run independently of the runtime's service, so a slow runtime only keeps new pods off the node. A runtime
+that is down makes the node NotReady, which removes its pods from Services and eventually evicts them.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from orchestr8.worker.runtime.base import Runtime, RuntimeFailed, RuntimeTooSlow
 
 PING_SECONDS = 5.0
 GRACE_SECONDS = 15.0  # long enough for the service to restart
-STALLED_SECONDS = 180.0  # as long as the kubelet waits for a listing of containers
+STALLED_SECONDS = 180.0  # the same as the kubelet's timeout for listing containers
 
 
 class RuntimeProblem(msgspec.Struct, frozen=True):
-    """Says why the node cannot start pods. ``is_down`` is false if the runtime is only slow."""
+    """The reason why the node cannot start pods. ``is_down`` is false if the runtime is only slow."""
 
     message: str
     is_down: bool
 
 
 class RuntimeObservations(msgspec.Struct):
-    """Holds since when each check has not succeeded, in monotonic seconds. None means that it has succeeded."""
+    """The monotonic time since which each check has been failing or pending, or None if it last succeeded."""
 
-    unanswered_since: float | None = None  # the start of the oldest ping without an answer
+    unanswered_since: float | None = None  # start of the oldest pending ping
     refused_since: float | None = None
-    waiting_since: float | None = None  # the start of the oldest ordinary call without an answer
+    waiting_since: float | None = None  # start of the oldest pending regular call
     unlisted_since: float | None = None
     listing_error: str = ""
     listing_timed_out: bool = False
@@ -48,9 +48,9 @@ def find_problem(seen: RuntimeObservations, now: float) -> RuntimeProblem | None
         return since is not None and now - since >= seconds
 
     if lasted(seen.unlisted_since, GRACE_SECONDS) and not seen.listing_timed_out:
-        return RuntimeProblem(f"podman does not answer: {seen.listing_error}", is_down=True)
+        return RuntimeProblem(f"podman is not responding: {seen.listing_error}", is_down=True)
     if lasted(seen.refused_since, GRACE_SECONDS) or lasted(seen.unanswered_since, limits.PODMAN_CALL_SECONDS):
-        return RuntimeProblem("podman does not answer", is_down=True)
+        return RuntimeProblem("podman is not responding", is_down=True)
     if seen.refused_since is None and lasted(seen.unanswered_since, GRACE_SECONDS):
         return RuntimeProblem(f"podman is slow: a ping takes more than {GRACE_SECONDS:g} s", is_down=False)
     if seen.listing_timed_out:

@@ -1,6 +1,6 @@
-"""Find the addresses of Services that need a route of their own: those from a range that a ServiceCIDR has added. Pure.
+"""Finds the cluster IPs that need their own route because they come from an additional ServiceCIDR. Pure.
 
-Such a range is not routed as a whole, because the masters do not know what else a host reaches in it.
+Such a range is not routed as a whole, because the masters do not know what else a host may need to reach in it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from orchestr8.worker.network import families
 
 
 def single_routes(assignments: Assignments, service_cidrs: tuple[str, ...]) -> list[str]:
-    """Return the cluster IPs outside of ``service_cidrs`` as prefixes. The address of a host is never among them."""
+    """Return the cluster IPs outside ``service_cidrs`` as host prefixes, excluding node and master addresses."""
     held = (text for service in assignments.services() for text in service.spec.held_cluster_ips)
     outside = {address for text in held if (address := _if_outside(text, service_cidrs))}
     if not outside:
@@ -25,7 +25,7 @@ def single_routes(assignments: Assignments, service_cidrs: tuple[str, ...]) -> l
 
 @lru_cache(16_384)
 def _if_outside(text: str, service_cidrs: tuple[str, ...]) -> str:
-    """Return the address as the kernel prints it, or "" if it is none or lies in one of the ranges."""
+    """Return the address in the kernel's notation, or "" if it is invalid or inside one of the CIDRs."""
     address = families.valid_address(text)
     return (
         "" if not address or any(parse_address(address) in parse_network(each) for each in service_cidrs) else address

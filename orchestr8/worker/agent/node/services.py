@@ -1,6 +1,6 @@
-"""Keeps the kernel's rules for Services up to date, and the addresses that this node announces.
+"""Keeps the kernel's Service rules and this node's announced addresses up to date.
 
-Every change wakes it, and it loads what changed; the first change after a pause at once. It needs no master.
+It loads only what has changed, and applies the first change after an idle period immediately. It needs no master.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ from orchestr8.worker.network.ipam import node_address
 from orchestr8.worker.network.services import ports
 from orchestr8.worker.network.services.endpoints import LocalNode
 
-LOAD_SECONDS = 0.05  # the least time between two loads: a burst of changes needs few, each in force within 0.1 s
-MEND_SECONDS = 10.0  # after this time rules are back that a restart of the host's firewall flushed, say
+LOAD_SECONDS = 0.05  # minimum interval between loads; batches bursts while applying each change within 0.1 s
+RESYNC_SECONDS = 10.0  # rules that were flushed, say by a firewall restart, are restored within this time
 _RETRY_SECONDS = 1.0
 _API_PORT, _RELAY_PORT = 6443, 6444
 
 
 class NodeServices:
-    """Loads the rules of Services, and announces the addresses of this node.
+    """Loads the Service rules and announces this node's external addresses.
 
-    ``ready``: set once the host's network is prepared. ``woken``: set by whoever changes what Services depend on.
-    ``masters()``: ``host:port`` of all that are known; ``in_touch()``: whether they could have told this node by now
-    that another one announces an address.
+    ``ready`` is set once the host's network is prepared, and ``woken`` whenever an input changes. ``masters()`` returns
+    all known masters as ``host:port``. ``in_touch()`` returns whether this node would have learnt by now that another
+    node has taken over an address.
     """
 
     def __init__(
@@ -60,31 +60,31 @@ class NodeServices:
         self._woken = woken
         self._ssh_ports: frozenset[int] = frozenset()
         self._translation = ports.ProxyState(self._local_node())
-        self._outside = ExternalTraffic(in_touch)
+        self._external = ExternalTraffic(in_touch)
 
     async def run(self) -> None:
-        """Keep the rules and announcements up to date for ever."""
+        """Sync the rules and announcements until cancelled."""
         await self._ready.wait()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._network.serve_external_traffic, self._outside)
-            await self._keep_rules()
+            nursery.start_soon(self._network.serve_external_traffic, self._external)
+            await self._sync_rules()
 
-    async def _keep_rules(self) -> None:
-        done: object = None
+    async def _sync_rules(self) -> None:
+        applied: object = None
         while True:
-            with trio.move_on_at(next_tick(MEND_SECONDS) if done is not None else trio.current_time()) as quiet:
+            with trio.move_on_at(next_tick(RESYNC_SECONDS) if applied is not None else trio.current_time()) as timeout:
                 await self._woken.wait()
-            if done is None or quiet.cancelled_caught:
+            if applied is None or timeout.cancelled_caught:
                 self._ssh_ports = await self._host.ssh_ports()
             ports = self._desired_ports()
-            if ports == done and not quiet.cancelled_caught:
+            if ports == applied and not timeout.cancelled_caught:
                 continue
             try:
                 await self._network.sync_services(ports)
-                done = ports
+                applied = ports
             except NetworkFailed as error:
-                get_logger().error("the rules of Services cannot be set", why=error.message)
-                done = None
+                get_logger().error("failed to apply Service rules", why=error.message)
+                applied = None
                 await trio.sleep(_RETRY_SECONDS)
             await trio.sleep(LOAD_SECONDS)
 
@@ -95,12 +95,11 @@ class NodeServices:
         api = self._api_relay(assignments)
         slices = ports.with_api_relay(api, assignments.slices()) if api is not None else assignments.slices()
         self._translation = ports.translate(assignments.services(), slices, before, host_ports)
-        self._outside.update(ports.announced_addresses(self._translation), ports.health_checks(self._translation), api)
+        self._external.update(ports.announced_addresses(self._translation), ports.health_checks(self._translation), api)
         return self._translation.ports
 
     def _api_relay(self, assignments: Assignments) -> ApiRelayConfig | None:
-        """Return how pods reach masters that have IPv6 addresses only: these are no endpoints for pods, whose first
-        family is IPv4."""
+        """Return the relay configuration for IPv6-only masters, which pods cannot reach over their primary IPv4."""
         api, node = assignments.api_endpoints(), assignments.node(self._settings.node_name)
         cidr = families.first(4, node.spec.pod_cidrs) if node is not None else ""
         hosts = [host for host, _ in map(split_address, self._masters()) if families.is_v6(host)]
@@ -112,8 +111,10 @@ class NodeServices:
         )
 
     def _local_node(self) -> LocalNode:
-        """Return what Services depend on of this node. The zone is the one that the masters have, where operators set
-        it; else that of this node's own settings."""
+        """Return the node properties that Services depend on.
+
+        The zone comes from the Node object, where operators set it, or else from this node's own settings.
+        """
         name, assignments = self._settings.node_name, self._assignments()
         node = assignments.node(name)
         masters = [split_address(each) for each in self._masters()]

@@ -1,8 +1,9 @@
-"""Stops the node's pods in order, within a bounded time, when the host shuts down; they start again after the boot.
+"""Graceful node shutdown: stops the pods in priority order within a bounded time. They restart after the boot.
 
-Pods of lower priority go first; each class of priorities has its own time. The node reports at once that it is not
-ready, so that no new pod comes and Services turn elsewhere. Nothing is deleted: after the boot the same pods run again,
-with their uids, volumes and addresses. Source: Kubernetes, "Node Shutdowns"; there pods end as Failed and are replaced.
+Lower-priority pods stop first, and each priority class has its own grace period. The node reports NotReady immediately,
+so that it gets no new pods and Services route elsewhere. Nothing is deleted: after the boot the same pods run again
+with the same uids, volumes and addresses. Source: Kubernetes, "Node Shutdowns", where the pods become Failed and are
+replaced instead.
 """
 
 from __future__ import annotations
@@ -26,47 +27,47 @@ from orchestr8.worker.agent.pods.pod_task import PodTask
 
 FILE = "interrupted"
 DEFAULT_SECONDS, DEFAULT_CRITICAL_SECONDS = 30.0, 10.0
-FLUSH_SECONDS = 2.0  # for the first and the last report to reach a master
-_KILL_SECONDS = 3.0  # from the end of a class' time until its last container is surely gone
-_LOOK_SECONDS = 0.05
+FLUSH_SECONDS = 2.0  # time allowed for each of the first and last reports to reach a master
+_KILL_SECONDS = 3.0  # time allowed for killing a class's containers after its grace period
+_POLL_SECONDS = 0.05
 
 
 class ShutdownClass(msgspec.Struct, frozen=True):
-    """Names pods that are stopped together. ``seconds`` is how long they have at most."""
+    """A group of pods that are stopped together, with a grace period of ``seconds``."""
 
     seconds: float
     uids: tuple[str, ...]
 
 
 def shutdown_classes(pods: Iterable[Pod], settings: NodeSettings) -> list[ShutdownClass]:
-    """Return the classes in the order in which they are stopped; those without pods are left out."""
-    bounds = sorted(_bounds(settings))
-    members: list[list[str]] = [[] for _ in bounds]
+    """Return the non-empty classes in the order they are stopped."""
+    periods = sorted(_grace_periods(settings))
+    members: list[list[str]] = [[] for _ in periods]
     for pod in pods:
-        fitting = [index for index, (least, _) in enumerate(bounds) if (pod.spec.priority or 0) >= least]
+        fitting = [index for index, (minimum, _) in enumerate(periods) if (pod.spec.priority or 0) >= minimum]
         members[max(fitting, default=0)].append(pod.metadata.uid)
-    pairs = zip(bounds, members, strict=True)
+    pairs = zip(periods, members, strict=True)
     return [ShutdownClass(seconds, tuple(sorted(uids))) for (_, seconds), uids in pairs if uids]
 
 
 def total_seconds(settings: NodeSettings) -> float:
-    """Return how long a shutdown takes at most."""
-    bounds = _bounds(settings)
-    return sum(seconds + _KILL_SECONDS for _, seconds in bounds) + 2 * FLUSH_SECONDS if enabled(settings) else 0.0
+    """Return the maximum duration of a shutdown."""
+    periods = _grace_periods(settings)
+    return sum(seconds + _KILL_SECONDS for _, seconds in periods) + 2 * FLUSH_SECONDS if enabled(settings) else 0.0
 
 
 def enabled(settings: NodeSettings) -> bool:
-    return any(seconds > 0 for _, seconds in _bounds(settings))
+    return any(seconds > 0 for _, seconds in _grace_periods(settings))
 
 
-def _bounds(settings: NodeSettings) -> list[tuple[int, float]]:
-    """Return the least priority of each class, and its time."""
+def _grace_periods(settings: NodeSettings) -> list[tuple[int, float]]:
+    """Return the minimum priority and the grace period of each class."""
     chosen = settings.shutdown_grace_period_by_pod_priority
     if chosen:
         return [(each.priority, float(each.shutdown_grace_period_seconds)) for each in chosen]
-    whole = _seconds(settings.shutdown_grace_period, DEFAULT_SECONDS)
-    critical = min(_seconds(settings.shutdown_grace_period_critical_pods, DEFAULT_CRITICAL_SECONDS), whole)
-    return [(0, whole - critical), (SYSTEM_CRITICAL, critical)]
+    total = _seconds(settings.shutdown_grace_period, DEFAULT_SECONDS)
+    critical = min(_seconds(settings.shutdown_grace_period_critical_pods, DEFAULT_CRITICAL_SECONDS), total)
+    return [(0, total - critical), (SYSTEM_CRITICAL, critical)]
 
 
 def _seconds(text: str | None, default: float) -> float:
@@ -74,7 +75,7 @@ def _seconds(text: str | None, default: float) -> float:
 
 
 def interrupted_containers(data: bytes | None) -> frozenset[str]:
-    """Read the ids of the containers that a shutdown stopped, as ``Shutdown`` saved them."""
+    """Decode the IDs of the containers that a shutdown stopped, as saved by ``Shutdown``."""
     try:
         return frozenset(msgspec.json.decode(data, type=list[str])) if data else frozenset()
     except msgspec.DecodeError:
@@ -84,8 +85,8 @@ def interrupted_containers(data: bytes | None) -> frozenset[str]:
 class Shutdown:
     """Stops the pods when the host shuts down.
 
-    ``hold``: starts no pod any more. ``announce``: reports that the node is not ready. ``leave``: for when only the
-    worker stops: tells the masters that it is started again.
+    ``hold`` prevents further pod starts, and ``announce`` reports the node as not ready. ``leave`` is for when only the
+    worker stops: it notifies the masters that the worker is restarting.
     """
 
     def __init__(
@@ -108,45 +109,45 @@ class Shutdown:
 
     @property
     def seconds(self) -> float:
-        """Return how long ``run`` takes at most, or 0 when the settings do not ask to wait for pods."""
+        """Return the maximum duration of ``run``, or 0 if graceful shutdown is disabled."""
         return total_seconds(self._settings())
 
     async def run(self) -> None:
-        """Stop the pods, and return when every one has stopped or has had its time."""
+        """Stop the pods, and return once each has stopped or used up its grace period."""
         settings = self._settings()
         if not enabled(settings):
             return
         self._hold()
-        with trio.move_on_after(FLUSH_SECONDS):  # This comes first, so that Services turn elsewhere.
+        with trio.move_on_after(FLUSH_SECONDS):  # first, so that Services route elsewhere
             await self._announce()
             await self._flush()
-        await self._remember()
+        await self._save_running_containers()
         for each in shutdown_classes((task.pod for task in self._tasks.values()), settings):
-            get_logger().info("the host shuts down: stopping pods", pods=len(each.uids), seconds=each.seconds)
+            get_logger().info("the host is shutting down: stopping pods", pods=len(each.uids), seconds=each.seconds)
             await self._stop(each)
         with trio.move_on_after(FLUSH_SECONDS):
             await self._flush()
 
     async def _flush(self) -> None:
         """Wait until a master has accepted every status."""
-        while not self._outbox.is_empty:  # noqa: ASYNC110 - a few looks in the life of a host
-            await trio.sleep(_LOOK_SECONDS)
+        while not self._outbox.is_empty:  # noqa: ASYNC110 - a short poll, only at shutdown
+            await trio.sleep(_POLL_SECONDS)
 
     async def _stop(self, group: ShutdownClass) -> None:
         tasks = [self._tasks[uid] for uid in group.uids if uid in self._tasks]
         for task in tasks:
-            task.halt(min(group.seconds, sync.pods_grace_seconds(task.pod)))
+            task.halt(min(group.seconds, sync.spec_grace_seconds(task.pod)))
         with trio.move_on_after(group.seconds + _KILL_SECONDS):
             while any(task.observed.running() for task in tasks):  # noqa: ASYNC110
-                await trio.sleep(_LOOK_SECONDS)
+                await trio.sleep(_POLL_SECONDS)
 
-    async def _remember(self) -> None:
-        """Save which containers run now: one that ends with 0 because it was told to stop has not done its work."""
+    async def _save_running_containers(self) -> None:
+        """Save the IDs of the running containers: one that exits with 0 on shutdown has not completed its work."""
         running = [state.id for task in self._tasks.values() for state in task.observed.running()]
         try:
             await self._host.save(FILE, msgspec.json.encode(sorted(running)))
         except VolumeFailed as error:
-            get_logger().error("it cannot be noted which containers are stopped", why=error.message)
+            get_logger().error("failed to record the containers interrupted by shutdown", why=error.message)
 
     def _settings(self) -> NodeSettings:
         return self._assignments().settings().spec.nodes

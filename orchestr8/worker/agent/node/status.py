@@ -1,7 +1,7 @@
 """Reports this node's status: capacity, conditions, versions and images.
 
-An idle node reports nothing new: transition times move only when a condition turns, and a status is sent only when it
-differs from the one before. Sources: Kubernetes, "Node Status", "Reserve Compute Resources".
+An idle node sends nothing: transition times change only when a condition flips, and the status is sent only when it
+differs from the previous one. Sources: Kubernetes, "Node Status", "Reserve Compute Resources".
 """
 
 from __future__ import annotations
@@ -47,15 +47,14 @@ from orchestr8.worker.runtime.image_store import Image
 
 STATUS_SECONDS = 10.0
 _RETRY_SECONDS = 1.0
-IMAGES_TOLD = 50  # Kubernetes has the same limit: the scheduler only needs the large ones
+MAX_REPORTED_IMAGES = 50  # the same limit as in Kubernetes; the scheduler needs only the largest
 
 
 class NodeStatusManager:
-    """Makes the Node object that this node registers, and reports its status from then on.
+    """Builds the Node object for registration and reports the node's status afterwards.
 
-    ``node_ips()``: the host's own addresses. ``pressures()``: the present pressure conditions. ``network()``: the
-    report of the node's network. ``newest(images)``: what registries have. ``woken``: set by whoever changes one of
-    these.
+    ``node_ips()`` returns the host's addresses, ``pressures()`` the current pressure conditions, ``network()`` the
+    network report, and ``newest(images)`` the digests in the registries. ``woken`` is set when any of them changes.
     """
 
     def __init__(
@@ -86,12 +85,11 @@ class NodeStatusManager:
         return node_object(self._context.settings, self._status, self._context.host.volumes.root)
 
     def resend(self) -> None:
-        """Report the status again, since a master may not know it, or somebody else has overwritten it."""
+        """Report the status again, because a master may not have it or another writer has overwritten it."""
         self._woken.set()
 
     def compare(self, copy: Node) -> None:
-        """Report the status again if the masters' copy of this node differs in Ready: the node's lease may have run out
-        while it was away."""
+        """Report the status again if Ready differs in the masters' copy, as after the node's lease has expired."""
         reported = {condition.type: condition.status for condition in copy.status.conditions}
         own = {condition.type: condition.status for condition in self._status.conditions}
         if reported.get("Ready") != own.get("Ready"):
@@ -99,22 +97,22 @@ class NodeStatusManager:
 
     async def run(self) -> None:
         while True:
-            with trio.move_on_after(STATUS_SECONDS) as quiet:
+            with trio.move_on_after(STATUS_SECONDS) as timeout:
                 await self._woken.wait()
             before = self._status
             await self.refresh()
-            if not quiet.cancelled_caught or self._status != before:
+            if not timeout.cancelled_caught or self._status != before:
                 self._context.outbox.node_status(codec.encode(self._status))
             await trio.sleep(_RETRY_SECONDS)
 
     async def announce_stop(self) -> None:
-        """Report at once that the host shuts down."""
+        """Report immediately that the host is shutting down."""
         self._stopping = True
         await self.refresh()
         self._context.outbox.node_status(codec.encode(self._status))
 
     async def list_images_periodically(self) -> None:
-        """Keep the images current, in a task of its own so that a busy runtime delays no other part of the status."""
+        """Refresh the image list. This is a separate task, so that a busy runtime does not delay the status."""
         while True:
             await self.list_images()
             await trio.sleep_until(next_tick(STATUS_SECONDS))
@@ -127,7 +125,7 @@ class NodeStatusManager:
             self._runtime_version = self._runtime_version or await runtime.version()
             self._images = await runtime.images.list()
         except (RuntimeUnavailable, RuntimeFailed) as error:
-            get_logger().warning("the runtime did not list its images", why=error.message)
+            get_logger().warning("failed to list images", why=error.message)
             return
         self._health.record_call_answered()
         if (self._runtime_version, self._images) != before:
@@ -158,9 +156,9 @@ class NodeStatusManager:
 
 
 def node_object(settings: AgentSettings, status: NodeStatus, volumes_path: str) -> Node:
-    """Return the Node for ``node.register``. ``volumes_path``: where this node keeps its volumes.
+    """Return the Node for ``node.register``. ``volumes_path`` is the node's volume directory.
 
-    Raises ConfigError for a taint that cannot be read.
+    Raises ConfigError for an invalid taint.
     """
     labels = {
         HOSTNAME_LABEL: settings.node_name,
@@ -170,7 +168,7 @@ def node_object(settings: AgentSettings, status: NodeStatus, volumes_path: str) 
     }
     return Node(
         metadata=ObjectMeta(name=settings.node_name, labels=labels, annotations={VOLUMES_PATH: volumes_path}),
-        spec=NodeSpec(taints=tuple(_taint(text) for text in settings.taints)),
+        spec=NodeSpec(taints=tuple(_parse_taint(text) for text in settings.taints)),
         status=status,
     )
 
@@ -195,9 +193,9 @@ def node_status(
 ) -> NodeStatus:
     """Return the status of this node.
 
-    ``pressures``: the pressure conditions that it has. ``runtime_problem``: why pods cannot be started now, if
-    they cannot. ``stopping``: the host is shutting down. ``before``: the status reported last. ``devices``:
-    the units that pods may ask for, by resource. ``network``: the report of the node's network.
+    ``pressures`` holds the active pressure conditions, and ``runtime_problem`` the reason why pods cannot start, if
+    any. ``stopping`` means that the host is shutting down. ``before`` is the last reported status. ``devices`` lists
+    the allocatable device units by resource.
     """
     offered = {resource: str(len(unit_ids)) for resource, unit_ids in devices.items()}
     return NodeStatus(
@@ -228,7 +226,7 @@ def node_status(
         ),
         images=tuple(
             ContainerImage(names=image.names, size_bytes=image.size_bytes)
-            for image in sorted(images, key=lambda image: (-image.size_bytes, image.names))[:IMAGES_TOLD]
+            for image in sorted(images, key=lambda image: (-image.size_bytes, image.names))[:MAX_REPORTED_IMAGES]
             if image.names
         ),
     )
@@ -249,7 +247,9 @@ def _conditions(
     runtime_reason = "PodmanAnswers" if runtime_problem is None else "PodmanSilent" if is_down else "PodmanSlow"
     ready = not is_down and not stopping
     reason = "KubeletReady" if ready else "NodeShutdown" if stopping else "KubeletNotReady"
-    message = "the host is shutting down" if stopping else runtime_message if is_down else "the node runs pods"
+    message = (
+        "the host is shutting down" if stopping else runtime_message if is_down else ("the node is ready to run pods")
+    )
     table = [
         (MEMORY, memory, "KubeletHasInsufficientMemory" if memory else "KubeletHasSufficientMemory", ""),
         (DISK, disk, "KubeletHasDiskPressure" if disk else "KubeletHasNoDiskPressure", ""),
@@ -272,9 +272,11 @@ def _conditions(
         )
 
 
-def _taint(text: str) -> Taint:
+def _parse_taint(text: str) -> Taint:
     head, colon, effect = text.rpartition(":")
     key, _, value = head.partition("=")
     if not colon or not key or effect not in ("NoSchedule", "PreferNoSchedule", "NoExecute"):
-        raise ConfigError(f"worker.taints has {text!r}: write key=value:NoSchedule (or PreferNoSchedule, NoExecute)")
+        raise ConfigError(
+            f"worker.taints: invalid taint {text!r}: write key=value:NoSchedule (or PreferNoSchedule, NoExecute)"
+        )
     return Taint(key=key, value=value or None, effect=effect)

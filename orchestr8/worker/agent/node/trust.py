@@ -1,10 +1,10 @@
-"""Follows a rotation of the cluster's CA on this node: its own certificate, the kubelet's API, and the pods' files.
+"""Applies a cluster CA rotation to this node's certificate, the kubelet API and the pods' files.
 
-    pki.trust               {ca_pem, signer, key_id}   -> what is not done yet, in words; "" confirms the step
-    pki.certificate         {}                         -> what the node's certificate says
-    kubelet.forget_clients  {}                         -> {}: a certificate was revoked
+    pki.trust               {ca_pem, signer, key_id}   -> a description of what is pending; "" confirms the step
+    pki.certificate         {}                         -> the details of the node's certificate
+    kubelet.forget_clients  {}                         -> {}; called after a certificate is revoked
 
-Each is a stream with one message, so that any master can relay it.
+Each is a stream with a single message, so that any master can relay it.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.volumes.tokens import ServiceAccountTokens
 
-_FILES_SECONDS = 8.0  # then the leader is told which pods are behind, and asks again
-_LOOK_SECONDS = 0.25
+_FILES_SECONDS = 8.0  # after this, report an outdated pod to the leader, which retries
+_POLL_SECONDS = 0.25
 
 
 class NodeIdentity(Protocol):
-    """Keeps the node's certificate (worker/identity.py)."""
+    """Manages the node's certificate (worker/identity.py)."""
 
     @property
     def certificate(self) -> PeerCertificate: ...
     async def follow(self, connection: RpcConnection, ca_pem: bytes, signer: str) -> None: ...
 
 
-class _Wanted(msgspec.Struct, frozen=True):
-    """Holds the CAs to trust, and the name and the key's id of the one that signs."""
+class _TrustParams(msgspec.Struct, frozen=True):
+    """The CAs to trust, and the name and key ID of the signing CA."""
 
     ca_pem: bytes
     signer: str
@@ -46,7 +46,7 @@ class _Wanted(msgspec.Struct, frozen=True):
 
 
 class NodeTrust:
-    """Serves the streams. ``identity`` None: the node's connections need no certificate."""
+    """Serves the rotation streams. ``identity`` is None if the node's connections need no certificate."""
 
     def __init__(
         self,
@@ -63,43 +63,50 @@ class NodeTrust:
         self._tokens = tokens
         self._tasks = tasks
         self._connection = connection
-        streams = {"pki.trust": self._trust, "pki.certificate": self._show, "kubelet.forget_clients": self._forget}
+        streams = {
+            "pki.trust": self._handle_trust,
+            "pki.certificate": self._handle_certificate,
+            "kubelet.forget_clients": self._handle_forget_clients,
+        }
         self.service = RpcService(streams=streams, roles=(MASTERS,))
 
-    async def _show(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
+    async def _handle_certificate(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
         await stream.send(msgspec.to_builtins(self._identity.certificate) if self._identity is not None else {})
 
-    async def _forget(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
+    async def _handle_forget_clients(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
         self._kubelet.forget_clients()
         await stream.send({})
 
-    async def _trust(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def _handle_trust(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         try:
-            problem = await self._follow(msgspec.convert(params, _Wanted))
+            problem = await self._apply_trust(msgspec.convert(params, _TrustParams))
         except Orchestr8Error as error:
             problem = error.message
         except OSError as error:
-            problem = f"its key folder cannot be written: {error.strerror or error}"
+            problem = f"cannot write to its key directory: {error.strerror or error}"
         await stream.send(problem)
 
-    async def _follow(self, wanted: _Wanted) -> str:
+    async def _apply_trust(self, wanted: _TrustParams) -> str:
         if (connection := self._connection()) is None:
             raise Unavailable("it has no session with a master")
         if self._identity is not None:
             await self._identity.follow(connection, wanted.ca_pem, wanted.signer)
             if self._identity.certificate.issuer != wanted.signer:
-                return "its master has not signed with the new CA yet"
+                return "its certificate has not been signed by the new CA yet"
         if not await self._kubelet.follow(wanted.ca_pem):
-            return "the kubelet's API has no new certificate yet"
+            return "its kubelet API does not have a new certificate yet"
         deadline, behind = trio.current_time() + _FILES_SECONDS, list(self._tasks.values())
-        while behind := [task for task in behind if await self._is_behind(task, wanted)]:
+        while behind := [task for task in behind if await self._is_outdated(task, wanted)]:
             if trio.current_time() >= deadline:
-                return f"pod {behind[0].pod.metadata.namespace}/{behind[0].pod.metadata.name} has old files: delete it"
-            await trio.sleep(_LOOK_SECONDS)
+                return (
+                    f"pod {behind[0].pod.metadata.namespace}/{behind[0].pod.metadata.name} has outdated "
+                    "credentials: delete it"
+                )
+            await trio.sleep(_POLL_SECONDS)
         return ""
 
-    async def _is_behind(self, task: PodTask, wanted: _Wanted) -> bool:
-        """Tell whether a pod's token or ca.crt is not as wanted yet, and have the token renewed."""
+    async def _is_outdated(self, task: PodTask, wanted: _TrustParams) -> bool:
+        """Return whether a pod's token or ca.crt is outdated, and trigger renewal of an outdated token."""
         pod = task.pod
         if pod.has_finished or pod.metadata.deletion_timestamp is not None:
             return False
@@ -111,7 +118,7 @@ class NodeTrust:
 
 
 def _ca_files(pod: Pod) -> Iterator[tuple[str, str]]:
-    """Yield volume and path of each ca.crt that lies beside a token."""
+    """Yield the volume and path of each ca.crt that is projected alongside a token."""
     for volume in pod.spec.volumes:
         for source in volume.projected.sources if volume.projected is not None else ():
             if source.config_map is not None and source.config_map.name == ROOT_CA:

@@ -1,6 +1,6 @@
-"""Reports what this node and its containers use, every few seconds; the masters store none of it.
+"""Reports node and container resource usage every few seconds. The masters do not persist it.
 
-Amounts of CPU are the difference of two samples; a container that came in between has used all it has since.
+CPU rates are the difference between two samples. A container that started between them counts from zero.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from orchestr8.worker.agent.node.usage_history import UsageHistory
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.runtime.base import ContainerStats, Runtime, RuntimeFailed, RuntimeUnavailable
 
-_FIRST_SECONDS = 2.0  # between the first two samples, so that there is soon something to report
-_STALE_FACTOR = 3  # a sample that is this many periods old is no base for a rate
+_FIRST_SECONDS = 2.0  # a short first interval, so that the first report comes early
+_STALE_FACTOR = 3  # a sample this many periods old is too stale to compute a rate from
 
 
 class UsageSample(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what is used at one moment. ``wall_seconds`` count since the epoch, ``containers`` are by id."""
+    """Resource usage at one point in time. ``wall_seconds`` is since the epoch; ``containers`` is keyed by ID."""
 
     wall_seconds: float
     monotonic_seconds: float
@@ -57,9 +57,9 @@ def _rate(before: int, after: int, window_seconds: float) -> int:
 
 
 class UsageReporter:
-    """Samples and reports usage. What cannot be sent at the moment is dropped, since there is soon something newer.
+    """Samples and reports usage. A report that cannot be sent is dropped, because a newer one follows soon.
 
-    ``latest`` is the last report, or None. ``api_uid`` turns a pod's uid on this node into the one that masters know.
+    ``latest`` is the last report, or None. ``api_uid`` maps a pod's local uid to its uid in the API.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class UsageReporter:
         self._clock = clock
 
     async def run(self) -> None:
-        """Report usage for ever."""
+        """Report usage until cancelled."""
         before: UsageSample | None = None
         pause_seconds = _FIRST_SECONDS
         while True:
@@ -103,7 +103,7 @@ class UsageReporter:
             containers = await self._runtime.stats.containers()
             measured = await self._host.measure("")
         except (RuntimeUnavailable, RuntimeFailed, OSError) as error:
-            get_logger().info("what is used is not known at the moment", why=str(error))
+            get_logger().info("failed to sample resource usage", why=str(error))
             return None
         return UsageSample(
             wall_seconds=self._clock.now().timestamp(),

@@ -1,9 +1,9 @@
-"""Remembers what this node and each of its pods used in the last 24 hours, and serves ``usage.history``.
+"""Keeps 24 hours of usage history for this node and each of its pods, and serves ``usage.history``.
 
-A ring has one slot a minute: the mean of the CPU and the peak of memory and disk among that minute's samples. A value
-takes two bytes, a float16 of cores or GiB, which is exact to one part in two thousand. So a pod takes less than 6 KB
-of memory and at most as much of the disk. The rings are saved every few minutes and when the agent stops; they are not
-replicated, and a pod's ring goes with the pod.
+Each ring buffer has one slot per minute, with that minute's mean CPU and peak memory and disk usage. A value is a
+float16 of cores or GiB, accurate to one part in two thousand, so a pod needs less than 6 KB of memory and no more than
+that on disk. The buffers are saved every few minutes and when the agent stops. They are not replicated, and a pod's
+history is deleted with the pod.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 FILE = "usage-history"
-NODE = ""  # in the place of a pod's uid
+NODE = ""  # the node's key, used in place of a pod uid
 _SLOTS = limits.USAGE_HISTORY_MINUTES
 _GIB = 1 << 30
 _FLOAT16_MAX = 65_504.0
@@ -40,8 +40,10 @@ Series = list[float | None]
 
 
 class Ring(msgspec.Struct, array_like=True, gc=False):
-    """Holds a day of rows: cores, then amounts in GiB. ``minute`` is that of the newest row, counted from the epoch;
-    ``samples`` is how many went into it."""
+    """A ring buffer with one day of rows: cores, followed by amounts in GiB.
+
+    ``minute`` is the newest row's minute since the epoch, and ``samples`` is the number of samples in that row.
+    """
 
     slots: bytearray
     minute: int = 0
@@ -58,7 +60,7 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
     def add(self, minute: int, cores: float, *amounts_bytes: int) -> None:
         row = struct.Struct(f"<{self.columns}e")
         if minute != self.minute:
-            # Minutes without a sample are unknown. After the clock was put back, so are those that lie ahead now.
+            # Mark skipped minutes as unknown. After a backward clock step, do the same for those now in the future.
             first, last = (self.minute + 1, minute) if minute > self.minute else (minute + 1, self.minute)
             for slot in (each % _SLOTS for each in range(max(first, last - _SLOTS + 1), last + 1)):
                 self.slots[slot * row.size : (slot + 1) * row.size] = _UNKNOWN * self.columns
@@ -71,7 +73,7 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
         self.samples += 1
 
     def read(self, first_minute: int, points: int, step_minutes: int) -> list[Series]:
-        """Return the cores and each amount in bytes, a point for every ``step_minutes``. None is unknown."""
+        """Return one series per column (cores, then bytes) with a point per ``step_minutes``. None means unknown."""
         columns = self.columns
         values = struct.unpack(f"<{columns * _SLOTS}e", self.slots)
         series: list[Series] = [[] for _ in range(columns)]
@@ -85,7 +87,7 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
 
 
 class HistoryParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``usage.history``. ``uids`` are those of pods; an empty one stands for the node."""
+    """Parameters of ``usage.history``. ``uids`` are pod uids; an empty one selects the node."""
 
     uids: tuple[str, ...]
     points: Annotated[int, msgspec.Meta(ge=1, le=_SLOTS)]
@@ -93,7 +95,7 @@ class HistoryParams(msgspec.Struct, frozen=True):
 
 
 class UsageHistory:
-    """Holds the rings, by the uids that pods have on this node."""
+    """The ring buffers, keyed by local pod uid."""
 
     def __init__(self, host: Host, clock: Clock, assignments: Callable[[], Assignments]) -> None:
         self._host = host
@@ -103,7 +105,7 @@ class UsageHistory:
         self.service = RpcService(streams={"usage.history": self._serve}, roles=(MASTERS,))
 
     def add(self, report: Mapping[str, Any], disk_bytes: int) -> None:
-        """Take one report of usage.py."""
+        """Add a report from usage.py."""
         minute, assigned = int(report["at"] // 60), self._assignments().pods()
         self._rings = {uid: ring for uid, ring in self._rings.items() if uid == NODE or uid in assigned}
         self._add(NODE, minute, report["cpu_nanocores"], (report["memory_bytes"], disk_bytes))
@@ -118,12 +120,12 @@ class UsageHistory:
         self._rings[uid].add(minute, nanocores / 1e9, *amounts_bytes)
 
     async def load(self) -> None:
-        """Read what was saved. A damaged file is an empty history."""
+        """Load the saved history. A corrupt file yields an empty history."""
         try:
             if data := await self._host.load(FILE):
                 self._rings = msgspec.msgpack.decode(zlib.decompress(data), type=dict[str, Ring])
         except (zlib.error, msgspec.DecodeError, CorruptState, OSError) as error:
-            get_logger().warning("the history of usage cannot be read and begins anew", why=str(error))
+            get_logger().warning("cannot read the usage history; starting with an empty one", why=str(error))
 
     async def save_periodically(self) -> None:
         try:
@@ -140,15 +142,15 @@ class UsageHistory:
         try:
             await self._host.save(FILE, zlib.compress(msgspec.msgpack.encode(self._rings), level=1))
         except VolumeFailed as error:
-            get_logger().info("the history of usage cannot be saved at the moment", why=error.message)
+            get_logger().info("failed to save the usage history", why=error.message)
 
     async def _serve(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        """Send a message for each of the uids that has a ring. Its last point has the current minute."""
-        asked = msgspec.convert(params, HistoryParams)
+        """Send one message for each requested uid that has history. The last point includes the current minute."""
+        request = msgspec.convert(params, HistoryParams)
         minute = int(self._clock.now().timestamp() // 60)
-        first = (minute // asked.step_minutes + 1 - asked.points) * asked.step_minutes
+        first = (minute // request.step_minutes + 1 - request.points) * request.step_minutes
         rings = {self._assignments().api_uid(uid): ring for uid, ring in self._rings.items()}
-        for uid in asked.uids:
+        for uid in request.uids:
             if uid in rings:
-                series = rings[uid].read(first, asked.points, asked.step_minutes)
+                series = rings[uid].read(first, request.points, request.step_minutes)
                 await stream.send({"uid": uid, "start": first * 60, "series": series})

@@ -1,7 +1,7 @@
-"""Gives addresses to this node's pods, and holds a pod's network back until its network policies are in force.
+"""Allocates pod IP addresses, and delays a pod's network setup until its network policies are in effect.
 
-A pod has one address of each family that the node has a range of; IPv4 first. The sandbox's label remembers them, and
-an address that was free is given again as late as possible.
+A pod gets one address per IP family for which the node has a pod CIDR, IPv4 first. The addresses are recorded in a
+sandbox label. A released address is reused as late as possible.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.network import families, ipam
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 
-WAIT_SECONDS = 5.0  # then the pod gets an event, and tries again
+WAIT_SECONDS = 5.0  # after this, the pod gets an event and retries
 
 
 class Addresses:
-    """Knows which pod has which addresses. ``on_change`` is called after each change of that."""
+    """Tracks the IP addresses of each pod. ``on_change`` is called after every change."""
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._pool: ipam.Pool | None = None
         self._cidrs: tuple[str, ...] = ()
-        self._closed = "no master has given it one"
+        self._closed = "no master has assigned one"
         self._by_pod: dict[str, tuple[str, ...]] = {}
         self._on_change = on_change
 
@@ -35,9 +35,9 @@ class Addresses:
         return self._cidrs
 
     def use(self, cidrs: tuple[str, ...]) -> None:
-        """Give addresses of these ranges from now on; the same ranges again change nothing. Raises ValueError.
+        """Allocate from these CIDRs from now on. Idempotent. Raises ValueError.
 
-        A range of a second family that comes later is for new pods: those that run keep what they have.
+        If a second IP family is added later, it applies only to new pods; running pods keep their addresses.
         """
         cidr = families.first(4, cidrs)
         if self._pool is None or cidr != self._pool.cidr:
@@ -45,7 +45,7 @@ class Addresses:
         self._cidrs, self._closed = cidrs, ""
 
     def close(self, why: str) -> None:
-        """Give no new pod an address until ``use`` is called again; pods that have one keep it."""
+        """Stop allocating addresses until ``use`` is called again. Existing pods keep theirs."""
         self._closed = why
 
     def by_pod(self) -> dict[str, tuple[str, ...]]:
@@ -53,17 +53,19 @@ class Addresses:
         return dict(self._by_pod)
 
     def adopt(self, pod_uid: str, ips: tuple[str, ...]) -> None:
-        """Note that a pod that was found running has these addresses."""
+        """Record the addresses of a pod that is already running."""
         self._by_pod[pod_uid] = ips
         self._on_change()
 
     def take(self, pod_uid: str) -> tuple[str, ...]:
-        """Return the pod's addresses, the same at each call. Raises Unavailable (no range yet) or LimitExceeded (all
-        used)."""
+        """Return the pod's addresses, allocating them on the first call.
+
+        Raises Unavailable if the node has no pod CIDR yet, and LimitExceeded if the CIDR is exhausted.
+        """
         if pod_uid in self._by_pod:
             return self._by_pod[pod_uid]
         if self._pool is None or self._closed:
-            raise Unavailable(f"this node has no address range yet: {self._closed}")
+            raise Unavailable(f"this node has no pod CIDR yet: {self._closed}")
         ip, self._pool = ipam.allocate(self._pool, self._in_use())
         self._by_pod[pod_uid] = ipam.pod_addresses(ip, self._cidrs)
         self._on_change()
@@ -80,7 +82,7 @@ class Addresses:
 
 
 def from_label(text: str) -> tuple[str, ...]:
-    """Read the addresses in a sandbox's label: ``10.70.1.5`` or ``10.70.1.5,fd00:70:0:1::5``."""
+    """Parse the addresses in a sandbox label: ``10.70.1.5`` or ``10.70.1.5,fd00:70:0:1::5``."""
     return tuple(part for part in text.split(",") if part)
 
 
@@ -89,31 +91,30 @@ def to_label(ips: tuple[str, ...]) -> str:
 
 
 class PolicyGate:
-    """Lets no pod have its network before the policies that select it are in force."""
+    """Blocks a pod's network setup until the policies that select it are in effect."""
 
     def __init__(self) -> None:
         self._in_force: dict[str, PodPolicy] = {}
-        self._why = "the node has not set its rules yet"
+        self._why = "the node has not applied its rules yet"
         self._changed = trio.Event()
 
     def put(self, policies: PodPolicies) -> None:
-        """Note that these policies are in force now."""
+        """Record that these policies are now in effect."""
         self._in_force = {pod.pod_uid: pod for pod in policies.pods}
         self._notify()
 
     def fail(self, why: str) -> None:
-        """Note why the policies cannot be put in force."""
+        """Record why the policies could not be applied."""
         self._why = why
         self._notify()
 
     async def wait(self, pod_uid: str, policy_of_pod: Callable[[], PodPolicy | None]) -> None:
-        """Wait until the policy that the pod is to have is in force (None: it needs none). Raises NetworkFailed when
-        that takes too long."""
+        """Wait until the pod's desired policy is in effect, or until it needs none. Raises NetworkFailed on timeout."""
         with trio.move_on_after(WAIT_SECONDS):
             while (policy := policy_of_pod()) is not None and self._in_force.get(pod_uid) != policy:
                 await self._changed.wait()
             return
-        raise NetworkFailed(f"the pod's network policies are not in force: {self._why}")
+        raise NetworkFailed(f"the pod's network policies are not in effect: {self._why}")
 
     def _notify(self) -> None:
         self._changed.set()
@@ -121,13 +122,12 @@ class PolicyGate:
 
 
 async def adopt_links(network: PodNetwork, addresses: Addresses, assignments: Assignments) -> None:
-    """Take over the addresses of running pods before the runtime lists them, so that rules for their ports on the host
-    stay."""
+    """Adopt the addresses of running pods before the runtime lists them, so that their hostPort rules are kept."""
     pods = assignments.pods()
     try:
         attached = await network.attached()
     except NetworkFailed as error:
-        get_logger().warning("the links of pods cannot be listed", why=error.message)
+        get_logger().warning("failed to list pod network interfaces", why=error.message)
         return
     for uid, ips in attached.items():
         if ips and uid in pods:

@@ -1,11 +1,11 @@
-"""Decides whether this node has what a pod asks for: a new pod to be admitted, or a running one to be resized. Pure.
+"""Decides whether this node can admit a new pod or resize a running one. Pure.
 
-A new pod is admitted as the kubelet does it, in its order and words. The scheduler sends none that does not fit, but a
-pod may name its node itself ("Assigning Pods to Nodes", nodeName).
+Admission uses the kubelet's checks, order and messages. The scheduler never assigns a pod that does not fit, but a pod
+can bypass it with nodeName ("Assigning Pods to Nodes").
 
-For a running pod the node first *allocates* what it asks for, and only then changes its containers. A pod that asks for
-more than the node has left waits (Deferred) or can never have it here (Infeasible); until then it keeps what it has.
-Source: Kubernetes, "Resize CPU and Memory Resources assigned to Containers".
+To resize a pod, the node first *allocates* the new resources and only then updates the containers. A resize is Deferred
+if it exceeds the free resources, and Infeasible if it exceeds the node's capacity; either way the pod keeps its current
+resources. Source: Kubernetes, "Resize CPU and Memory Resources assigned to Containers".
 """
 
 from __future__ import annotations
@@ -25,19 +25,21 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 
 RESIZABLE = ("cpu", "memory")
 
-WHOLE = ""  # stands for the container where the pod as a whole is meant
+POD_LEVEL = ""  # the key for pod-level resources, used in place of a container name
 
-AllocatedResources = Mapping[
-    str, ResourceRequirements
-]  # container -> what is allocated to it; WHOLE only if the pod has resources of its own
-ResourceAmounts = Mapping[str, int]  # cpu in thousandths, memory in bytes
-_UNITS_NANOS = {"cpu": 10**6}  # shown in thousandths, everything else in whole units
+# Allocated resources by container name. POD_LEVEL is present only if the pod has pod-level resources.
+AllocatedResources = Mapping[str, ResourceRequirements]
+ResourceAmounts = Mapping[str, int]  # CPU in millicores, memory in bytes
+_UNITS_NANOS = {"cpu": 10**6}  # CPU is shown in millicores, everything else in whole units
 _WHOLE_NANOS = 10**9
 
 
 class ResizeDecision(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the decision on a resize. ``allocated`` is what the pod's containers have from now on. ``reason`` is
-    Deferred or Infeasible, or empty when they have all that was asked for."""
+    """The decision on a resize.
+
+    ``allocated`` is the pod's allocation from now on. ``reason`` is Deferred, Infeasible, or "" if the resize was
+    granted.
+    """
 
     allocated: AllocatedResources
     reason: str = ""
@@ -45,30 +47,29 @@ class ResizeDecision(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def initial_allocation(pod: Pod) -> AllocatedResources:
-    """Return the resources of a pod that this agent has not seen before: what its status shows, or else what it asks
-    for."""
+    """Return the allocation of a pod that is new to this agent: from its status if present, else from its spec."""
     statuses = {status.name: status for status in (*pod.status.init_container_statuses, *pod.status.container_statuses)}
-    told_of: dict[str, ContainerStatus | PodStatus] = {**statuses, WHOLE: pod.status}
+    reported: dict[str, ContainerStatus | PodStatus] = {**statuses, POD_LEVEL: pod.status}
     return {
-        name: _reported_or_requested(requested, told_of.get(name))
+        name: _reported_or_requested(requested, reported.get(name))
         for name, requested in requested_resources(pod).items()
     }
 
 
 def requested_resources(pod: Pod) -> AllocatedResources:
-    whole = {} if pod.spec.resources is None else {WHOLE: pod.spec.resources}
+    pod_level = {} if pod.spec.resources is None else {POD_LEVEL: pod.spec.resources}
     return {
         container.name: container.resources or ResourceRequirements() for container in pod.spec.init_and_main_containers
-    } | whole
+    } | pod_level
 
 
 def with_allocation(pod: Pod, sizes: AllocatedResources) -> Pod:
-    """Return the pod with the resources that are allocated to it on this node, whatever it asks for by now."""
+    """Return the pod with its desired resources replaced by the allocated ones."""
     spec = msgspec.structs.replace(
         pod.spec,
         containers=tuple(_with_resources(container, sizes) for container in pod.spec.containers),
         init_containers=tuple(_with_resources(container, sizes) for container in pod.spec.init_containers),
-        resources=sizes.get(WHOLE, pod.spec.resources),
+        resources=sizes.get(POD_LEVEL, pod.spec.resources),
     )
     return msgspec.structs.replace(pod, spec=spec)
 
@@ -76,8 +77,7 @@ def with_allocation(pod: Pod, sizes: AllocatedResources) -> Pod:
 def decide_resize(
     pod: Pod, sizes: AllocatedResources, others: Iterable[ResourceAmounts], allocatable: Mapping[str, str]
 ) -> ResizeDecision:
-    """Decide whether the node has what the pod asks for by now. ``others``: what is allocated to each of the node's
-    other pods."""
+    """Decide whether the pod's desired resources fit. ``others`` holds the allocations of the node's other pods."""
     requested = requested_resources(pod)
     before, after, taken = requests(pod, sizes), requests(pod, requested), list(others)
     for resource in RESIZABLE:
@@ -85,7 +85,7 @@ def decide_resize(
             continue
         capacity = _amount(resource, allocatable.get(resource, "0"))
         used = sum(each[resource] for each in taken)
-        text = _amounts(resource, after[resource], used, capacity)
+        text = _format_amounts(resource, after[resource], used, capacity)
         if after[resource] > capacity:
             return ResizeDecision(
                 allocated=sizes, reason="Infeasible", message=f"Node didn't have enough capacity: {text}"
@@ -98,32 +98,35 @@ def decide_resize(
 
 
 def requests(pod: Pod, sizes: AllocatedResources) -> dict[str, int]:
-    """Return what the pod as a whole asks for, or else the containers that run beside each other."""
-    together = [each for each in pod.spec.init_containers if each.is_sidecar] + list(pod.spec.containers)
+    """Return the pod-level requests where set, and otherwise the sum over the long-running containers."""
+    long_running = [each for each in pod.spec.init_containers if each.is_sidecar] + list(pod.spec.containers)
     amounts = {
-        resource: sum(_amount(resource, sizes[each.name].requests.get(resource, "0")) for each in together)
+        resource: sum(_amount(resource, sizes[each.name].requests.get(resource, "0")) for each in long_running)
         for resource in RESIZABLE
     }
-    whole = sizes[WHOLE].requests if WHOLE in sizes else {}
-    return amounts | {resource: _amount(resource, whole[resource]) for resource in RESIZABLE if resource in whole}
+    pod_level = sizes[POD_LEVEL].requests if POD_LEVEL in sizes else {}
+    return amounts | {
+        resource: _amount(resource, pod_level[resource]) for resource in RESIZABLE if resource in pod_level
+    }
 
 
 def needs_restart(pod: Pod, container: Container, applied: ResourceRequirements, bounds: ResourceRequirements) -> bool:
-    """Return whether one of the changed resources says that the container must be started again for it. Where it has no
-    limit of its own, the pod's counts."""
+    """Return whether the resize policy of a changed resource requires a container restart.
+
+    A container without its own limit inherits the pod's.
+    """
     before = _with_limits_of(bounds, applied)
     after = _with_limits_of(pod.spec.resources or ResourceRequirements(), container.resources or ResourceRequirements())
     policies = {policy.resource_name: policy.restart_policy for policy in container.resize_policy}
     return any(policies.get(name) == "RestartContainer" and _differs(name, before, after) for name in RESIZABLE)
 
 
-def _with_limits_of(whole: ResourceRequirements, own: ResourceRequirements) -> ResourceRequirements:
-    return msgspec.structs.replace(own, limits=whole.limits | own.limits)
+def _with_limits_of(pod_level: ResourceRequirements, own: ResourceRequirements) -> ResourceRequirements:
+    return msgspec.structs.replace(own, limits=pod_level.limits | own.limits)
 
 
 def is_outdated(pod: Pod, container: Container, applied: ResourceRequirements, bounds: ResourceRequirements) -> bool:
-    """Return whether a container has yet to get what is allocated to it or its pod. ``applied``, ``bounds``: see
-    ObservedPod."""
+    """Return whether a container's or its pod's allocation has yet to be applied. For the arguments see ObservedPod."""
     return differs(container.resources, applied) or differs(pod.spec.resources, bounds)
 
 
@@ -131,7 +134,7 @@ def differs(resources: ResourceRequirements | None, applied: ResourceRequirement
     return any(_differs(name, resources or ResourceRequirements(), applied) for name in RESIZABLE)
 
 
-def _amounts(resource: str, requested: int, used: int, capacity: int) -> str:
+def _format_amounts(resource: str, requested: int, used: int, capacity: int) -> str:
     return f"{resource}, requested: {requested}, used: {used}, capacity: {capacity}"
 
 
@@ -169,19 +172,19 @@ class _Labelled(msgspec.Struct, frozen=True):
 
 
 def refusal(pod: Pod, others: Sequence[Pod], offered: Mapping[str, str], node: Node | None) -> tuple[str, str]:
-    """Return why this node cannot take the pod, as reason and message; both empty: it can.
+    """Return the reason and message for rejecting the pod, or two empty strings to admit it.
 
-    ``offered``: what pods may have here, devices too. ``node``: this one as the masters know it; it has no labels if
-    they are older than this rule.
+    ``offered`` holds the allocatable resources, including devices. ``node`` is the masters' copy of this node; older
+    masters send it without labels.
     """
     if pod.spec.os is not None and pod.spec.os.name != "linux":
         return "PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS"
     for sysctl in pod.spec.security_context.sysctls if pod.spec.security_context is not None else ():
         if not is_safe_sysctl(sysctl.name):
             return "SysctlForbidden", f'forbidden sysctl: "{sysctl.name}" not allowlisted'
-    if lack := _lacking(pod, others, offered):
-        return lack
-    if node is not None and HOSTNAME_LABEL in node.metadata.labels and not _selects(pod, node):
+    if shortage := _insufficient_resource(pod, others, offered):
+        return shortage
+    if node is not None and HOSTNAME_LABEL in node.metadata.labels and not _matches_node(pod, node):
         return _predicate_failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
     used = [port for other in others for port in host_ports(other)]
     if any(is_taken(port, used) for port in host_ports(pod)):
@@ -189,9 +192,8 @@ def refusal(pod: Pod, others: Sequence[Pod], offered: Mapping[str, str], node: N
     return "", ""
 
 
-def _lacking(pod: Pod, others: Sequence[Pod], offered: Mapping[str, str]) -> tuple[str, str] | None:
-    """Return which resource the node has too little of. Resources that no node of ours offers are left to whoever
-    provides them."""
+def _insufficient_resource(pod: Pod, others: Sequence[Pod], offered: Mapping[str, str]) -> tuple[str, str] | None:
+    """Return the reason and message if a resource is insufficient. Resources that this node lacks are ignored."""
     requested = {"pods": _WHOLE_NANOS, **resources.requests(pod.spec)}
     taken = {"pods": len(others) * _WHOLE_NANOS}
     for other in others:
@@ -207,7 +209,7 @@ def _lacking(pod: Pod, others: Sequence[Pod], offered: Mapping[str, str]) -> tup
     return None
 
 
-def _selects(pod: Pod, node: Node) -> bool:
+def _matches_node(pod: Pod, node: Node) -> bool:
     labels, spec = node.metadata.labels, pod.spec
     affinity = spec.affinity.node_affinity if spec.affinity is not None else None
     required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None

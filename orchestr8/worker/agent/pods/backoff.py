@@ -1,7 +1,8 @@
-"""Decides how long a container's restart is backed off, and when a failed step is tried again. Pure.
+"""Computes the backoff for container restarts and for retries of failed steps. Pure.
 
-The back-off doubles from 10 s to 5 min, and begins anew after a container that ran long. As in Kubernetes, but the
-first restart is immediate. Source: Kubernetes, "Pod Lifecycle" (how Pods handle problems with containers).
+The backoff doubles from 10 s to 5 min and resets after a container has run for a long time. This matches Kubernetes,
+except that the first restart is immediate. Source: Kubernetes, "Pod Lifecycle" (how Pods handle problems with
+containers).
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ from orchestr8.errors import says_disk_is_full
 from orchestr8.worker.agent.pods.observed import ObservedPod, PodProblem
 from orchestr8.worker.runtime.base import RuntimeContainer
 
-ERROR_SHOWN_SECONDS = 2.0  # ErrImagePull is shown so long, then ImagePullBackOff until the next try
+ERROR_SHOWN_SECONDS = 2.0  # how long ErrImagePull is shown before it becomes ImagePullBackOff
 
 
 def backoff_after(observed: ObservedPod, state: RuntimeContainer) -> float:
-    """Return how long the restart after next waits, when ``state`` is restarted now: 10 s, 20 s ... 5 min."""
+    """Return the backoff for the following restart if ``state`` is restarted now: 10 s, 20 s ... 5 min."""
     before = observed.backoff_seconds.get(state.name, 0.0)
     if before == 0.0 or _ran_long(state):
         return limits.RESTART_BACKOFF_SECONDS_FIRST
@@ -23,13 +24,13 @@ def backoff_after(observed: ObservedPod, state: RuntimeContainer) -> float:
 
 
 def restart_at(observed: ObservedPod, state: RuntimeContainer) -> float:
-    """Return when an ended container may start again, in monotonic seconds."""
+    """Return when an exited container may restart, in monotonic seconds."""
     ended_at = observed.exits.get(state.id, 0.0)
     return ended_at if _ran_long(state) else ended_at + observed.backoff_seconds.get(state.name, 0.0)
 
 
 def retry(problem: PodProblem | None, reason: str, message: str, now: float) -> PodProblem:
-    """Return the problem with the time of the next try: the same trouble again waits twice as long."""
+    """Return the problem with the time of its next retry. Each consecutive failure doubles the delay."""
     tries = problem.tries + 1 if problem is not None else 1
     longest = limits.FULL_DISK_RETRY_SECONDS if says_disk_is_full(message) else limits.RESTART_BACKOFF_SECONDS_MAX
     seconds = min(limits.RESTART_BACKOFF_SECONDS_FIRST * 2 ** (tries - 1), longest)

@@ -1,6 +1,6 @@
-"""Reads from the assignments which devices a container has by the ResourceClaims of its pod.
+"""Resolves the devices that a container gets through its pod's ResourceClaims.
 
-Source: Kubernetes, "Dynamic Resource Allocation", where the kubelet asks a driver.
+Source: Kubernetes, "Dynamic Resource Allocation". The kubelet calls a driver for this; we read the assignments.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from orchestr8.worker.agent.pods.devices import ClaimedDevice
 
 
 def claimed_devices(pod: Pod, container: Container, assignments: Assignments, node_name: str) -> list[ClaimedDevice]:
-    """Return the devices of the claims and requests that the container names.
+    """Return the devices of the claims and requests that the container refers to.
 
-    Raises ConfigMissing unless every claim of the pod is reserved for it, with devices of this node only.
+    Raises ConfigMissing unless all of the pod's claims are reserved for it and contain only this node's devices.
     """
     if not pod.spec.resource_claims:
         return []
-    # The masters name the claims in the status, for which a running pod's task has put its own.
+    # Use the assigned pod: masters put the claim names in the status, which a running pod's task overwrites.
     assigned = assignments.pods().get(pod.metadata.uid, pod)
     uses = container.resources.claims if container.resources is not None else ()
     devices: list[ClaimedDevice] = []
@@ -35,8 +35,8 @@ def claimed_devices(pod: Pod, container: Container, assignments: Assignments, no
         for result in _results(claim):
             if (result.driver, result.pool) != (DRIVER, node_name):
                 raise ConfigMissing(
-                    f'resourceclaim "{name}" has device {result.driver}/{result.pool}/{result.device}: this node calls'
-                    f" no driver's plugin and has only the devices of {DRIVER}/{node_name}"
+                    f'resourceclaim "{name}" has device {result.driver}/{result.pool}/{result.device}, but this node '
+                    f"does not call driver plugins and supports only the devices of {DRIVER}/{node_name}"
                 )
             if not requests.isdisjoint((None, result.request.partition("/")[0])):
                 devices.append(ClaimedDevice(result.device, claim.metadata.uid, bool(result.admin_access)))
@@ -44,7 +44,7 @@ def claimed_devices(pod: Pod, container: Container, assignments: Assignments, no
 
 
 def allocated_device_names(assignments: Assignments, node_name: str) -> Iterator[str]:
-    """Yield the devices of this node that belong to claims, whether or not a container has them yet."""
+    """Yield this node's devices that are allocated to claims, whether or not a container uses them yet."""
     for claim in assignments.resource_claims():
         for result in _results(claim):
             if (result.driver, result.pool) == (DRIVER, node_name) and not result.admin_access:

@@ -1,9 +1,9 @@
-"""Decides which containers of a pod run now, which are stopped next, and when the pod has ended. Pure.
+"""Decides which containers of a pod should run, which to stop next, and when the pod has finished. Pure.
 
-Init containers run one after the other. A sidecar (an init container with restartPolicy Always) lets the next one go
-when it has *started*, and lives until the pod's own containers have ended; then sidecars are stopped one by one, the
-last first. A sandbox that had to be started again (reboot) runs the init containers again.
-Source: Kubernetes, "Init Containers", "Sidecar Containers", "Pod Lifecycle".
+Init containers run sequentially. A sidecar (an init container with restartPolicy Always) unblocks the next one once it
+has *started*, and runs until the main containers have exited. Sidecars are then stopped one at a time in reverse order.
+If the sandbox is restarted, as after a reboot, the init containers run again. Source: Kubernetes, "Init Containers",
+"Sidecar Containers", "Pod Lifecycle".
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer
 
 
 def find_container(pod: Pod, name: str) -> Container | None:
-    """Return the container with this name, of whatever sort."""
+    """Return the main, init or ephemeral container with this name."""
     return next((container for container in pod.spec.all_containers if container.name == name), None)
 
 
 def step_container(pod: Pod, name: str) -> Container:
-    """Return the container of a step, whose name was taken from the pod."""
+    """Return the container that a step refers to, which must exist in the pod."""
     container = find_container(pod, name)
     assert container is not None
     return container
@@ -31,26 +31,25 @@ def is_initialized(pod: Pod, observed: ObservedPod) -> bool:
     """Return whether the main containers may start. Once one of them exists, init containers no longer matter."""
     if any(observed.current(container.name) for container in pod.spec.containers):
         return True
-    return all(_passed(container, observed) for container in pod.spec.init_containers)
+    return all(_unblocks_next(container, observed) for container in pod.spec.init_containers)
 
 
 def incomplete_init_containers(pod: Pod, observed: ObservedPod) -> list[str]:
     """Return the names of the init containers that the main containers still wait for."""
     if is_initialized(pod, observed):
         return []
-    return [container.name for container in pod.spec.init_containers if not _passed(container, observed)]
+    return [container.name for container in pod.spec.init_containers if not _unblocks_next(container, observed)]
 
 
 def current_init_container(pod: Pod, observed: ObservedPod) -> Container | None:
-    """Return the init container whose turn it is; None when all have finished."""
+    """Return the init container that should run now, or None if all have finished."""
     if is_initialized(pod, observed):
         return None
-    return next(container for container in pod.spec.init_containers if not _passed(container, observed))
+    return next(container for container in pod.spec.init_containers if not _unblocks_next(container, observed))
 
 
 def containers_to_run(pod: Pod, observed: ObservedPod) -> tuple[Container, ...]:
-    """Return the containers that shall run now: sidecars that had their turn, and the next init container or all
-    others."""
+    """Return the containers that should run now: earlier sidecars plus the next init container, or all main ones."""
     init = current_init_container(pod, observed)
     if init is None:
         return pod.spec.lasting_containers
@@ -59,7 +58,7 @@ def containers_to_run(pod: Pod, observed: ObservedPod) -> tuple[Container, ...]:
 
 
 def will_restart(pod: Pod, container: Container, state: RuntimeContainer, observed: ObservedPod) -> bool:
-    """Return whether an ended container is started again: by its own or the pod's restart policy, or for a resize."""
+    """Return whether an exited container will restart, because of a restart policy or a resize."""
     if state.id in observed.stopped_to_start:
         return True
     if isinstance(container, EphemeralContainer):
@@ -74,11 +73,11 @@ def will_restart(pod: Pod, container: Container, state: RuntimeContainer, observ
 
 
 def outcome(pod: Pod, observed: ObservedPod) -> str | None:
-    """Return ``Succeeded`` or ``Failed`` once it is clear how the pod ends; sidecars may still be running."""
+    """Return ``Succeeded`` or ``Failed`` once the pod's outcome is certain. Sidecars may still be running."""
     if pod.has_finished:
         return pod.status.phase
     if observed.halting is not None:
-        return None  # it continues after the boot
+        return None  # the pod resumes after the boot
     if observed.ending is not None:
         return "Failed"
     for init in pod.spec.init_containers if not is_initialized(pod, observed) else ():
@@ -88,52 +87,51 @@ def outcome(pod: Pod, observed: ObservedPod) -> str | None:
                 return "Failed"
             break
     states = [(container, observed.latest(container.name)) for container in pod.spec.containers]
-    ended = [(container, state) for container, state in states if state is not None and _ended(state)]
-    if len(ended) < len(states) or any(will_restart(pod, container, state, observed) for container, state in ended):
+    exited = [(container, state) for container, state in states if state is not None and _has_exited(state)]
+    if len(exited) < len(states) or any(will_restart(pod, container, state, observed) for container, state in exited):
         return None
-    return "Failed" if any(state.exit_code for _, state in ended) else "Succeeded"
+    return "Failed" if any(state.exit_code for _, state in exited) else "Succeeded"
 
 
 def terminal_phase(pod: Pod, observed: ObservedPod) -> str | None:
-    """Return the outcome once nothing of the pod runs any more, nor ever will."""
+    """Return the outcome once no container is running or will run again."""
     if pod.has_finished:
         return pod.status.phase
     return outcome(pod, observed) if not observed.running() else None
 
 
 def ended_at(pod: Pod, observed: ObservedPod) -> float:
-    """Return when the last container that decides the outcome was seen to have ended, in monotonic seconds."""
+    """Return when the most recent container exit was observed, in monotonic seconds."""
     names = [container.name for container in pod.spec.init_and_main_containers]
     states = [observed.latest(name) for name in names]
     return max((observed.exits.get(state.id, 0.0) for state in states if state is not None), default=0.0)
 
 
 def finished_init_containers(pod: Pod, observed: ObservedPod) -> list[str]:
-    """Return the names of init containers, without sidecars, that have finished: the others may have what they held."""
+    """Return the names of the finished non-sidecar init containers, whose devices other containers may reuse."""
     return [
         container.name
         for container in pod.spec.init_containers
-        if not container.is_sidecar and _passed(container, observed)
+        if not container.is_sidecar and _unblocks_next(container, observed)
     ]
 
 
 def next_to_stop(pod: Pod, observed: ObservedPod) -> list[RuntimeContainer]:
-    """Return the containers to stop now: everything but sidecars at once, then one sidecar after the other, the last
-    first."""
+    """Return the containers to stop now: all non-sidecars together, then the sidecars one by one in reverse."""
     running, names = observed.running(), [container.name for container in pod.spec.sidecars]
     others = [state for state in running if state.name not in names]
     return others or sorted(running, key=lambda state: -names.index(state.name))[:1]
 
 
-def _passed(init: Container, observed: ObservedPod) -> bool:
-    """Return whether the container behind this init container may start."""
+def _unblocks_next(init: Container, observed: ObservedPod) -> bool:
+    """Return whether the container after this init container may start."""
     state = observed.current(init.name)
     if state is None:
         return False
     if init.is_sidecar:
         return state.phase is ContainerPhase.RUNNING and observed.probe_state(state).started
-    return _ended(state) and state.exit_code == 0
+    return _has_exited(state) and state.exit_code == 0
 
 
-def _ended(state: RuntimeContainer) -> bool:
+def _has_exited(state: RuntimeContainer) -> bool:
     return state.phase is ContainerPhase.EXITED

@@ -1,8 +1,8 @@
-"""Executes the steps that concern one container that exists: start, stop, resize, and its termination message.
+"""Executes the steps for an existing container: start, stop, resize, and reading its termination message.
 
-The message is the file that the container was given for it, or the last lines of its log. Source: Kubernetes,
-"Determine the Reason for Pod Failure": 4,096 bytes of the file; 80 lines or 2,048 bytes of the log, and only of a
-container that failed and wrote no file.
+The termination message is the first 4,096 bytes of the container's message file. If a failed container wrote no file,
+it can instead be the last 80 lines or 2,048 bytes of its log. Source: Kubernetes, "Determine the Reason for Pod
+Failure".
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from orchestr8.clock import Clock
 from orchestr8.worker.agent.host.base import Host, ProbeFailed
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, decision, sync
-from orchestr8.worker.agent.pods.container_spec import limits_of, pod_limits
+from orchestr8.worker.agent.pods.container_spec import container_limits, pod_limits
 from orchestr8.worker.agent.pods.observed import EXIT_CODE_START_ERROR, ObservedChange, ObservedPod
 from orchestr8.worker.agent.pods.probes import run_handler
 from orchestr8.worker.runtime.base import (
@@ -29,60 +29,59 @@ from orchestr8.worker.runtime.base import (
     RuntimeUnavailable,
 )
 
-_GRACE_AFTER_HOOK_SECONDS = 2.0  # as in Kubernetes, after a preStop hook that used up the whole grace period
+_GRACE_AFTER_HOOK_SECONDS = 2.0  # as in Kubernetes, granted if a preStop hook used up the grace period
 DEFAULT_PATH = "/dev/termination-log"
 _FILE_BYTES = 4096
 _LOG_BYTES = 2048
 _LOG_LINES = 80
-_FILES_KEPT = 3  # used in turn by the attempts that are kept and the next one
+_FILES_KEPT = 3  # files are reused round-robin by the retained attempts and the next one
 
 
 class ContainerSteps:
-    """Executes the steps that concern one container that exists: its start and stop with their hooks, its resize, its
-    last words."""
+    """Executes the steps for an existing container, including its lifecycle hooks."""
 
-    def __init__(self, host: Host, runtime: Runtime, clock: Clock, tell: RecordPodEvent) -> None:
+    def __init__(self, host: Host, runtime: Runtime, clock: Clock, record_event: RecordPodEvent) -> None:
         self._host = host
         self._runtime = runtime
         self._clock = clock
-        self._event = tell
+        self._record_event = record_event
 
     async def inspect(self, pod: Pod, container_id: str) -> ObservedChange:
-        """Look at a container after a hint that something happened to it."""
+        """Inspect a container after a runtime event."""
         try:
             state = await self._runtime.inspect_container(container_id)
         except ContainerNotFound:
             return lambda now: now.without_container(container_id)
         except (RuntimeUnavailable, RuntimeFailed):
-            return lambda now: now  # the periodic listing will show it
-        if not state.name:  # the sandbox's own process is no container of the pod
+            return lambda now: now  # the periodic listing will pick up the change
+        if not state.name:  # the sandbox's infra container is not one of the pod's containers
             return lambda now: now
         return await self._observe(pod, state)
 
     async def read_message(self, pod: Pod, step: decision.ReadMessage, observed: ObservedPod) -> ObservedChange:
-        """Read the message of a container that ended while nobody looked."""
+        """Read the termination message of a container whose exit was not observed directly."""
         state = next(attempt for attempt in observed.containers[step.container] if attempt.id == step.container_id)
         return await self._observe(pod, state)
 
     async def start(self, pod: Pod, step: decision.StartContainer, observed: ObservedPod) -> ObservedChange:
         container = container_order.step_container(pod, step.container)
         try:
-            await self._limit_pod(pod)  # before each start, since a reboot removes the group
-        except RuntimeFailed as error:  # the pod's limits still bound each container
-            self._event(pod, "Warning", "FailedCreatePodContainer", f"Error: {error.message}", container.name)
+            await self._limit_pod(pod)  # before every start, because a reboot removes the cgroup
+        except RuntimeFailed as error:  # the pod-level limits still apply to each container
+            self._record_event(pod, "Warning", "FailedCreatePodContainer", f"Error: {error.message}", container.name)
         try:
             state = await self._runtime.start_container(step.container_id)
         except RuntimeFailed as error:
-            self._event(pod, "Warning", "Failed", f"Error: {error.message}", container.name)
+            self._record_event(pod, "Warning", "Failed", f"Error: {error.message}", container.name)
             return self._start_failed(container.name, step.container_id, error.message)
-        self._event(pod, "Normal", "Started", f"Started container {container.name}", container.name)
+        self._record_event(pod, "Normal", "Started", f"Started container {container.name}", container.name)
         hook = container.lifecycle.post_start if container.lifecycle is not None else None
         if hook is not None and state.phase is ContainerPhase.RUNNING:
             try:
-                await self._hook(hook, container, step.container_id, observed)
+                await self._run_hook(hook, container, step.container_id, observed)
             except ProbeFailed as error:
                 message = f"PostStartHook failed: {error.message}"
-                self._event(pod, "Warning", "FailedPostStartHook", message, container.name)
+                self._record_event(pod, "Warning", "FailedPostStartHook", message, container.name)
                 await self._runtime.stop_container(step.container_id, sync.grace_seconds(pod))
             state = await self._runtime.inspect_container(step.container_id)
         return await self._observe(pod, state)
@@ -91,9 +90,9 @@ class ContainerSteps:
         container, seconds = container_order.step_container(pod, step.container), self._clock.monotonic_seconds()
         try:
             await self._limit_pod(pod)
-            await self._runtime.update_container(step.container_id, limits_of(pod, container))
+            await self._runtime.update_container(step.container_id, container_limits(pod, container))
         except RuntimeFailed as error:
-            self._event(pod, "Warning", "ResizeError", f"Error: {error.message}", container.name)
+            self._record_event(pod, "Warning", "ResizeError", f"Error: {error.message}", container.name)
             message = error.message
 
             def failed(now: ObservedPod) -> ObservedPod:
@@ -124,32 +123,34 @@ class ContainerSteps:
     async def pre_stop(
         self, pod: Pod, step: decision.StopContainer | decision.RunPreStop, observed: ObservedPod
     ) -> bool:
-        """Run the preStop hook. Return whether there was one, and time for it."""
+        """Run the preStop hook. Return whether there was a hook and time to run it."""
         container = container_order.step_container(pod, step.container)
         why = step.why if isinstance(step, decision.StopContainer) else ""
-        self._event(pod, "Normal", "Killing", why or f"Stopping container {container.name}", container.name)
+        self._record_event(pod, "Normal", "Killing", why or f"Stopping container {container.name}", container.name)
         hook = container.lifecycle.pre_stop if container.lifecycle is not None else None
         if hook is None or step.deadline <= self._clock.monotonic_seconds():
             return False
         try:
             with trio.move_on_at(step.deadline):
-                await self._hook(hook, container, step.container_id, observed)
+                await self._run_hook(hook, container, step.container_id, observed)
         except ProbeFailed as error:
-            self._event(pod, "Warning", "FailedPreStopHook", f"PreStopHook failed: {error.message}", container.name)
+            self._record_event(
+                pod, "Warning", "FailedPreStopHook", f"PreStopHook failed: {error.message}", container.name
+            )
         return True
 
-    async def _hook(
+    async def _run_hook(
         self, hook: LifecycleHandler, container: Container, container_id: str, observed: ObservedPod
     ) -> None:
         await run_handler(hook, container, container_id, ip=observed.ip, host=self._host, runtime=self._runtime)
 
     async def _observe(self, pod: Pod, state: RuntimeContainer) -> ObservedChange:
         seconds = self._clock.monotonic_seconds()
-        ended = state.phase is ContainerPhase.EXITED
-        message = await read_message_of(self._host, self._runtime, pod, state) if ended else ""
+        exited = state.phase is ContainerPhase.EXITED
+        message = await read_termination_message(self._host, self._runtime, pod, state) if exited else ""
 
         def change(now: ObservedPod) -> ObservedPod:
-            if ended:
+            if exited:
                 exits, messages = {state.id: seconds, **now.exits}, {**now.messages, state.id: message}
                 now = msgspec.structs.replace(now, exits=exits, messages=messages)
             return now.with_state(state)
@@ -165,17 +166,19 @@ class ContainerSteps:
             now = msgspec.structs.replace(now, start_errors=errors, exits=exits)
             if state is None:
                 return now
-            ended = msgspec.structs.replace(
+            exited = msgspec.structs.replace(
                 state, phase=ContainerPhase.EXITED, exit_code=EXIT_CODE_START_ERROR, finished_at=wall
             )
-            return now.with_state(ended)
+            return now.with_state(exited)
 
         return change
 
 
 async def message_mount(host: Host, pod: Pod, container: Container, attempt: int) -> list[Mount]:
-    """Return the message_mount of an empty file for the message; none where a volume is mounted already. Raises
-    VolumeFailed."""
+    """Return the mount of an empty termination message file, unless a volume is mounted at its path.
+
+    Raises VolumeFailed.
+    """
     target = container.termination_message_path or DEFAULT_PATH
     if target in {each.mount_path for each in container.volume_mounts}:
         return []
@@ -183,11 +186,11 @@ async def message_mount(host: Host, pod: Pod, container: Container, attempt: int
     return [Mount(source=source, target=target, relabel=True)]
 
 
-async def read_message_of(host: Host, runtime: Runtime, pod: Pod, state: RuntimeContainer) -> str:
-    """Return the message of an ended container; empty when it left none."""
+async def read_termination_message(host: Host, runtime: Runtime, pod: Pod, state: RuntimeContainer) -> str:
+    """Return the termination message of an exited container, or ""."""
     data = await host.read_pod_file(pod.metadata.uid, _message_file(state.name, state.attempt), _FILE_BYTES)
-    if not data and state.exit_code and _falls_back(pod, state.name):
-        data = await _end_of_log(runtime, state.id)
+    if not data and state.exit_code and _falls_back_to_logs(pod, state.name):
+        data = await _read_log_tail(runtime, state.id)
     return data.decode(errors="replace")
 
 
@@ -195,17 +198,17 @@ def _message_file(container: str, attempt: int) -> str:
     return f"message-{container}-{attempt % _FILES_KEPT}"
 
 
-def _falls_back(pod: Pod, name: str) -> bool:
+def _falls_back_to_logs(pod: Pod, name: str) -> bool:
     container = container_order.find_container(pod, name)
     return container is not None and container.termination_message_policy == "FallbackToLogsOnError"
 
 
-async def _end_of_log(runtime: Runtime, container_id: str) -> bytes:
+async def _read_log_tail(runtime: Runtime, container_id: str) -> bytes:
     try:
-        async with runtime.logs(container_id, LogOptions(tail_lines=_LOG_LINES)) as pieces:
+        async with runtime.logs(container_id, LogOptions(tail_lines=_LOG_LINES)) as chunks:
             end = b""
-            async for piece in pieces:
-                end = (end + piece)[-_LOG_BYTES:]
+            async for chunk in chunks:
+                end = (end + chunk)[-_LOG_BYTES:]
             return end
     except (ContainerNotFound, RuntimeFailed, RuntimeUnavailable):
         return b""

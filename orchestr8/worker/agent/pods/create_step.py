@@ -1,7 +1,6 @@
-"""Executes the steps that make a container: its images are brought to the node, then the runtime creates it.
+"""Executes the steps that create a container: pulling its images, then creating it in the runtime.
 
-While an image is pulled the container's waiting message says how far it is; the pod's events say so at growing
-intervals.
+During a pull, the container's waiting message shows the progress, and events report it at increasing intervals.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision
 from orchestr8.worker.agent.pods.claimed_devices import allocated_device_names, claimed_devices
-from orchestr8.worker.agent.pods.container_spec import container_spec, devices_of
+from orchestr8.worker.agent.pods.container_spec import container_spec, requested_devices
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF
@@ -41,28 +40,28 @@ from orchestr8.worker.runtime.base import (
 )
 from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, PullProgress
 
-SHOWN_SECONDS = 2.0  # between two messages in the pod's status
-_TOLD_SECONDS = 10.0  # until the first event about progress; each next one takes twice as long
+PROGRESS_SECONDS = 2.0  # minimum interval between progress updates in the pod status
+_FIRST_EVENT_SECONDS = 10.0  # delay before the first progress event; the interval then grows exponentially
 
 
 class CreateStep:
     """Creates the next attempt of a container."""
 
-    def __init__(self, context: AgentContext, node: NodeResources, tell: RecordPodEvent) -> None:
+    def __init__(self, context: AgentContext, node: NodeResources, record_event: RecordPodEvent) -> None:
         self._context = context
         self._node = node
-        self._event = tell
+        self._record_event = record_event
 
     async def create(self, pod: Pod, step: decision.CreateContainer, observed: ObservedPod) -> ObservedChange:
         container, sandbox = container_order.step_container(pod, step.container), observed.sandbox
-        assert sandbox is not None  # sync.py creates no container without a sandbox
+        assert sandbox is not None  # sync.py never creates a container without a sandbox
         try:
             paths = {**observed.paths, **await self._node.volumes.image_paths(pod, container, sandbox)}
             await self._node.volumes.fill_from_image(pod, container, sandbox, paths)
         except RuntimeFailed as error:
-            return self._without_image(pod, container, error)
+            return self._create_failed(pod, container, error)
         except VolumeFailed as error:
-            return self._problem(pod, container.name, "CreateContainerConfigError", error.message)
+            return self._record_problem(pod, container.name, "CreateContainerConfigError", error.message)
         try:
             variables = environment(
                 pod,
@@ -78,7 +77,7 @@ class CreateStep:
                 *_pod_files(container, observed),
                 *await container_steps.message_mount(self._context.host, pod, container, step.attempt),
             ]
-            image = await self._node.images.look(container.image or "")
+            image = await self._node.images.find(container.image or "")
             devices, device_labels = self._take_devices(pod, container, observed)
             settings = self._context.assignments().settings().spec
             spec = container_spec(
@@ -92,7 +91,7 @@ class CreateStep:
                 environment=variables,
                 mounts=mounts,
                 image_user=image.user if image is not None else "",
-                ground=NodeSecurity(
+                node_security=NodeSecurity(
                     seccomp_dir=self._context.settings.seccomp_dir,
                     app_armor=self._context.facts.app_armor,
                     defaults=container_defaults(settings.security, settings.nodes),
@@ -101,13 +100,13 @@ class CreateStep:
                 nodes=settings.nodes,
             )
         except (ConfigMissing, VolumeFailed) as error:
-            return self._problem(pod, container.name, "CreateContainerConfigError", error.message)
+            return self._record_problem(pod, container.name, "CreateContainerConfigError", error.message)
         spec = _with_image_details(spec, container, image)
         try:
             container_id = await self._context.runtime.create_container(sandbox, spec)
         except RuntimeFailed as error:
-            return self._without_image(pod, container, error)
-        self._event(pod, "Normal", "Created", f"Created container: {container.name}", container.name)
+            return self._create_failed(pod, container, error)
+        self._record_event(pod, "Normal", "Created", f"Created container: {container.name}", container.name)
         before = observed.latest(container.name)
         state = RuntimeContainer(
             id=container_id,
@@ -130,27 +129,27 @@ class CreateStep:
 
         return change
 
-    def _without_image(self, pod: Pod, container: Container, error: RuntimeFailed) -> ObservedChange:
-        """Look for the images again, since one of them may be gone."""
+    def _create_failed(self, pod: Pod, container: Container, error: RuntimeFailed) -> ObservedChange:
+        """Record a create error and check the images again, because one may have been removed."""
         for image in (container.image, *(source.reference for source in image_volumes(pod, container).values())):
             self._node.images.forget(image or "")
-        problem = self._problem(pod, container.name, "CreateContainerError", error.message)
+        problem = self._record_problem(pod, container.name, "CreateContainerError", error.message)
         return lambda now: problem(msgspec.structs.replace(now, images=now.images - {container.name}))
 
     def _take_devices(
         self, pod: Pod, container: Container, observed: ObservedPod
     ) -> tuple[tuple[str, ...], dict[str, str]]:
-        """Return the container's devices for the runtime, and the labels that remember them. Raises ConfigMissing."""
+        """Allocate the container's devices. Return them and the labels that record them. Raises ConfigMissing."""
         manager, assignments, node_name = (
             self._node.devices,
             self._context.assignments(),
             self._context.settings.node_name,
         )
-        # Other extended resources are only numbers that somebody has written into the node's capacity.
+        # Other extended resources are plain counters that a user added to the node's capacity.
         resources = device_resources(assignments.node(node_name)).union(manager.capacity())
         uid, claimed = pod.metadata.uid, claimed_devices(pod, container, assignments, node_name)
         claimed_paths = manager.take_claimed(uid, container.name, claimed)
-        counts = {name: count for name, count in devices_of(container).items() if name in resources}
+        counts = {name: count for name, count in requested_devices(container).items() if name in resources}
         held = manager.take(
             uid,
             container.name,
@@ -160,15 +159,14 @@ class CreateStep:
         )
         return tuple(dict.fromkeys((*manager.paths(held), *claimed_paths))), manager.labels(uid, container.name)
 
-    def _problem(self, pod: Pod, name: str, reason: str, message: str) -> ObservedChange:
-        self._event(pod, "Warning", "Failed", f"Error: {message}", name)
+    def _record_problem(self, pod: Pod, name: str, reason: str, message: str) -> ObservedChange:
+        self._record_event(pod, "Warning", "Failed", f"Error: {message}", name)
         seconds = self._context.clock.monotonic_seconds()
         return lambda now: now.with_problem(name, backoff.retry(now.problems.get(name), reason, message, seconds))
 
 
 def _target_container_id(container: Container, observed: ObservedPod) -> str:
-    """Return the id of the container whose processes an ephemeral one sees, or "". Raises ConfigMissing while it does
-    not run."""
+    """Return the ID of an ephemeral container's target, or "". Raises ConfigMissing if it is not running."""
     name = container.target_container_name if isinstance(container, EphemeralContainer) else None
     if not name:
         return ""
@@ -179,7 +177,7 @@ def _target_container_id(container: Container, observed: ObservedPod) -> str:
 
 
 def _with_image_details(spec: ContainerSpec, container: Container, image: Image | None) -> ContainerSpec:
-    """Add the names of the image's variables, and a label with the name and digest that identify the image."""
+    """Add the names of the image's environment variables, and a label with the image's name and digest."""
     if image is None:
         return spec
     identity = {LABEL_IMAGE_ID: f"{parse(container.image or '').name}@{image.digest}"} if image.digest else {}
@@ -187,7 +185,7 @@ def _with_image_details(spec: ContainerSpec, container: Container, image: Image 
 
 
 def _pod_files(container: Container, observed: ObservedPod) -> list[Mount]:
-    """Return the mounts of /etc/hosts and /etc/resolv.conf, unless the container mounts something there itself."""
+    """Return the mounts of /etc/hosts and /etc/resolv.conf, unless the container has its own mount there."""
     taken = {mount.mount_path for mount in container.volume_mounts}
     return [
         Mount(source=observed.paths[target], target=target, relabel=True)
@@ -196,24 +194,24 @@ def _pod_files(container: Container, observed: ObservedPod) -> list[Mount]:
     ]
 
 
-ShowProgress = Callable[[str, str], None]  # shows (container, text) as its waiting message
+ShowProgress = Callable[[str, str], None]  # sets (container, text) as the container's waiting message
 
 
 class ImageStep:
-    """Brings one container's images to the node."""
+    """Ensures that a container's images are on the node."""
 
     def __init__(
         self,
         images: ImageManager,
         assignments: Callable[[], Assignments],
         clock: Clock,
-        tell: RecordPodEvent,
+        record_event: RecordPodEvent,
         show: ShowProgress,
     ) -> None:
         self._images = images
         self._assignments = assignments
         self._clock = clock
-        self._event = tell
+        self._record_event = record_event
         self._show = show
 
     async def ensure(self, pod: Pod, step: decision.EnsureImage, observed: ObservedPod) -> ObservedChange:
@@ -228,54 +226,54 @@ class ImageStep:
         )
 
     async def _ensure(self, pod: Pod, name: str, image: str, policy: str, had_it: bool) -> ObservedChange | None:
-        """Bring one image to the node. Return the problem, or None when the image is here now."""
+        """Ensure that one image is present. Return the problem, or None on success."""
         try:
             if await self._images.ensure(image, policy, self._assignments().pull_secrets(pod), had_it=had_it) == "here":
                 message = f'Container image "{image}" already present on machine'
             else:
                 message = await self._pull(pod, name, image, policy)
         except InvalidImageName as error:
-            self._event(pod, "Warning", "InspectFailed", error.message, name)
-            return self._problem(name, image, "InvalidImageName", error.message)
+            self._record_event(pod, "Warning", "InspectFailed", error.message, name)
+            return self._record_problem(name, image, "InvalidImageName", error.message)
         except ImageNeverPulled as error:
-            self._event(pod, "Warning", "ErrImageNeverPull", error.message, name)
-            return self._problem(name, image, "ErrImageNeverPull", error.message)
+            self._record_event(pod, "Warning", "ErrImageNeverPull", error.message, name)
+            return self._record_problem(name, image, "ErrImageNeverPull", error.message)
         except ImagePullFailed as error:
-            self._event(pod, "Warning", "Failed", f'Failed to pull image "{image}": {error.message}', name)
-            self._event(pod, "Warning", "Failed", "Error: ErrImagePull", name)
-            return self._problem(name, image, "ErrImagePull", error.message)
-        self._event(pod, "Normal", "Pulled", message, name)
+            self._record_event(pod, "Warning", "Failed", f'Failed to pull image "{image}": {error.message}', name)
+            self._record_event(pod, "Warning", "Failed", "Error: ErrImagePull", name)
+            return self._record_problem(name, image, "ErrImagePull", error.message)
+        self._record_event(pod, "Normal", "Pulled", message, name)
         return None
 
     async def _pull(self, pod: Pod, name: str, image: str, policy: str) -> str:
-        """Pull an image, and return the message of the event that reports the end of it."""
+        """Pull an image and return the message for the Pulled event."""
         clock = self._clock
-        self._event(pod, "Normal", "Pulling", f'Pulling image "{image}"', name)
-        began = clock.monotonic_seconds()
-        shown = began - SHOWN_SECONDS / 2
-        tell_at = began + _TOLD_SECONDS
+        self._record_event(pod, "Normal", "Pulling", f'Pulling image "{image}"', name)
+        started_at = clock.monotonic_seconds()
+        shown = started_at - PROGRESS_SECONDS / 2
+        next_event_at = started_at + _FIRST_EVENT_SECONDS
 
-        def tell(progress: PullProgress) -> None:
-            nonlocal shown, tell_at
+        def on_progress(progress: PullProgress) -> None:
+            nonlocal shown, next_event_at
             now, text = clock.monotonic_seconds(), progress.text()
-            if not text or now - shown < SHOWN_SECONDS:
+            if not text or now - shown < PROGRESS_SECONDS:
                 return
             shown = now
             self._show(name, f"Pulling {image}: {text}")
-            if now >= tell_at:
-                tell_at = now + 2 * (now - began)
-                self._event(pod, "Normal", "Pulling", f'Pulling image "{image}": {text}', name)
+            if now >= next_event_at:
+                next_event_at = now + 2 * (now - started_at)
+                self._record_event(pod, "Normal", "Pulling", f'Pulling image "{image}": {text}', name)
 
         secrets = self._assignments().pull_secrets(pod)
-        self._tell_missing(pod, name, secrets)
-        pulled = await self._images.pull(image, policy, secrets, tell)
-        took = clock.monotonic_seconds() - began
+        self._warn_missing_secrets(pod, name, secrets)
+        pulled = await self._images.pull(image, policy, secrets, on_progress)
+        took = clock.monotonic_seconds() - started_at
         return (
             f'Successfully pulled image "{image}" in {pulled.seconds:.3f}s ({took:.3f}s including waiting).'
             f" Image size: {pulled.image.size_bytes} bytes."
         )
 
-    def _tell_missing(self, pod: Pod, container: str, secrets: Sequence[Secret]) -> None:
+    def _warn_missing_secrets(self, pod: Pod, container: str, secrets: Sequence[Secret]) -> None:
         found = {secret.metadata.name for secret in secrets}
         missing = [each.name for each in pod.spec.image_pull_secrets if each.name and each.name not in found]
         if missing:
@@ -283,9 +281,9 @@ class ImageStep:
                 f"Unable to retrieve some image pull secrets ({', '.join(missing)});"
                 " attempting to pull the image may not succeed."
             )
-            self._event(pod, "Warning", "FailedToRetrieveImagePullSecret", message, container)
+            self._record_event(pod, "Warning", "FailedToRetrieveImagePullSecret", message, container)
 
-    def _problem(self, name: str, image: str, reason: str, message: str) -> ObservedChange:
+    def _record_problem(self, name: str, image: str, reason: str, message: str) -> ObservedChange:
         seconds = self._clock.monotonic_seconds()
 
         def change(now: ObservedPod) -> ObservedPod:

@@ -1,4 +1,4 @@
-"""Defines the steps that can be decided for one pod. sync.py decides them, executor.py executes them."""
+"""The steps of pod reconciliation. sync.py decides on them and executor.py executes them."""
 
 from __future__ import annotations
 
@@ -6,12 +6,11 @@ import msgspec
 
 from orchestr8.api.pods.pod import Pod
 
-POD = ""  # stands for the container in a step that concerns the whole pod
+POD = ""  # the container name in a step that applies to the whole pod
 
 
 class PodStep(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """Describes a piece of work for one pod. ``container`` is the name of the container concerned. Two steps with one
-    ``key`` never run at the same time."""
+    """A unit of work for one pod or, if ``container`` is set, one container. Steps with equal keys never overlap."""
 
     container: str = POD
 
@@ -21,24 +20,23 @@ class PodStep(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class PrepareFiles(PodStep, frozen=True, kw_only=True):
-    """Make the pod's volumes, hosts file and resolv.conf."""
+    """Set up the pod's volumes, hosts file and resolv.conf."""
 
 
 class PrepareSandbox(PodStep, frozen=True, kw_only=True):
-    """Create the sandbox, or start it again when ``sandbox_id`` names one that has stopped."""
+    """Create the sandbox, or restart the stopped one given by ``sandbox_id``."""
 
     sandbox_id: str = ""
 
 
 class AttachNetwork(PodStep, frozen=True, kw_only=True):
-    """Give the sandbox's network namespace, which this pid has, the pod's address."""
+    """Attach the network namespace of the sandbox process to the pod network."""
 
     network_pid: int
 
 
 class EnsureImage(PodStep, frozen=True, kw_only=True):
-    """Bring a container's images to the node. ``volumes``: the images of volumes that it mounts, each with its
-    policy."""
+    """Ensure that a container's images are present. ``volumes`` holds (image, pull policy) of its image volumes."""
 
     image: str
     policy: str
@@ -56,7 +54,7 @@ class CreateContainer(PodStep, frozen=True, kw_only=True):
 
 
 class StartContainer(PodStep, frozen=True, kw_only=True):
-    """Start a container that was created, and run its postStart hook."""
+    """Start a created container and run its postStart hook."""
 
     container_id: str
 
@@ -64,8 +62,9 @@ class StartContainer(PodStep, frozen=True, kw_only=True):
 class StopContainer(PodStep, frozen=True, kw_only=True):
     """Run a container's preStop hook and stop it.
 
-    ``deadline``: monotonic time of SIGKILL, but ``least_seconds`` after SIGTERM. ``again``: it is started again
-    whatever its exit code and the restart policy say. ``why``: what its event says in place of "Stopping container".
+    ``deadline`` is the monotonic time of SIGKILL, which comes no sooner than ``least_seconds`` after SIGTERM. With
+    ``again``, the container restarts regardless of its exit code and restart policy. ``why`` replaces the event message
+    "Stopping container".
     """
 
     container_id: str
@@ -76,20 +75,20 @@ class StopContainer(PodStep, frozen=True, kw_only=True):
 
 
 class ResizeContainer(PodStep, frozen=True, kw_only=True):
-    """Give a running container the resources that are allocated to it by now."""
+    """Apply the currently allocated resources to a running container."""
 
     container_id: str
 
 
 class RunPreStop(PodStep, frozen=True, kw_only=True):
-    """Run the hook of a container whose turn to be stopped comes later."""
+    """Run the preStop hook of a container that will be stopped later."""
 
     container_id: str
     deadline: float
 
 
 class ReadMessage(PodStep, frozen=True, kw_only=True):
-    """Read the termination message of a container that ended while nobody looked."""
+    """Read the termination message of a container whose exit was not observed directly."""
 
     container_id: str
 
@@ -99,7 +98,7 @@ class ReadMessage(PodStep, frozen=True, kw_only=True):
 
 
 class RemoveContainer(PodStep, frozen=True, kw_only=True):
-    """Remove a container that ended, with its log."""
+    """Remove an exited container and its log."""
 
     container_id: str
 
@@ -109,24 +108,29 @@ class RemoveContainer(PodStep, frozen=True, kw_only=True):
 
 
 class RemovePod(PodStep, frozen=True, kw_only=True):
-    """Remove the sandbox, network, files and address of a pod of which nothing runs any more."""
+    """Remove the sandbox, network, files and IP addresses of a pod that has no running containers."""
 
 
 class FreePod(PodStep, frozen=True, kw_only=True):
-    """Free at once what an evicted pod held: its containers, network and files. The pod itself stays, as Failed."""
+    """Release an evicted pod's containers, network and files immediately. The pod object remains as Failed."""
 
 
 class DesiredPod(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes the pod as it shall be. ``stop_deadline`` is set when the pod shall end, in monotonic seconds; it never
-    moves back."""
+    """The desired state of a pod.
+
+    ``stop_deadline`` is the monotonic time by which a terminating pod must stop. It is never extended.
+    """
 
     pod: Pod
     stop_deadline: float | None = None
 
 
 class PodDecision(msgspec.Struct, frozen=True, kw_only=True):
-    """Says what to do now. ``cancel`` has the keys of steps under way that are in the way. ``wake_at`` is when to
-    decide again; None means only on news."""
+    """The actions to take now.
+
+    ``cancel`` holds the keys of in-progress steps to abort. ``wake_at`` is when to decide again, or None to wait for a
+    change.
+    """
 
     steps: tuple[PodStep, ...] = ()
     cancel: frozenset[str] = frozenset()

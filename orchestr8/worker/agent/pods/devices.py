@@ -1,12 +1,13 @@
-"""Knows which devices this node has, and which container has which of them.
+"""Tracks the node's devices and their allocation to containers.
 
-Pods ask for devices as extended resources, which come from three sources: patterns of device files from the settings,
-CDI files (each kind is a resource, each device a unit), and graphics cards that the kernel shows. A *unit* is what one
-container gets of one piece: device files, or the name of a CDI device, which the runtime turns into files, mounts and
-variables. The scheduler allocates the same units to ResourceClaims, and all containers that name a claim share them.
+Pods request devices as extended resources, which come from three sources: device file patterns in the settings, CDI
+files (each kind is a resource and each device a unit), and GPUs that the kernel exposes. A *unit* is what a container
+gets for a request of 1: either device files or the name of a CDI device, which the runtime expands to files, mounts and
+environment variables. The scheduler allocates the same units to ResourceClaims, and all containers that refer to a
+claim share them.
 
-A label of each container remembers its devices, so that a restart of the agent forgets nothing; they are free again
-when the pod has ended. Sources: Kubernetes, "Extended Resources"; Container Device Interface specification 0.5 to 1.0.
+Each container's devices are recorded in a label, so allocations survive an agent restart. They are released when the
+pod terminates. Sources: Kubernetes, "Extended Resources"; Container Device Interface specification 0.5 to 1.0.
 """
 
 from __future__ import annotations
@@ -28,15 +29,15 @@ LABEL_DEVICES = "io.orchestr8.container.devices"
 LABEL_CLAIMED_DEVICES = "io.orchestr8.container.claimed-devices"
 _SEPARATOR = "\n"
 
-HeldDevices = Mapping[str, tuple[str, ...]]  # resource -> ids of units
+HeldDevices = Mapping[str, tuple[str, ...]]  # resource -> unit IDs
 SHARES_MAX = 1000
-_CDI_EVERYTHING = "all"  # a device of this name stands for all the others
-_GPU_RESOURCES = {"0x1002": "amd.com/gpu", "0x8086": "gpu.intel.com/i915"}  # NVIDIA's need CDI: libraries come along
+_CDI_ALL_DEVICES = "all"  # a CDI device with this name is an alias for all the others
+_GPU_RESOURCES = {"0x1002": "amd.com/gpu", "0x8086": "gpu.intel.com/i915"}  # NVIDIA GPUs need CDI for their libraries
 _AMD_COMPUTE = "/dev/kfd"
 
 
 class ClaimedDevice(msgspec.Struct, frozen=True):
-    """Names a device of a claim as the node's ResourceSlices do. With ``has_admin_access`` others may have it too."""
+    """A claimed device, named as in the node's ResourceSlices. With ``has_admin_access`` it is not exclusive."""
 
     name: str
     claim_uid: str
@@ -44,41 +45,41 @@ class ClaimedDevice(msgspec.Struct, frozen=True):
 
 
 class DeviceManager:
-    """Gives devices to containers. ``patterns``: the device files that the settings offer."""
+    """Allocates devices to containers. ``patterns`` selects the device files configured in the settings."""
 
     def __init__(self, patterns: Mapping[str, Sequence[DevicePattern]]) -> None:
-        self._asked = patterns
+        self._patterns = patterns
         self._inventory: Inventory = dict.fromkeys(patterns, ())
-        self._held: dict[tuple[str, str], HeldDevices] = {}  # (pod uid, container name) -> what it has
-        self._claimed: dict[tuple[str, str], HeldDevices] = {}  # the same by claims: claim uid -> names of devices
-        self._complaints: tuple[str, ...] = ()
+        self._held: dict[tuple[str, str], HeldDevices] = {}  # (pod uid, container name) -> allocated units
+        self._claimed: dict[tuple[str, str], HeldDevices] = {}  # same key; claim uid -> device names
+        self._cdi_errors: tuple[str, ...] = ()
 
     async def refresh(self, host: Host) -> None:
-        """Look at the host's devices again."""
-        patterns = [one.pattern for patterns in self._asked.values() for one in patterns]
-        self._inventory, complaints = inventory(self._asked, await host.devices(tuple(patterns)))
-        for complaint in complaints:
-            if complaint not in self._complaints:
-                get_logger().warning("a CDI file cannot be used", why=complaint)
-        self._complaints = complaints
+        """Rediscover the host's devices."""
+        patterns = [one.pattern for patterns in self._patterns.values() for one in patterns]
+        self._inventory, errors = inventory(self._patterns, await host.devices(tuple(patterns)))
+        for message in errors:
+            if message not in self._cdi_errors:
+                get_logger().warning("ignoring an invalid CDI file", why=message)
+        self._cdi_errors = errors
 
     def capacity(self) -> dict[str, int]:
-        """Return how many units there are of each resource."""
+        """Return the number of units of each resource."""
         return {resource: len(units) for resource, units in self._inventory.items()}
 
     def unit_ids(self) -> dict[str, tuple[str, ...]]:
         return {resource: tuple(unit.id for unit in units) for resource, units in self._inventory.items()}
 
     def labels(self, pod_uid: str, container: str) -> dict[str, str]:
-        """Return the labels by which a container remembers what it has taken."""
+        """Return the labels that record a container's devices."""
         key = (pod_uid, container)
-        return {name: _label(held[key]) for name, held in self._by_label().items() if key in held}
+        return {name: _encode_label(held[key]) for name, held in self._by_label().items() if key in held}
 
     def adopt(self, pod_uid: str, container: str, labels: Mapping[str, str]) -> None:
-        """Note which devices a container has that was found running."""
+        """Restore the device allocation of an already running container from its labels."""
         for name, held in self._by_label().items():
             if labels.get(name):
-                held[(pod_uid, container)] = _read(labels[name])
+                held[(pod_uid, container)] = _decode_label(labels[name])
 
     def take(
         self,
@@ -89,10 +90,10 @@ class DeviceManager:
         instead_of: Sequence[str],
         allocated: Collection[str] = (),
     ) -> HeldDevices:
-        """Return what the container has from now on; the same at each call, as long as it is there.
+        """Allocate units to a container. Repeated calls return the same units as long as they exist.
 
-        ``instead_of``: containers of the pod that have ended for good and whose devices are free for it.
-        ``allocated``: names of devices that are kept for claims. Raises ConfigMissing when there are not enough.
+        ``instead_of`` names finished containers of the pod whose devices may be reused. ``allocated`` names devices
+        that are reserved for claims. Raises ConfigMissing if too few units are free.
         """
         for name in instead_of:
             self._held.pop((pod_uid, name), None)
@@ -105,26 +106,26 @@ class DeviceManager:
             for identity in ids
         }
         claimed = {*allocated, *(name for held in self._claimed.values() for names in held.values() for name in names)}
-        got: dict[str, tuple[str, ...]] = {}
+        granted: dict[str, tuple[str, ...]] = {}
         for resource, count in counts.items():
             ids_here = [unit.id for unit in self._inventory.get(resource, ())]
             free = [identity for identity in ids_here if (resource, identity) not in taken]
             mine = set(before.get(resource, ()))
             if claimed:
                 free = [each for each in free if each in mine or device_name(resource, each) not in claimed]
-            free.sort(key=lambda identity: identity not in mine)  # units that it had already come first
+            free.sort(key=lambda identity: identity not in mine)  # prefer the units that it already has
             if len(free) < count:
-                raise ConfigMissing(f"{count} {resource} are asked for and {len(free)} of {len(ids_here)} are free")
-            got[resource] = tuple(free[:count])
-        if got:
-            self._held[(pod_uid, container)] = got
-        return got
+                raise ConfigMissing(f"requested {count} {resource}, but only {len(free)} of {len(ids_here)} are free")
+            granted[resource] = tuple(free[:count])
+        if granted:
+            self._held[(pod_uid, container)] = granted
+        return granted
 
     def take_claimed(self, pod_uid: str, container: str, devices: Sequence[ClaimedDevice]) -> tuple[str, ...]:
-        """Give a container the devices of its claims, and return them as ``paths`` does.
+        """Allocate the devices of a container's claims and return them in the format of ``paths``.
 
-        Raises ConfigMissing for one that is gone, or still in use: a pod that was deleted by force loses its claim
-        before its containers have ended.
+        Raises ConfigMissing if a device is missing or still in use. The latter can happen because a force-deleted pod
+        loses its claim before its containers exit.
         """
         if not devices:
             return ()
@@ -132,20 +133,20 @@ class DeviceManager:
         users = {name: uid for held in self._claimed.values() for uid, names in held.items() for name in names}
         for held in self._held.values():
             users |= {device_name(resource, identity): "" for resource, ids in held.items() for identity in ids}
-        got: dict[str, tuple[str, ...]] = {}
+        granted: dict[str, tuple[str, ...]] = {}
         for device in devices:
             if device.name not in units:
-                raise ConfigMissing(f"the claimed device {device.name} is not on this node any more")
+                raise ConfigMissing(f"the claimed device {device.name} is no longer on this node")
             if not device.has_admin_access:
                 if users.get(device.name, device.claim_uid) != device.claim_uid:
                     raise ConfigMissing(f"the claimed device {device.name} is still in use by another container")
-                got[device.claim_uid] = (*got.get(device.claim_uid, ()), device.name)
-        if got:
-            self._claimed[(pod_uid, container)] = got
+                granted[device.claim_uid] = (*granted.get(device.claim_uid, ()), device.name)
+        if granted:
+            self._claimed[(pod_uid, container)] = granted
         return tuple(path for device in devices for path in units[device.name].devices)
 
     def paths(self, held: HeldDevices) -> tuple[str, ...]:
-        """Return the device files and names of CDI devices that the runtime gets."""
+        """Return the device files and CDI device names to pass to the runtime."""
         units = {(resource, unit.id): unit for resource, units_here in self._inventory.items() for unit in units_here}
         mine = [units[(resource, identity)] for resource, ids in held.items() for identity in ids]
         return tuple(dict.fromkeys(path for unit in mine for path in unit.devices))
@@ -159,11 +160,11 @@ class DeviceManager:
         return {LABEL_DEVICES: self._held, LABEL_CLAIMED_DEVICES: self._claimed}
 
 
-def _label(held: HeldDevices) -> str:
+def _encode_label(held: HeldDevices) -> str:
     return _SEPARATOR.join(f"{resource}={identity}" for resource, ids in held.items() for identity in ids)
 
 
-def _read(label: str) -> HeldDevices:
+def _decode_label(label: str) -> HeldDevices:
     held: dict[str, tuple[str, ...]] = {}
     for line in label.split(_SEPARATOR):
         resource, _, identity = line.partition("=")
@@ -172,16 +173,18 @@ def _read(label: str) -> HeldDevices:
 
 
 class DeviceUnit(msgspec.Struct, frozen=True):
-    """Describes what one container gets of a resource. ``id`` is unique in its resource and the same after a restart.
-    ``devices`` are paths, or names such as ``vendor.com/class=name``."""
+    """One allocatable unit of a resource.
+
+    ``id`` is unique within the resource and stable across restarts. ``devices`` holds paths or CDI names such as
+    ``vendor.com/class=name``.
+    """
 
     id: str
     devices: tuple[str, ...]
 
 
 class DevicePattern(msgspec.Struct, frozen=True):
-    """Selects device files to offer. ``pattern`` is written as for a shell, ``shares`` is how many containers may have
-    each file at one time."""
+    """A glob for device files. ``shares`` is how many containers may use each file at the same time."""
 
     pattern: str
     shares: int = 1
@@ -191,32 +194,36 @@ Inventory = Mapping[str, tuple[DeviceUnit, ...]]
 
 
 def device_patterns(settings: Mapping[str, Sequence[str]]) -> dict[str, tuple[DevicePattern, ...]]:
-    """Read ``{"example.com/fuse": ["/dev/fuse=20"]}`` of the settings. Raises ConfigError naming the entry."""
+    """Parse a setting such as ``{"example.com/fuse": ["/dev/fuse=20"]}``. Raises ConfigError for a bad entry."""
     patterns_by_resource = {}
     for resource, patterns in settings.items():
         domain, slash, name = resource.partition("/")
         if not (domain and slash and name) or "kubernetes.io" in domain:
-            raise ConfigError(f"worker.devices has {resource!r}: name it like example.com/thing")
-        patterns_by_resource[resource] = tuple(_wanted(resource, text) for text in patterns)
+            raise ConfigError(f"worker.devices: invalid resource name {resource!r}: use a name like example.com/thing")
+        patterns_by_resource[resource] = tuple(_parse_pattern(resource, text) for text in patterns)
     return patterns_by_resource
 
 
-def _wanted(resource: str, text: str) -> DevicePattern:
+def _parse_pattern(resource: str, text: str) -> DevicePattern:
     pattern, equals, shares = text.partition("=")
     if not pattern.startswith("/dev/") or ".." in pattern.split("/"):
-        raise ConfigError(f"worker.devices[{resource!r}] has {text!r}: give files below /dev, such as /dev/ttyUSB*")
+        raise ConfigError(
+            f"worker.devices[{resource!r}]: invalid pattern {text!r}: use a path under /dev, such as /dev/ttyUSB*"
+        )
     if equals and not (shares.isdigit() and 1 <= int(shares) <= SHARES_MAX):
-        raise ConfigError(f"worker.devices[{resource!r}] has {text!r}: after = comes a number from 1 to {SHARES_MAX}")
+        raise ConfigError(
+            f"worker.devices[{resource!r}]: invalid pattern {text!r}: = must be followed by a number from 1 to "
+            f"{SHARES_MAX}"
+        )
     return DevicePattern(pattern, int(shares) if equals else 1)
 
 
 def inventory(
     patterns_by_resource: Mapping[str, Sequence[DevicePattern]], devices: HostDevices
 ) -> tuple[Inventory, tuple[str, ...]]:
-    """Return the units of each resource, and complaints about CDI files. A resource of the settings is listed even if
-    nothing is found."""
+    """Return the units of each resource and the errors in CDI files. Configured resources appear even if empty."""
     units: dict[str, dict[str, DeviceUnit]] = {resource: {} for resource in patterns_by_resource}
-    complaints: list[str] = []
+    errors: list[str] = []
     for resource, patterns in patterns_by_resource.items():
         for one in patterns:
             for file in devices.files.get(one.pattern, ()):
@@ -227,13 +234,13 @@ def inventory(
             for kind, device in _cdi_devices(content):
                 units.setdefault(kind, {})[device] = DeviceUnit(device, (f"{kind}={device}",))
         except (yaml.YAMLError, UnicodeDecodeError, ValueError) as error:
-            complaints.append(f"{name}: {error}")
+            errors.append(f"{name}: {error}")
     for gpu in devices.gpus:
         resource = _GPU_RESOURCES.get(gpu.vendor, "")
         if resource and not any(_is_cdi(unit) for unit in units.get(resource, {}).values()):
             units.setdefault(resource, {})[gpu.files[-1]] = DeviceUnit(gpu.files[-1], gpu.files)
     sorted_units = {resource: tuple(held[key] for key in sorted(held)) for resource, held in units.items()}
-    return sorted_units, tuple(complaints)
+    return sorted_units, tuple(errors)
 
 
 def _is_cdi(unit: DeviceUnit) -> bool:
@@ -241,12 +248,12 @@ def _is_cdi(unit: DeviceUnit) -> bool:
 
 
 def _cdi_devices(content: bytes) -> Iterable[tuple[str, str]]:
-    """Return kind and name of each device of one CDI file, JSON or YAML. Raises ValueError, YAMLError."""
-    value: Any = yaml.load(content, Loader=yaml.CSafeLoader)  # JSON is YAML
+    """Yield the kind and name of each device in a JSON or YAML CDI file. Raises ValueError or YAMLError."""
+    value: Any = yaml.load(content, Loader=yaml.CSafeLoader)  # JSON is a subset of YAML
     if not isinstance(value, dict) or not isinstance(value.get("kind"), str) or "/" not in value["kind"]:
         raise ValueError("not a CDI file: it has no kind such as vendor.com/class")
     devices = value.get("devices")
     for device in devices if isinstance(devices, list) else ():
         name = device.get("name") if isinstance(device, dict) else None
-        if isinstance(name, str | int) and str(name) != _CDI_EVERYTHING:
+        if isinstance(name, str | int) and str(name) != _CDI_ALL_DEVICES:
             yield value["kind"], str(name)

@@ -1,8 +1,8 @@
-"""Executes the steps that sync.py decides: the only place where a pod's runtime, network and files change.
+"""Executes the steps that sync.py decides. Nothing else changes a pod's containers, network or files.
 
-Here are the steps that concern a pod as a whole; those of one container are in the files named after them. Each step
-returns how it changes what is observed. What a user can mend becomes a problem of the pod, with an event; when the
-runtime or the kernel does not answer, the step waits a little and changes nothing, so it is decided again.
+Pod-level steps are implemented here, and container-level steps in create_step.py and container_steps.py. Each step
+returns a change to the observed state. An error that a user can fix becomes a pod problem with an event. If the runtime
+or the kernel fails to respond, the step pauses briefly and changes nothing, so it is decided again.
 """
 
 from __future__ import annotations
@@ -48,13 +48,13 @@ from orchestr8.worker.runtime.base import (
     SandboxSpec,
 )
 
-RETRY_SECONDS = 1.0  # the pause before a step that met a silent runtime is decided again
-# Problems that news from a master will end any moment, and how soon to look again all the same, in seconds.
-_PASSING = {"NetworkNotReady": 0.2, "VolumeNotReady": 5.0}
+RETRY_SECONDS = 1.0  # pause before retrying a step after a runtime or kernel error
+# Transient errors that the next update from a master resolves, with their retry intervals in seconds.
+_TRANSIENT_RETRY_SECONDS = {"NetworkNotReady": 0.2, "VolumeNotReady": 5.0}
 
 
 class StepExecutor:
-    """Executes the steps of one pod. ``record_event``: records its events."""
+    """Executes the steps of one pod. ``record_event`` records the pod's events."""
 
     def __init__(self, context: AgentContext, node: NodeResources, uid: str, show: ShowProgress) -> None:
         self.record_event = pod_event_recorder(context.outbox)
@@ -67,15 +67,15 @@ class StepExecutor:
     async def execute(self, step: decision.PodStep, pod: Pod, observed: ObservedPod) -> ObservedChange:
         try:
             return await self._perform(step, pod, observed)
-        except (Unavailable, LimitExceeded) as error:  # the node has no address for the pod
+        except (Unavailable, LimitExceeded) as error:  # no pod IP is available
             return self._pod.problem(pod, "NetworkNotReady", error.message)
         except (RuntimeUnavailable, RuntimeFailed, NetworkFailed, ContainerNotFound, VolumeFailed) as error:
-            get_logger().warning("a step failed", pod=pod.metadata.name, step=type(step).__name__, why=error.message)
+            get_logger().warning("pod step failed", pod=pod.metadata.name, step=type(step).__name__, why=error.message)
             await trio.sleep(RETRY_SECONDS)
             return lambda now: now
 
     async def inspect(self, pod: Pod, container_id: str) -> ObservedChange:
-        """Look at a container after a hint that something happened to it."""
+        """Inspect a container after a runtime event."""
         return await self._containers.inspect(pod, container_id)
 
     async def _perform(self, step: decision.PodStep, pod: Pod, observed: ObservedPod) -> ObservedChange:
@@ -109,22 +109,22 @@ class StepExecutor:
                 await self._runtime.remove_container(step.container_id)
                 return lambda now: now.without_container(step.container_id)
             case _:
-                raise AssertionError(f"nobody carries out {type(step).__name__}")
+                raise AssertionError(f"unhandled step {type(step).__name__}")
 
 
 class PodSteps:
-    """Executes the steps that concern a pod as a whole: files, sandbox, network, and the removal of everything."""
+    """Executes the pod-level steps: files, sandbox, network and removal."""
 
-    def __init__(self, context: AgentContext, node: NodeResources, uid: str, tell: RecordPodEvent) -> None:
+    def __init__(self, context: AgentContext, node: NodeResources, uid: str, record_event: RecordPodEvent) -> None:
         self._context = context
         self._node = node
         self._uid = uid
-        self._event = tell
+        self._record_event = record_event
         self._namespace_uid = ""
-        self._note_namespace()
+        self._remember_namespace_uid()
 
-    def _note_namespace(self) -> None:
-        """Remember the uid of the pod's namespace while the pod is assigned: later the name may be another one's."""
+    def _remember_namespace_uid(self) -> None:
+        """Remember the namespace's uid while the pod is assigned; the name may later belong to a new namespace."""
         assignments = self._context.assignments()
         if (pod := assignments.pods().get(self._uid)) is not None:
             self._namespace_uid = assignments.namespace_uid(pod.metadata.namespace) or self._namespace_uid
@@ -172,23 +172,25 @@ class PodSteps:
         except ConfigMissing as error:
             return self.problem(pod, "FailedCreatePodSandBox", error.message)
         except RuntimeFailed as error:
-            # An earlier try may have succeeded after all. Then the name is taken by our own sandbox.
+            # An earlier attempt may have succeeded after all, in which case our own sandbox has the name.
             for existing in await self._context.runtime.list_sandboxes():
                 if existing.pod_uid == self._uid and existing.id != sandbox_id:
-                    return self._adopted(pod, existing)
+                    return self._adopt_sandbox(pod, existing)
             return self.problem(pod, "FailedCreatePodSandBox", error.message)
         return lambda now: msgspec.structs.replace(now, sandbox=created, ips=ips)
 
     def _check_runtime(self, pod: Pod) -> None:
-        """Raise ConfigMissing unless the pod may run with the host's own runtime. Older masters send no RuntimeClass,
-        and admit no pod of another runtime."""
+        """Raise ConfigMissing unless the pod may run on the host's default runtime.
+
+        Older masters send no RuntimeClass, but they also reject pods that need another runtime.
+        """
         name = pod.spec.runtime_class_name or ""
         found = self._context.assignments().objects.get(("RuntimeClass", "", name))
         if isinstance(found, RuntimeClass) and found.handler not in HANDLERS:
             unknown = f'no runtime for "{found.handler}" is configured: containers run with {" or ".join(HANDLERS)}'
             raise ConfigMissing(unknown if found.handler else f'RuntimeClass "{name}" not found')
 
-    def _adopted(self, pod: Pod, sandbox: Sandbox) -> ObservedChange:
+    def _adopt_sandbox(self, pod: Pod, sandbox: Sandbox) -> ObservedChange:
         seconds = self._context.clock.monotonic_seconds()
         ips = self._addresses(pod) if pod.spec.host_network else from_label(sandbox.labels.get(LABEL_POD_IP, ""))
         return lambda now: msgspec.structs.replace(now.with_sandbox(sandbox, seconds), ips=ips)
@@ -206,11 +208,11 @@ class PodSteps:
         return lambda now: msgspec.structs.replace(now, attached_pid=network_pid, ips=ips, pod_problem=None)
 
     def _addresses(self, pod: Pod) -> tuple[str, ...]:
-        """Return the node's own addresses for a pod on its network, else the pod's; raises as ``Addresses.take``."""
+        """Return the node IPs for a host-network pod, else the pod IPs. Raises the errors of ``Addresses.take``."""
         return self._node.node_ips() if pod.spec.host_network else self._node.addresses.take(self._uid)
 
     async def free(self, pod: Pod, observed: ObservedPod) -> ObservedChange:
-        """Remove everything of the pod but its task, since somebody has yet to delete the pod."""
+        """Release all of the pod's resources but keep its task, because the pod has not been deleted yet."""
         await self._remove(pod, observed)
         return lambda now: msgspec.structs.replace(
             now, sandbox=None, attached_pid=0, containers={}, files=now.files.next(), paths={}
@@ -221,7 +223,7 @@ class PodSteps:
         return lambda now: msgspec.structs.replace(now, sandbox=None, attached_pid=0, containers={}, removed=True)
 
     async def _remove(self, pod: Pod, observed: ObservedPod) -> None:
-        self._note_namespace()
+        self._remember_namespace_uid()
         await self._node.deleted_logs.keep(pod, self._namespace_uid, observed.containers)
         await self._node.network.detach(self._uid)
         if observed.sandbox is not None:
@@ -232,15 +234,15 @@ class PodSteps:
         self._node.devices.release(self._uid)
 
     def problem(self, pod: Pod, reason: str, message: str) -> ObservedChange:
-        """Note a problem of the pod, with an event unless it passes soon."""
-        if reason not in _PASSING:
-            self._event(pod, "Warning", reason, message)
+        """Record a pod problem, and an event unless the problem is transient."""
+        if reason not in _TRANSIENT_RETRY_SECONDS:
+            self._record_event(pod, "Warning", reason, message)
         seconds = self._context.clock.monotonic_seconds()
 
         def change(now: ObservedPod) -> ObservedPod:
             problem = backoff.retry(now.pod_problem, reason, message, seconds)
-            if reason in _PASSING:
-                problem = msgspec.structs.replace(problem, retry_at=seconds + _PASSING[reason])
+            if reason in _TRANSIENT_RETRY_SECONDS:
+                problem = msgspec.structs.replace(problem, retry_at=seconds + _TRANSIENT_RETRY_SECONDS[reason])
             return msgspec.structs.replace(now, pod_problem=problem)
 
         return change

@@ -1,7 +1,7 @@
-"""Serves ``pod.log_lines``: searches the logs of all pods here that a master asks for, and merges what is found.
+"""Serves ``pod.log_lines``: searches the logs of the selected pods on this node and merges the results.
 
-Only lines that pass the search leave the node. While the master follows, pods and restarted containers join as they
-start; when it closes its half of the stream, the containers that are being read are read to their end.
+Only matching lines leave the node. In follow mode, new pods and restarted containers are added as they start. When the
+master closes its side of the stream, the logs that are already open are read to their end.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import ContainerNotFound, ContainerPhase, LogOptions
 
-_LOOK_SECONDS = 0.25  # for new containers and lines, while somebody follows: there may be a hundred logs
+_POLL_SECONDS = 0.25  # for new containers and lines in follow mode, which may cover a hundred logs
 _MICROSECOND = 1e-6
 
 
 @dataclass(frozen=True, slots=True)
 class _Log:
-    """Holds one log to read. ``tail_lines`` is None for all of it."""
+    """A log to read. ``tail_lines`` is None for the whole log."""
 
     source: LogSource
     open: Callable[[LogOptions], AbstractAsyncContextManager[AsyncIterator[bytes]]]
@@ -61,14 +61,14 @@ class _Search:
         self._search = search
         self._stream = stream
         self._is_wanted = search.pod_filter()
-        self._merger = LogMerger(hold_seconds=0.0)  # the master holds them
-        self._known: set[str] = set()  # ids of containers that are read, were read, or are not to be
+        self._merger = LogMerger(hold_seconds=0.0)  # the master does the buffering
+        self._known: set[str] = set()  # IDs of containers that are being read, were read, or were skipped
 
     async def run(self) -> None:
         notes: list[LogNote] = []
-        kept = await self._deleted.of_namespace(self._search.namespace_uid) if self._search.deleted else []
-        logs = [*self._of_deleted(kept, notes), *self._at_start(notes)]
-        await self._announce(*notes)  # even none: the master learns that this node has begun
+        kept = await self._deleted.in_namespace(self._search.namespace_uid) if self._search.deleted else []
+        logs = [*self._deleted_pod_logs(kept, notes), *self._initial_logs(notes)]
+        await self._announce(*notes)  # even if empty, to signal that this node has started
         async with trio.open_nursery() as nursery:
             for log in logs:
                 nursery.start_soon(self._read, log, self._merger.add(is_behind=True))
@@ -78,22 +78,22 @@ class _Search:
             self._merger.finish()
 
     async def _follow(self, nursery: trio.Nursery) -> None:
-        goes_on = True
-        while goes_on:
-            with trio.move_on_after(_LOOK_SECONDS):
+        following = True
+        while following:
+            with trio.move_on_after(_POLL_SECONDS):
                 async for _ in self._stream:
                     pass
-                goes_on = False
-            for log in self._started_since():
+                following = False
+            for log in self._new_logs():
                 nursery.start_soon(self._read, log, self._merger.add(is_behind=False))
 
-    # -- which logs -------------------------------------------------------------------------------------------
+    # -- selecting logs ---------------------------------------------------------------------------------------
 
     def _containers(self) -> Iterator[tuple[PodTask, str]]:
-        """Yield the wanted containers of the pods that are assigned to this node."""
+        """Yield the selected containers of the pods that are assigned to this node."""
         search, assignments = self._search, self._context.assignments()
         if assignments.namespace_uid(search.namespace) not in ("", search.namespace_uid):
-            return  # this node has not heard yet that the namespace was deleted and made anew
+            return  # the namespace was deleted and re-created, and this node has not been updated yet
         for task in self._tasks.values():
             pod = task.pod
             is_here = task.name.namespace == search.namespace and not task.is_abandoned
@@ -103,23 +103,23 @@ class _Search:
                     (task, each.name) for each in pod.spec.all_containers if search.wants_container(each.name, default)
                 )
 
-    def _at_start(self, notes: list[LogNote]) -> Iterator[_Log]:
+    def _initial_logs(self, notes: list[LogNote]) -> Iterator[_Log]:
         search = self._search
         for task, name in self._containers():
-            runs = _runs(task, name)
+            runs = _started_attempts(task, name)
             self._known.update(runs)
-            made = task.pod.metadata.creation_timestamp
-            is_new = search.new_since is not None and made is not None and made.timestamp() >= search.new_since
+            created = task.pod.metadata.creation_timestamp
+            is_new = search.new_since is not None and created is not None and created.timestamp() >= search.new_since
             where = f"container {name!r} in pod {task.name.name!r}"
             if len(runs) > search.previous:
                 yield self._log(task, name, runs[-2 if search.previous else -1], None if is_new else search.tail_lines)
             elif search.previous:
                 notes.append(LogNote(f"previous terminated {where} not found", BadRequest.code))
-            elif not (search.follow or task.is_ending or task.status.has_finished):
+            elif not (search.follow or task.is_terminating or task.status.has_finished):
                 notes.append(LogNote(f"{where} is waiting to start", BadRequest.code))
 
-    def _started_since(self) -> list[_Log]:
-        runs = {run: (task, name) for task, name in self._containers() for run in _runs(task, name)}
+    def _new_logs(self) -> list[_Log]:
+        runs = {run: (task, name) for task, name in self._containers() for run in _started_attempts(task, name)}
         logs = [self._log(task, name, run, None) for run, (task, name) in runs.items() if run not in self._known]
         self._known = set(runs)
         return logs
@@ -128,13 +128,13 @@ class _Search:
         source = LogSource(task.name.name, container, self._context.settings.node_name)
         return _Log(source, lambda options: self._context.runtime.logs(container_id, options), tail_lines)
 
-    def _of_deleted(self, kept: list[DeletedPod], notes: list[LogNote]) -> Iterator[_Log]:
+    def _deleted_pod_logs(self, kept: list[DeletedPod], notes: list[LogNote]) -> Iterator[_Log]:
         search, node = self._search, self._context.settings.node_name
         readable = {task.name.uid for task, _ in self._containers() if task.observed.containers}
         pods = [pod for pod in kept if pod.uid not in readable and self._is_wanted(pod.name, pod.labels)]
         if len(pods) > limits.DELETED_LOGS_READ:
-            shown = f"the last {limits.DELETED_LOGS_READ} of {len(pods)} deleted pods of node {node} are read"
-            notes.append(LogNote(f"{shown}: name a pod or narrow the selector for others"))
+            shown = f"showing only the last {limits.DELETED_LOGS_READ} of {len(pods)} deleted pods on node {node}"
+            notes.append(LogNote(f"{shown}: name a pod or narrow the selector to see others"))
         for pod in pods[: limits.DELETED_LOGS_READ]:
             for log in pod.logs:
                 if log.previous == search.previous and search.wants_container(log.container, pod.default_container):
@@ -151,46 +151,46 @@ class _Search:
         try:
             await self._read_lines(log, source)
         except ContainerNotFound:
-            pass  # it was removed in this moment
+            pass  # it has just been removed
         except (Orchestr8Error, OSError) as error:
             where = f"{log.source.pod}/{log.source.container}"
-            await self._announce(LogNote(f"the log of {where} cannot be read: {error}", Orchestr8Error.code))
+            await self._announce(LogNote(f"cannot read the log of {where}: {error}", Orchestr8Error.code))
         finally:
             self._merger.remove(source)
 
     async def _read_lines(self, log: _Log, source: MergeSource) -> None:
         search, tail_lines, since, skipped = self._search, log.tail_lines, self._search.since, 0
         if (last := search.after.get(f"{log.source.pod}/{log.source.container}")) is not None:
-            # The rest of a long line can begin with any time, even with one beyond the calendar.
+            # The continuation of a long line can start with any timestamp, even an out-of-range one.
             tail_lines, since = None, min(last, self._context.clock.now().timestamp()) + _MICROSECOND
         moment = dt.datetime.fromtimestamp(since, dt.UTC) if since is not None else None
         if tail_lines is not None and (log.source.deleted or (tail_lines and (search.match or search.level))):
-            # Counting first reads the log twice, but holds none of it in memory.
+            # Counting first reads the log twice, but avoids holding it in memory.
             skipped = max(await self._count(log, since, moment) - tail_lines, 0)
             tail_lines = None
         options = LogOptions(
             follow=search.follow,
             marks_end=True,
-            poll_seconds=_LOOK_SECONDS,
+            poll_seconds=_POLL_SECONDS,
             tail_lines=tail_lines,
             since=moment,
             timestamps=True,
         )
         reader = LineReader(search, log.source.pod, log.source.container, since)
-        async with log.open(options) as pieces:
-            async for piece in pieces:
-                lines = reader.feed(piece)
+        async with log.open(options) as chunks:
+            async for chunk in chunks:
+                lines = reader.feed(chunk)
                 await self._merger.put(source, lines[skipped:])
-                skipped = max(skipped - len(lines), 0) if piece else 0
-                if not piece:
+                skipped = max(skipped - len(lines), 0) if chunk else 0
+                if not chunk:
                     self._merger.caught_up(source)
         await self._merger.put(source, reader.flush()[skipped:])
 
     async def _count(self, log: _Log, since: float | None, moment: dt.datetime | None) -> int:
         reader, count = LineReader(self._search, log.source.pod, log.source.container, since), 0
-        async with log.open(LogOptions(since=moment, timestamps=True)) as pieces:
-            async for piece in pieces:
-                count += len(reader.feed(piece))
+        async with log.open(LogOptions(since=moment, timestamps=True)) as chunks:
+            async for chunk in chunks:
+                count += len(reader.feed(chunk))
         return count + len(reader.flush())
 
     async def _send(self, lines: list[LogLine]) -> None:
@@ -200,7 +200,7 @@ class _Search:
         await self._stream.send({"events": msgspec.to_builtins(events)})
 
 
-def _runs(task: PodTask, container: str) -> list[str]:
-    """Return the ids of a container's attempts that were started, the newest last."""
+def _started_attempts(task: PodTask, container: str) -> list[str]:
+    """Return the IDs of a container's started attempts, oldest first."""
     attempts = task.observed.containers.get(container, ())
     return [state.id for state in attempts if state.phase is not ContainerPhase.CREATED]

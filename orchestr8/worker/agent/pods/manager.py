@@ -1,10 +1,11 @@
-"""Starts a task for each pod that is assigned to this node, and ends those of pods that no longer are.
+"""Runs a task for each pod that is assigned to this node, and stops pods that are no longer assigned.
 
-It is level-triggered: the assignments are compared with the tasks there are. A pod that is no longer assigned is
-stopped, and no *new* pod starts before that is done, so that a node that was away never runs old and new side by side.
-One that comes back as a pod to be run, because a backup was restored, say, is started anew when nothing of its former
-containers is left. What carries our label but belongs to no assigned pod is removed once a master has confirmed the
-assignments; those from the disk alone never condemn anything.
+Reconciliation is level-triggered: it compares the assignments with the existing tasks. *New* pods wait until unassigned
+pods have stopped, so that a node that was disconnected never runs old and new pods concurrently. If a pod is assigned
+again, for example after a backup is restored, it starts afresh once its old containers are gone.
+
+Sandboxes with our label that belong to no assigned pod are removed only after a master has confirmed the assignments.
+Assignments loaded from disk never cause a removal.
 """
 
 from __future__ import annotations
@@ -28,17 +29,24 @@ from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.runtime.base import LABEL_POD_IP, RuntimeFailed, RuntimeUnavailable, Sandbox
 
-OLD_PODS_SECONDS = 30.0  # new pods wait at most so long for the end of pods that are no longer assigned
-_FOLLOWED = ("ClusterTrustBundle", "ConfigMap", "Secret", "PersistentVolumeClaim", "PersistentVolume", "ResourceClaim")
-LOOK_SECONDS = 5.0  # how often resizes and waiting pods are tried again
+OLD_PODS_SECONDS = 30.0  # the longest that new pods wait for unassigned pods to stop
+_SOURCE_KINDS = (
+    "ClusterTrustBundle",
+    "ConfigMap",
+    "Secret",
+    "PersistentVolumeClaim",
+    "PersistentVolume",
+    "ResourceClaim",
+)
+ADMIT_SECONDS = 5.0  # retry interval for resizes and waiting pods
 _RETRY_SECONDS = 1.0
 
 
 class PodManager:
-    """Starts and ends the tasks of pods.
+    """Starts and stops the pod tasks.
 
-    ``tasks``: uid -> task, written here alone and read by others. ``refusal(pod)``: why a new pod is not admitted now;
-    empty: it is. ``interrupted``, ``remember``: see PodTask.
+    ``tasks`` maps pod uids to tasks; only this class modifies it. ``refusal(pod)`` returns why a new pod cannot be
+    admitted now, or "". For ``interrupted`` and ``remember``, see PodTask.
     """
 
     def __init__(
@@ -59,19 +67,19 @@ class PodManager:
         self._context = context
         self._node = node
         self._nursery = nursery
-        self._done: set[str] = set()  # deleted and finished here, but still assigned
+        self._done: set[str] = set()  # deleted and cleaned up, but still assigned
         self._leaving: set[str] = set()
-        self._waiting: dict[str, float] = {}  # new pods -> since when they wait for the end of old ones
-        self._sandboxes_at_start: dict[str, Sandbox] = {}  # what the runtime had when the agent started
-        self.adopted = trio.Event()  # set when that is known; no pod is started or ended before
+        self._waiting: dict[str, float] = {}  # new pod uid -> when it started waiting for old pods
+        self._sandboxes_at_start: dict[str, Sandbox] = {}  # found in the runtime at startup
+        self.adopted = trio.Event()  # set once those are known; no pod starts or stops earlier
         self._confirmed = False
-        self._held = False
+        self._shutting_down = False
         self._swept = False
 
     async def adopt_running_pods(self, listed: Callable[[RuntimeUnavailable | RuntimeFailed | None], None]) -> None:
-        """Find what the runtime has of ours at the start, however long that takes; only then pods are looked after.
+        """List our sandboxes in the runtime, retrying indefinitely, and only then start managing pods.
 
-        ``listed`` gets the error of each failed attempt, and None after the successful one.
+        ``listed`` receives the error of each failed attempt, and None after the successful one.
         """
         why = ""
         while not self.adopted.is_set():
@@ -80,7 +88,9 @@ class PodManager:
                 self.adopted.set()
             except (RuntimeUnavailable, RuntimeFailed) as error:
                 if error.message != why:
-                    get_logger().warning("pods wait for the runtime to tell what runs", why=error.message)
+                    get_logger().warning(
+                        "cannot list running pods; pod management is waiting for the runtime", why=error.message
+                    )
                 why = error.message
                 listed(error)
                 await trio.sleep(_RETRY_SECONDS)
@@ -96,8 +106,10 @@ class PodManager:
                 self._node.devices.adopt(sandbox.pod_uid, state.name, state.labels)
 
     def reconcile(self, *, before: Assignments, confirmed: bool) -> None:
-        """Compare the tasks with the assignments, which have changed since ``before``. ``confirmed``: a master has sent
-        them whole."""
+        """Reconcile the tasks with the assignments, which have changed since ``before``.
+
+        ``confirmed`` means that a master has sent the complete set.
+        """
         now, assignments = self._context.clock.monotonic_seconds(), self._context.assignments()
         self._confirmed = self._confirmed or confirmed
         if not self.adopted.is_set():
@@ -116,10 +128,10 @@ class PodManager:
                 task.configuration_changed()
         if self._confirmed:
             for uid in self._sandboxes_at_start.keys() - assigned.keys() - self.tasks.keys():
-                self._remove_stray(self._sandboxes_at_start[uid])
+                self._remove_orphan(self._sandboxes_at_start[uid])
             if not self._swept:
                 self._swept = True
-                self._nursery.start_soon(self._sweep)
+                self._nursery.start_soon(self._remove_leftover_files)
         for uid, pod in assigned.items():
             if uid in self._done:
                 self._context.outbox.finished(PodName.of(pod))
@@ -129,29 +141,28 @@ class PodManager:
         self._resize()
 
     async def admit_periodically(self) -> None:
-        """Admit waiting pods and resizes for ever: pods that have ended leave capacity without any event, and so does
-        time that passes."""
+        """Periodically retry waiting pods and resizes. No event fires when a pod finishes or a wait times out."""
         while True:
-            await trio.sleep_until(next_tick(LOOK_SECONDS))
+            await trio.sleep_until(next_tick(ADMIT_SECONDS))
             self._admit()
             self._resize()
 
     def handle_unknown_sandbox(self, sandbox: Sandbox) -> None:
-        """Remove a sandbox that a listing shows and no pod owns."""
+        """Remove a sandbox from a runtime listing if no pod owns it."""
         if self.adopted.is_set() and self._confirmed and sandbox.pod_uid not in self._context.assignments().pods():
-            self._remove_stray(sandbox)
+            self._remove_orphan(sandbox)
 
     def stop_starting_pods(self) -> None:
-        """Start no pod any more, since the host shuts down."""
-        self._held = True
+        """Start no more pods, because the host is shutting down."""
+        self._shutting_down = True
 
     def _admit(self) -> None:
-        """Start the pods that wait: those that run already at once, new ones when no old one is left."""
-        if self._held:
+        """Start tasks for waiting pods: immediately if they are already running, otherwise after old pods are gone."""
+        if self._shutting_down:
             return
         now, assigned = self._context.clock.monotonic_seconds(), self._context.assignments().pods()
         for uid, since in list(self._waiting.items()):
-            if uid in self._leaving:  # its former containers are still being removed
+            if uid in self._leaving:  # its old containers are still being removed
                 continue
             sandbox = self._sandboxes_at_start.pop(uid, None)
             if sandbox is None and self._leaving and now - since < OLD_PODS_SECONDS:
@@ -167,7 +178,7 @@ class PodManager:
         return PodTask(self._context, self._node, pod, sandbox, interrupted=self._interrupted, remember=self._remember)
 
     def _reject_if_unfit(self, task: PodTask) -> None:
-        """Fail a new pod that the node cannot take, at once, so that its owner makes another one."""
+        """Immediately fail a new pod that the node cannot admit, so that its controller creates a replacement."""
         reason, why = EVICTED, self._refusal(task.pod)
         if not why:
             others = [
@@ -196,24 +207,23 @@ class PodManager:
         self._resize()
 
     def _resize(self) -> None:
-        """Give pods the resources that they ask for, where there is capacity: the oldest request first."""
-        wishful = [uid for uid, task in self.tasks.items() if task.wants_resize]
-        for uid in wishful:
+        """Grant pending resizes where capacity allows, oldest first."""
+        resizing = [uid for uid, task in self.tasks.items() if task.wants_resize]
+        for uid in resizing:
             others = [
                 task.allocated_amounts() for other, task in self.tasks.items() if other != uid and task.holds_resources
             ]
             self.tasks[uid].request_resize(others, self._node.allocatable())
 
-    def _remove_stray(self, sandbox: Sandbox) -> None:
+    def _remove_orphan(self, sandbox: Sandbox) -> None:
         uid = sandbox.pod_uid
         self._sandboxes_at_start.pop(uid, None)
         if uid not in self._leaving:
             self._leaving.add(uid)
-            self._nursery.start_soon(self._end_stray, sandbox)
+            self._nursery.start_soon(self._tear_down_orphan, sandbox)
 
-    async def _sweep(self) -> None:
-        """Remove, once, files and mounts of pods that ended while the agent was away and left nothing in the
-        runtime."""
+    async def _remove_leftover_files(self) -> None:
+        """Remove leftover files and mounts of pods that are gone from the runtime. Runs once per agent start."""
         for uid in sorted(await self._context.host.pods_with_files()):
             if (
                 uid in self._context.assignments().pods()
@@ -224,12 +234,12 @@ class PodManager:
                 continue
             try:
                 await self._context.host.remove_pod(uid)
-                get_logger().info("removed what a pod had left", uid=uid)
+                get_logger().info("removed the leftover files of a pod", uid=uid)
             except VolumeFailed as error:
-                get_logger().warning("what a pod has left cannot be removed", uid=uid, why=error.message)
+                get_logger().warning("failed to remove the leftover files of a pod", uid=uid, why=error.message)
 
-    async def _end_stray(self, sandbox: Sandbox) -> None:
-        get_logger().info("removing a pod that is in no set", uid=sandbox.pod_uid, sandbox=sandbox.id[:12])
+    async def _tear_down_orphan(self, sandbox: Sandbox) -> None:
+        get_logger().info("removing an orphaned pod", uid=sandbox.pod_uid, sandbox=sandbox.id[:12])
         while True:
             try:
                 await self._node.network.detach(sandbox.pod_uid)
@@ -237,7 +247,9 @@ class PodManager:
                 await self._context.host.remove_pod(sandbox.pod_uid)
                 break
             except (RuntimeUnavailable, RuntimeFailed, NetworkFailed, VolumeFailed) as error:
-                get_logger().warning("a stray pod cannot be removed yet", uid=sandbox.pod_uid, why=error.message)
+                get_logger().warning(
+                    "failed to remove an orphaned pod; will retry", uid=sandbox.pod_uid, why=error.message
+                )
                 await trio.sleep(_RETRY_SECONDS)
         self._node.addresses.release(sandbox.pod_uid)
         self._node.devices.release(sandbox.pod_uid)
@@ -246,12 +258,12 @@ class PodManager:
 
 
 def _changed_namespaces(before: Assignments, after: Assignments) -> set[str]:
-    """Return the namespaces in which an object came, went or changed that pods' files, volumes or devices come from."""
+    """Return the namespaces in which a source of pod files, volumes or devices was added, changed or removed."""
     if before is after:
         return set()
-    names = {name for name in (*before.objects, *after.objects) if name[0] in _FOLLOWED}
+    names = {name for name in (*before.objects, *after.objects) if name[0] in _SOURCE_KINDS}
     changed = [name for name in names if before.objects.get(name) != after.objects.get(name)]
-    if any(name[0] == "ClusterTrustBundle" for name in changed):  # pods of any namespace can mount it
+    if any(name[0] == "ClusterTrustBundle" for name in changed):  # pods in any namespace can mount it
         return {pod.metadata.namespace for pod in after.pods().values()}
     claimed = [volume.spec.claim_ref for name in changed if (volume := after.volume(name[2])) and not name[1]]
     return {name[1] for name in changed} | {claim.namespace or "" for claim in claimed if claim is not None}

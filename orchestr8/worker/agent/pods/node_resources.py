@@ -1,4 +1,4 @@
-"""Holds what a node has for its pods, and all of them share; agent.py makes it once."""
+"""The node-level facilities that all pods share. agent.py creates them once."""
 
 from __future__ import annotations
 
@@ -15,8 +15,11 @@ from orchestr8.worker.network.base import PodNetwork
 
 @dataclass(frozen=True)
 class NodeResources:
-    """Holds what the pods of a node share. ``node_ips()`` returns the host's own addresses, which pods on its network
-    have, too. ``allocatable()`` returns how much of the node all pods together may have."""
+    """Facilities shared by all pods on a node.
+
+    ``node_ips()`` returns the host's addresses, which host-network pods also use. ``allocatable()`` returns the node's
+    allocatable resources.
+    """
 
     images: ImageManager
     volumes: PodVolumes

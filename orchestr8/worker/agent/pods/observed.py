@@ -1,7 +1,7 @@
-"""Holds what the agent knows of one pod on this node: runtime, network, files, images and probes. Frozen.
+"""The immutable observed state of one pod on this node: runtime, network, files, images and probes.
 
-sync.py and status.py decide on nothing but this, the desired pod and the time. Times are monotonic seconds unless they
-are ``datetime``. A container is named by its name in the pod's spec; its attempts are ordered, the newest last.
+sync.py and status.py depend only on this state, the desired pod and the time. Times are monotonic seconds unless they
+are ``datetime``. Containers are keyed by their name in the pod spec, and their attempts are ordered oldest first.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, Sandbox
 from orchestr8.workqueue import Generation
 
-EXIT_CODE_INTERRUPTED = 143  # as after SIGTERM: it stopped because it was told to, and its work is not done
-EXIT_CODE_START_ERROR = 128  # the runtime could not execute the process; Kubernetes reports 128 as well
+EXIT_CODE_INTERRUPTED = 143  # as after SIGTERM: the container was stopped before completing its work
+EXIT_CODE_START_ERROR = 128  # the runtime could not execute the process; same code as in Kubernetes
 
 
 class PodProblem(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes what keeps a pod or container from starting, which is tried again at ``retry_at``.
+    """An error that keeps a pod or container from starting, to be retried at ``retry_at``.
 
-    ``reason`` is what ``kubectl get pods`` shows; ``tries`` counts failures in a row. ``image`` is the one that cannot
-    be had.
+    ``reason`` is shown by ``kubectl get pods``, and ``tries`` counts consecutive failures. ``image`` is the unavailable
+    image, if any.
     """
 
     reason: str
@@ -34,7 +34,7 @@ class PodProblem(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProbeState(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what the probes of one attempt say. ``unhealthy`` is why the container must be stopped, or empty."""
+    """The probe results of one attempt. ``unhealthy`` is why the container must be stopped, or ""."""
 
     container_id: str
     started: bool = False
@@ -42,12 +42,14 @@ class ProbeState(msgspec.Struct, frozen=True, kw_only=True):
     unhealthy: str = ""
 
 
-EVICTED = "Evicted"  # the reason of a pod that was ended to free what it used; nothing of it stays on the node
+EVICTED = "Evicted"  # status reason of an evicted pod, which leaves nothing behind on the node
 
 
 class PodEnding(msgspec.Struct, frozen=True, kw_only=True):
-    """Says why this node ends the pod for good: its deadline, an eviction. ``deadline`` is the monotonic time of
-    SIGKILL."""
+    """The reason why this node is failing a pod, such as its active deadline or an eviction.
+
+    ``deadline`` is the monotonic time of SIGKILL.
+    """
 
     reason: str
     message: str
@@ -55,24 +57,34 @@ class PodEnding(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all that the agent knows of one pod on this node.
+    """Everything that the agent knows about one pod on this node.
 
-    ``removed`` says that nothing of the pod is left on this node. ``paths`` maps a volume or file of the pod to its
-    path on the host. ``files`` is pending while the pod's files are to be written; it becomes so again when anything
-    changes that they, or the containers' variables, are made from. ``attached_pid`` is the process whose network
-    namespace has the pod's address.
+    For the pod:
 
-    ``images`` names the containers whose images are here; ``pulls`` says by container how the pull of its image goes
-    on. By container name, ``backoff_seconds`` is how long the next restart waits, and ``resize_problems`` why the
-    resources cannot be changed. By container id, ``start_errors`` has messages, ``exits`` when the end was noticed, and
-    ``messages`` what an ended container left to say, which may be nothing. ``applied`` has the resources that a running
-    container really has, by its id, and ``applied_to_pod`` those of its pod as a whole at that time. ``resize_pending``
-    is why what the pod asks for is not set aside: reason and message.
+    - ``removed``: nothing of the pod is left on this node.
+    - ``paths``: the host path of each volume and pod-level file.
+    - ``files``: pending until the files are written, and again after a source of files or variables changes.
+    - ``attached_pid``: the process whose network namespace has the pod's address.
+    - ``resize_pending``: the reason and message if the desired resources are not allocated.
+    - ``halting``: the time of SIGKILL, set when the host shuts down.
+    - ``sandbox_since``: when the sandbox was restarted.
 
-    ``pre_stop_begun`` has the ids of containers whose preStop hook has begun, ``stopped_to_start`` of those that were
-    stopped only to be started again, and ``interrupted`` of those that an earlier shutdown of the host stopped.
-    ``halting`` is set when the host shuts down: it is the time of SIGKILL. ``sandbox_since`` is when the sandbox was
-    started again.
+    By container name:
+
+    - ``images``: the containers whose images are present.
+    - ``pulls``: the progress of the image pull.
+    - ``backoff_seconds``: the delay before the next restart.
+    - ``resize_problems``: why a resize failed.
+
+    By container ID:
+
+    - ``start_errors``: why the start failed.
+    - ``exits``: when the exit was observed.
+    - ``messages``: the termination message, which may be empty.
+    - ``applied``, ``applied_to_pod``: the container-level and pod-level resources last applied to it.
+    - ``pre_stop_begun``: the containers whose preStop hook has started.
+    - ``stopped_to_start``: the containers that were stopped in order to be restarted.
+    - ``interrupted``: the containers that an earlier host shutdown stopped.
     """
 
     ips: tuple[str, ...] = ()
@@ -108,7 +120,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def ip(self) -> str:
-        """Return the pod's address of the first family, or "" until it has one."""
+        """Return the pod's primary IP address, or "" if it has none yet."""
         return self.ips[0] if self.ips else ""
 
     def latest(self, name: str) -> RuntimeContainer | None:
@@ -116,7 +128,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
         return attempts[-1] if attempts else None
 
     def current(self, name: str) -> RuntimeContainer | None:
-        """Return the latest attempt, unless it ended before the sandbox was started again."""
+        """Return the latest attempt, unless it exited before the sandbox was restarted."""
         state = self.latest(name)
         stale = (
             state is not None
@@ -138,9 +150,9 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
         ]
 
     def with_state(self, state: RuntimeContainer) -> ObservedPod:
-        """Replace or add one attempt. Of two observations the one that is further in the container's life counts."""
+        """Add or replace an attempt. An observation from an earlier lifecycle phase never replaces a later one."""
         earlier = next((earlier for earlier in self.containers.get(state.name, ()) if earlier.id == state.id), state)
-        if _LIFE.index(earlier.phase) > _LIFE.index(state.phase):
+        if _PHASE_ORDER.index(earlier.phase) > _PHASE_ORDER.index(state.phase):
             return self
         others = [earlier for earlier in self.containers.get(state.name, ()) if earlier.id != state.id]
         if state.id in self.start_errors and state.phase is ContainerPhase.CREATED:
@@ -171,20 +183,20 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def with_resources(self, container_id: str, container: Container, pod: Pod) -> ObservedPod:
-        """Note that the container has been given the resources that it and the pod ask for."""
+        """Record that the desired container-level and pod-level resources have been applied to a container."""
         applied = {**self.applied, container_id: container.resources or ResourceRequirements()}
         bounds = {**self.applied_to_pod, container_id: pod.spec.resources or ResourceRequirements()}
         return msgspec.structs.replace(self, applied=applied, applied_to_pod=bounds)
 
     def with_configuration(self, *, follows: bool) -> ObservedPod:
-        """Note that a ConfigMap, Secret or the like has changed. ``follows``: the pod's files are made from such."""
+        """Record a change to a ConfigMap, Secret or similar. ``follows`` is whether the pod's files depend on it."""
         files = self.files.next()
         if self.files_ready and not follows:
             files = files.done(files)
         return msgspec.structs.replace(self, files=files).with_immediate_retry()
 
     def with_immediate_retry(self) -> ObservedPod:
-        """Try again at once what failed for want of configuration."""
+        """Cancel the backoff of problems that were caused by missing configuration."""
         problems = {
             name: msgspec.structs.replace(problem, retry_at=0.0)
             if problem.reason == "CreateContainerConfigError"
@@ -203,7 +215,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, problems=problems)
 
     def with_sandbox(self, sandbox: Sandbox, now: float) -> ObservedPod:
-        """Take over what a listing says: attempts that it does not name are gone."""
+        """Apply a runtime listing of the sandbox. Attempts that it does not include are dropped."""
         changed = msgspec.structs.replace(self, sandbox=sandbox, containers={})
         for state in sandbox.containers:
             changed = changed.with_state(state)
@@ -216,8 +228,8 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(changed, exits=exits)
 
 
-# The phases of an attempt in their order; none ever goes back.
-_LIFE = (ContainerPhase.CREATED, ContainerPhase.RUNNING, ContainerPhase.EXITED)
+# The phases of an attempt in order. An attempt never returns to an earlier phase.
+_PHASE_ORDER = (ContainerPhase.CREATED, ContainerPhase.RUNNING, ContainerPhase.EXITED)
 
-# What a step changes, applied to what is observed when the step ends.
+# The result of a step, applied to the observed state when the step finishes.
 ObservedChange = Callable[[ObservedPod], ObservedPod]

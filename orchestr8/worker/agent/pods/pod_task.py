@@ -1,7 +1,7 @@
-"""Runs one pod: keeps what is observed, asks sync.py what to do, has the steps executed, publishes the status.
+"""The task of one pod: tracks its observed state, executes the decisions of sync.py and publishes its status.
 
-Its inbox has room for one: the newest desired pod replaces the one before, and any change only wakes the task. Nothing
-but this task changes its ``ObservedPod``; a step that ends hands in its change, so that steps may run side by side.
+There is no update queue: the newest desired pod replaces the previous one, and a change only wakes the task. Only this
+task modifies its ``ObservedPod``. Each step returns a change to apply, so steps can run concurrently.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from orchestr8.worker.agent.volumes.content import follows_pod_fields
 from orchestr8.worker.agent.volumes.plan import follows_configuration
 from orchestr8.worker.runtime.base import LABEL_POD_IP, ContainerPhase, Sandbox
 
-ORPHAN_GRACE_SECONDS = 5.0  # for a pod that is no longer assigned: new pods may wait for its end
+ORPHAN_GRACE_SECONDS = 5.0  # short grace period for an unassigned pod, because new pods may be waiting
 
 
 class PodTask:
-    """Looks after one pod until nothing of it is left on this node."""
+    """Manages one pod until nothing of it is left on this node."""
 
     def __init__(
         self,
@@ -44,14 +44,16 @@ class PodTask:
         interrupted: frozenset[str],
         remember: Callable[[PodName, PodStatus], None],
     ) -> None:
-        """Take up a pod. ``sandbox`` is what the runtime has of it already. ``interrupted`` has the ids of containers
-        that the last shutdown of the host stopped. ``remember`` keeps for a restart of the agent how the pod has
-        ended."""
+        """Take over a pod.
+
+        ``sandbox`` is its existing sandbox, if any. ``interrupted`` holds the IDs of the containers that the last host
+        shutdown stopped. ``remember`` saves the pod's final status across agent restarts.
+        """
         self.name = PodName.of(pod)
         self._context = context
         self._node = node
         self._remember = remember
-        self._executor = StepExecutor(context, node, self.name.uid, self._pulling)
+        self._executor = StepExecutor(context, node, self.name.uid, self._show_pull_progress)
         self._desired = decision.DesiredPod(pod=pod)
         self._observed = ObservedPod(interrupted=interrupted)
         self._status: PodStatus = pod.status
@@ -62,20 +64,21 @@ class PodTask:
         self._containers_to_inspect: set[str] = set()
         self._woken = Wakeup()
         self._changed_at = -math.inf
-        self._taken_at = context.clock.monotonic_seconds() if sandbox is None else None  # until its start is counted
-        self._serving_until = -math.inf  # until when a deleted pod goes on serving
+        # None once its start is timed
+        self._admitted_at = context.clock.monotonic_seconds() if sandbox is None else None
+        self._serving_until = -math.inf  # a deleted pod keeps serving until this time
         if sandbox is not None:
             since = pod.status.start_time or sandbox.created_at.replace(microsecond=0)
             self._status = msgspec.structs.replace(pod.status, start_time=since)
-            now, ips = context.clock.monotonic_seconds(), self._ips_of(sandbox)
+            now, ips = context.clock.monotonic_seconds(), self._sandbox_ips(sandbox)
             self._observed = ObservedPod(ips=ips, interrupted=interrupted).with_sandbox(sandbox, now)
         self.update(pod)
 
-    def _ips_of(self, sandbox: Sandbox) -> tuple[str, ...]:
+    def _sandbox_ips(self, sandbox: Sandbox) -> tuple[str, ...]:
         own = self.pod.spec.host_network
         return self._node.node_ips() if own else from_label(sandbox.labels.get(LABEL_POD_IP, ""))
 
-    # -- messages of others; none of these waits ------------------------------------------------------------
+    # -- interface for other tasks; nothing here blocks -----------------------------------------------------
 
     @property
     def pod(self) -> Pod:
@@ -83,7 +86,7 @@ class PodTask:
 
     @property
     def status(self) -> PodStatus:
-        """Return the status as published last."""
+        """Return the last published status."""
         return self._status
 
     @property
@@ -91,18 +94,20 @@ class PodTask:
         return self._observed
 
     @property
-    def is_ending(self) -> bool:
+    def is_terminating(self) -> bool:
         """Return whether the pod is being removed from this node."""
         return self._desired.stop_deadline is not None
 
     @property
     def is_abandoned(self) -> bool:
-        """Return whether the pod ends here although nobody deletes it: it is no longer assigned, or shall start anew
-        after this. Then nobody needs to know how it ends."""
-        return self.is_ending and self.pod.metadata.deletion_timestamp is None
+        """Return whether the pod is being stopped without being deleted: it is unassigned, or will start afresh.
+
+        The status of such a pod is not reported.
+        """
+        return self.is_terminating and self.pod.metadata.deletion_timestamp is None
 
     def update(self, pod: Pod) -> None:
-        """Take the newest version of the pod; a deletion only ever shortens the time that is left."""
+        """Adopt the newest version of the pod. A deletion can only shorten the remaining grace period."""
         before = self.pod.metadata
         self._forget_images(self.pod, pod)
         self._desired = msgspec.structs.replace(self._desired, pod=pod)
@@ -119,8 +124,7 @@ class PodTask:
         self._woken.set()
 
     def _forget_images(self, before: Pod, now: Pod) -> None:
-        """Forget the images of containers whose image was changed: they need the new one, whatever became of the
-        old."""
+        """Reset the image state of containers whose image has changed, cancelling any pull of the old image."""
         images = {container.name: container.image for container in before.spec.all_containers}
         for container in now.spec.all_containers:
             name = container.name
@@ -131,7 +135,7 @@ class PodTask:
                 self._observed = msgspec.structs.replace(self._observed.with_problem(name, None), images=images_here)
 
     def request_resize(self, others: Iterable[allocation.ResourceAmounts], allocatable: Mapping[str, str]) -> None:
-        """Allocate what the pod asks for by now, if the node has it beside the ``others``."""
+        """Allocate the pod's desired resources if they fit alongside ``others``."""
         decided = allocation.decide_resize(self.pod, self._allocated, others, allocatable)
         pending = (decided.reason, decided.message) if decided.reason else None
         if decided.allocated != self._allocated:
@@ -142,12 +146,12 @@ class PodTask:
             self._woken.set()
 
     def allocated_amounts(self) -> allocation.ResourceAmounts:
-        """Return how much of the node is allocated to this pod."""
+        """Return the amounts of CPU and memory allocated to this pod."""
         return allocation.requests(self.pod, self._allocated)
 
     @property
     def allocated_pod(self) -> Pod:
-        """Return the pod with the resources that are allocated to it here, whatever it asks for by now."""
+        """Return the pod with its desired resources replaced by the allocated ones."""
         return allocation.with_allocation(self.pod, self._allocated)
 
     @property
@@ -159,11 +163,11 @@ class PodTask:
         return self.holds_resources and self._allocated != allocation.requested_resources(self.pod)
 
     def stop_orphan(self) -> None:
-        """Stop a pod that is no longer assigned: it was deleted by force, or belongs to another node by now."""
+        """Stop a pod that is no longer assigned, because it was force-deleted or now belongs to another node."""
         self._stop_within(min(sync.grace_seconds(self.pod), ORPHAN_GRACE_SECONDS))
 
     def fail(self, reason: str, message: str, grace_seconds: float) -> None:
-        """End the pod for good: it becomes Failed with this reason and is not started again."""
+        """Terminate the pod permanently: it becomes Failed with this reason and is not restarted."""
         if self._observed.ending is None and not self._status.has_finished:
             ends_at = self._context.clock.monotonic_seconds() + grace_seconds
             ending = PodEnding(reason=reason, message=message, deadline=ends_at)
@@ -172,24 +176,24 @@ class PodTask:
             self._woken.set()
 
     def halt(self, grace_seconds: float) -> None:
-        """Stop everything of the pod, since the host shuts down, but keep it for the next boot."""
+        """Stop the pod's containers for a host shutdown, but keep the pod for the next boot."""
         if self._observed.halting is None:
             halting = self._context.clock.monotonic_seconds() + grace_seconds
             self._observed = msgspec.structs.replace(self._observed, halting=halting)
             self._woken.set()
 
     def container_changed(self, container_id: str) -> None:
-        """Look at a container soon, since something happened to it."""
+        """Schedule an inspection of a container after a runtime event."""
         self._containers_to_inspect.add(container_id)
         self._woken.set()
 
     def configuration_changed(self) -> None:
-        """Compare files anew after a ConfigMap or Secret changed, and try again what failed for want of one."""
+        """Refresh the files after a ConfigMap or Secret has changed, and retry steps that failed without it."""
         self._observed = self._observed.with_configuration(follows=follows_configuration(self.pod))
         self._woken.set()
 
     def apply_listing(self, sandbox: Sandbox | None, began_at: float) -> None:
-        """Take over what a listing that began at ``began_at`` says, unless it is older than our own last step."""
+        """Apply a runtime listing that started at ``began_at``, unless it predates this task's last step."""
         if self._busy or self._changed_at >= began_at or self._observed.removed:
             return
         now = self._context.clock.monotonic_seconds()
@@ -199,13 +203,13 @@ class PodTask:
             self._observed = msgspec.structs.replace(self._observed, sandbox=None, attached_pid=0, containers={})
         else:
             changed = self._observed.with_sandbox(sandbox, now)
-            self._observed = msgspec.structs.replace(changed, ips=self._observed.ips or self._ips_of(sandbox))
+            self._observed = msgspec.structs.replace(changed, ips=self._observed.ips or self._sandbox_ips(sandbox))
         self._woken.set()
 
-    # -- the task itself -----------------------------------------------------------------------------------
+    # -- main loop -----------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Look after the pod until nothing of it is left."""
+        """Reconcile the pod until nothing of it is left."""
         async with trio.open_nursery() as nursery:
             while not self._observed.removed:
                 wake_at = self._advance(nursery)
@@ -222,7 +226,7 @@ class PodTask:
         desired = self._with_own_status()
         left_seconds = termination.active_seconds_left(desired.pod, self._context.clock.now())
         if left_seconds <= 0:
-            self.fail(termination.DEADLINE_REASON, termination.DEADLINE_MESSAGE, sync.pods_grace_seconds(desired.pod))
+            self.fail(termination.DEADLINE_REASON, termination.DEADLINE_MESSAGE, sync.spec_grace_seconds(desired.pod))
         serves_until = self._serves_until(now)
         if serves_until > now:
             desired = msgspec.structs.replace(desired, stop_deadline=None)
@@ -236,16 +240,15 @@ class PodTask:
             nursery.start_soon(self._run_step, step)
         while self._containers_to_inspect:
             nursery.start_soon(self._inspect_container, self._containers_to_inspect.pop())
-        self._probe(nursery)
+        self._sync_probes(nursery)
         self._publish(now)
         wake_at = math.inf if decided.wake_at is None else decided.wake_at
         if serves_until > now:
-            wake_at = min(wake_at, serves_until, now + termination.LOOK_SECONDS)
+            wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)
         return min(wake_at, now + left_seconds) if left_seconds > 0 else wake_at
 
     def _serves_until(self, now: float) -> float:
-        """Return until when a deleted pod goes on serving because Services have not let go of it; others that end stop
-        now."""
+        """Return until when a deleted pod keeps serving its Services. Any other terminating pod stops now."""
         if self._serving_until > now:
             slices = self._context.assignments().slices()
             self._serving_until = termination.serves_until(self._serving_until, self.name.uid, slices, now)
@@ -254,20 +257,19 @@ class PodTask:
     async def _run_step(self, step: decision.PodStep) -> None:
         change: ObservedChange | None = None
         before, sizes = self._observed, self._allocated
-        if isinstance(
-            step, decision.StopContainer | decision.RunPreStop
-        ):  # the hook must run only once, even if the step is repeated
+        # The hook must run only once, even if the step is repeated.
+        if isinstance(step, decision.StopContainer | decision.RunPreStop):
             self._observed = msgspec.structs.replace(before, pre_stop_begun=before.pre_stop_begun | {step.container_id})
         if isinstance(step, decision.StopContainer) and step.again:
             stopped = self._observed.stopped_to_start | {step.container_id}
             self._observed = msgspec.structs.replace(self._observed, stopped_to_start=stopped)
         with self._scopes[step.key]:
             change = await self._executor.execute(step, allocation.with_allocation(self.pod, self._allocated), before)
-        if change is None and isinstance(step, decision.StartContainer):  # cut off in its hook: the container runs
+        if change is None and isinstance(step, decision.StartContainer):  # cancelled in its hook, so it is running
             change = await self._executor.inspect(self.pod, step.container_id)
         del self._busy[step.key], self._scopes[step.key]
         self._apply(change)
-        if self._observed.files.current != before.files.current:  # what it lacked may have come since it began
+        if self._observed.files.current != before.files.current:  # missing configuration may have arrived meanwhile
             self._observed = self._observed.with_immediate_retry()
         if self._allocated != sizes:
             self._observed = msgspec.structs.replace(self._observed, resize_problems={})
@@ -291,8 +293,10 @@ class PodTask:
     # -- status -----------------------------------------------------------------------------------------------
 
     def _with_own_status(self) -> decision.DesiredPod:
-        """Return the desired pod with the status that we published last, not with what of it has reached the master;
-        conditions of others are the master's."""
+        """Return the desired pod with our last published status instead of the master's possibly stale copy.
+
+        Conditions that other writers own are taken from the master's copy.
+        """
         own = {condition.type for condition in self._status.conditions}
         foreign = tuple(known for known in self.pod.status.conditions if known.type not in own)
         status = msgspec.structs.replace(self._status, conditions=(*self._status.conditions, *foreign))
@@ -308,9 +312,9 @@ class PodTask:
             now_seconds=now_seconds,
         )
         before, self._status = self._status, status
-        if self._taken_at is not None and before.phase != status.phase == "Running":
-            self._context.timings.pod_starts.observe(now_seconds - self._taken_at)
-            self._taken_at = None
+        if self._admitted_at is not None and before.phase != status.phase == "Running":
+            self._context.timings.pod_starts.observe(now_seconds - self._admitted_at)
+            self._admitted_at = None
         if status.has_finished:
             self._node.devices.release(self.name.uid)
         if self.is_abandoned:
@@ -323,10 +327,10 @@ class PodTask:
         deleted = self.pod.metadata.deletion_timestamp is not None
         self._context.outbox.pod_status(self.name, codec.encode(status), deleted=deleted, urgent=urgent)
 
-    # -- what goes on meanwhile -------------------------------------------------------------------------------
+    # -- probes and pull progress -----------------------------------------------------------------------------
 
-    def _probe(self, nursery: trio.Nursery) -> None:
-        """Probe every container that runs, unless its postStart hook has yet to end."""
+    def _sync_probes(self, nursery: trio.Nursery) -> None:
+        """Probe every running container whose postStart hook has finished."""
         running = {
             state.id: container
             for container in self.pod.spec.lasting_containers
@@ -343,12 +347,12 @@ class PodTask:
     def _store_probe_state(self, container: Container, state: ProbeState) -> None:
         probes = {**self._observed.probes, container.name: state}
         self._observed = msgspec.structs.replace(self._observed, probes=probes)
-        self._woken.set()  # a sidecar that has started lets the next container start
+        self._woken.set()  # a started sidecar unblocks the next container
 
     def _record_probe_failure(self, container: Container, message: str) -> None:
         self._executor.record_event(self.pod, "Warning", "Unhealthy", message, container.name)
 
-    def _pulling(self, container: str, text: str) -> None:
-        """Show in the container's waiting message how the pull of its image goes on."""
+    def _show_pull_progress(self, container: str, text: str) -> None:
+        """Show the progress of an image pull in the container's waiting message."""
         self._observed = msgspec.structs.replace(self._observed, pulls={**self._observed.pulls, container: text})
         self._woken.set()

@@ -1,9 +1,9 @@
-"""Runs the probes and lifecycle hooks of containers: a command, an HTTP request, a connection, a pause.
+"""Runs container probes and lifecycle hooks: exec, HTTP, TCP, gRPC and sleep.
 
-Liveness and readiness wait for the startup probe. A container without a startup probe has started, one without a
-readiness probe is ready once started. HTTP succeeds from 200 to 399, a command with exit code 0, a connection when it
-is accepted. A command's timeout counts only the time for which its process runs, so a slow runtime never fails a
-probe. Source: Kubernetes, "Configure Liveness, Readiness and Startup Probes".
+Liveness and readiness probes wait for the startup probe. A container without a startup probe counts as started, and one
+without a readiness probe is ready once started. Success is an HTTP status from 200 to 399, exit code 0, or an accepted
+connection. An exec timeout counts only the time that the process runs, so a slow runtime never fails a probe. Source:
+Kubernetes, "Configure Liveness, Readiness and Startup Probes".
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _AGE_RESOLUTION_SECONDS = 0.01  # the kernel records the start of a process in c
 
 
 class ProbeErrored(ProbeFailed):
-    """The probe cannot be carried out, so it says nothing about the container."""
+    """Raised when a probe could not be run, so that the container's health is unknown."""
 
 
 class ContainerProbes:
-    """Keeps the probes of a pod's running containers going.
+    """Runs the probes of a pod's running containers.
 
-    ``run(probe, container, container_id)`` raises ProbeFailed. ``report(container, state)`` gets what the probes say
-    whenever that changes, ``record_failure(container, message)`` what went wrong.
+    ``run(probe, container, container_id)`` raises ProbeFailed. ``report(container, state)`` is called when the results
+    change, and ``record_failure(container, message)`` for failures.
     """
 
     def __init__(
@@ -52,9 +52,9 @@ class ContainerProbes:
         self._scopes: dict[str, trio.CancelScope] = {}  # by container id
 
     def follow(self, running: Mapping[str, Container], status: PodStatus, nursery: trio.Nursery) -> None:
-        """Begin to probe containers that have started, and stop for those that no longer run.
+        """Start probing new containers, and stop probing those that are no longer running.
 
-        ``running``: by container id. ``status``: the pod's, as published last.
+        ``running`` is keyed by container ID. ``status`` is the pod's last published status.
         """
         for container_id in self._scopes.keys() - running.keys():
             self._scopes.pop(container_id).cancel()
@@ -78,7 +78,7 @@ class ContainerProbes:
 
 
 def _initial_state(container: Container, container_id: str, status: PodStatus) -> ProbeState:
-    """Return what was last known of the same container, so that readiness does not flap when the agent restarts."""
+    """Return the container's last known probe state, so that readiness does not flap when the agent restarts."""
     if not _has_probes(container):
         return ProbeState(container_id=container_id, started=True, ready=True)
     for earlier in (*status.init_container_statuses, *status.container_statuses):
@@ -92,8 +92,11 @@ def _has_probes(container: Container) -> bool:
 
 
 class ProbeCounts(msgspec.Struct, frozen=True):
-    """Results in a row; ``outcome`` is None until a threshold is reached the first time. ``errored``: the probe cannot
-    be carried out, and that has been told."""
+    """Counts of consecutive probe results.
+
+    ``outcome`` is None until a threshold is first reached. ``errored`` means that the probe cannot be run and that this
+    has been reported.
+    """
 
     successes: int = 0
     failures: int = 0
@@ -101,11 +104,11 @@ class ProbeCounts(msgspec.Struct, frozen=True):
     errored: bool = False
 
 
-def count_result(tally: ProbeCounts, probe: Probe, success: bool) -> ProbeCounts:
+def count_result(counts: ProbeCounts, probe: Probe, success: bool) -> ProbeCounts:
     """Return the counts after one more result."""
-    successes = tally.successes + 1 if success else 0
-    failures = 0 if success else tally.failures + 1
-    outcome = tally.outcome
+    successes = counts.successes + 1 if success else 0
+    failures = 0 if success else counts.failures + 1
+    outcome = counts.outcome
     if successes >= (probe.success_threshold or 1):
         outcome = True
     elif failures >= (probe.failure_threshold or 3):
@@ -114,15 +117,19 @@ def count_result(tally: ProbeCounts, probe: Probe, success: bool) -> ProbeCounts
 
 
 async def run_probes(
-    container: Container, verdict: ProbeState, attempt: Attempt, report: ReportProbeState, complain: RecordProbeFailure
+    container: Container,
+    verdict: ProbeState,
+    attempt: Attempt,
+    report: ReportProbeState,
+    record_failure: RecordProbeFailure,
 ) -> None:
-    """Run the probes of a container until cancelled.
+    """Run a container's probes until cancelled.
 
-    ``verdict``: what was known before; a container that had started need not start again. ``attempt`` raises
-    ProbeFailed; ``complain(kind, message)`` is called for the events.
+    ``verdict`` is the previous state; a container that has already started skips its startup probe. ``attempt`` raises
+    ProbeFailed. ``record_failure(kind, message)`` records an event.
     """
 
-    def tell(**changes: bool | str) -> None:
+    def update(**changes: bool | str) -> None:
         nonlocal verdict
         changed = msgspec.structs.replace(verdict, **changes)
         if changed != verdict:
@@ -130,76 +137,83 @@ async def run_probes(
             report(verdict)
 
     startup = container.startup_probe if not verdict.started else None
-    if startup is not None and not await _until_started(startup, attempt, complain):
-        tell(unhealthy="failed startup probe")
+    if startup is not None and not await _wait_for_startup(startup, attempt, record_failure):
+        update(unhealthy="failed startup probe")
         return
-    tell(started=True, ready=verdict.ready or container.readiness_probe is None)
+    update(started=True, ready=verdict.ready or container.readiness_probe is None)
     async with trio.open_nursery() as nursery:
         if container.readiness_probe is not None:
             nursery.start_soon(
-                _repeat, "Readiness", container.readiness_probe, attempt, lambda ok: tell(ready=ok), complain
+                _probe_periodically,
+                "Readiness",
+                container.readiness_probe,
+                attempt,
+                lambda ok: update(ready=ok),
+                record_failure,
             )
         if container.liveness_probe is not None:
             nursery.start_soon(
-                _repeat,
+                _probe_periodically,
                 "Liveness",
                 container.liveness_probe,
                 attempt,
-                lambda ok: tell(unhealthy="" if ok else "failed liveness probe"),
-                complain,
+                lambda ok: update(unhealthy="" if ok else "failed liveness probe"),
+                record_failure,
             )
 
 
-async def _until_started(probe: Probe, attempt: Attempt, complain: RecordProbeFailure) -> bool:
-    tally = ProbeCounts()
+async def _wait_for_startup(probe: Probe, attempt: Attempt, record_failure: RecordProbeFailure) -> bool:
+    counts = ProbeCounts()
     await trio.sleep(probe.initial_delay_seconds or 0)
     while True:
-        tally = await _once("Startup", probe, tally, attempt, complain)
-        if tally.outcome is not None:
-            return tally.outcome
+        counts = await _probe_once("Startup", probe, counts, attempt, record_failure)
+        if counts.outcome is not None:
+            return counts.outcome
         await trio.sleep(probe.period_seconds or 10)
 
 
-async def _repeat(
-    kind: str, probe: Probe, attempt: Attempt, report: Callable[[bool], None], complain: RecordProbeFailure
+async def _probe_periodically(
+    kind: str, probe: Probe, attempt: Attempt, report: Callable[[bool], None], record_failure: RecordProbeFailure
 ) -> None:
-    tally = ProbeCounts()
+    counts = ProbeCounts()
     await trio.sleep(probe.initial_delay_seconds or 0)
     while True:
-        tally = await _once(kind, probe, tally, attempt, complain)
-        if tally.outcome is not None:
-            report(tally.outcome)
+        counts = await _probe_once(kind, probe, counts, attempt, record_failure)
+        if counts.outcome is not None:
+            report(counts.outcome)
         await trio.sleep(probe.period_seconds or 10)
 
 
-async def _once(
-    kind: str, probe: Probe, tally: ProbeCounts, attempt: Attempt, complain: RecordProbeFailure
+async def _probe_once(
+    kind: str, probe: Probe, counts: ProbeCounts, attempt: Attempt, record_failure: RecordProbeFailure
 ) -> ProbeCounts:
     problem = ""
-    # A command enforces its own timeout, because it has to leave out the runtime's delays.
+    # An exec probe enforces its own timeout, which must exclude the runtime's delays.
     with trio.move_on_after(math.inf if probe.exec is not None else probe.timeout_seconds or 1) as scope:
         try:
             await attempt(probe)
         except ProbeErrored as error:
-            if not tally.errored:
-                complain(kind, f"{kind} probe errored and resulted in unknown state: {error.message}")
-            return msgspec.structs.replace(tally, errored=True)
+            if not counts.errored:
+                record_failure(kind, f"{kind} probe errored and resulted in unknown state: {error.message}")
+            return msgspec.structs.replace(counts, errored=True)
         except ProbeFailed as error:
             problem = error.message or "failed"
     if scope.cancelled_caught:
-        problem = f"no answer within {probe.timeout_seconds or 1} s"
-    counted = count_result(tally, probe, not problem)
-    # The first failure in a row and the one that decides are news; those between would only repeat.
+        problem = f"timed out after {probe.timeout_seconds or 1} s"
+    counted = count_result(counts, probe, not problem)
+    # Report only the first consecutive failure and the one that reaches the threshold.
     if problem and (counted.failures == 1 or counted.failures == (probe.failure_threshold or 3)):
-        complain(kind, f"{kind} probe failed: {problem}")
+        record_failure(kind, f"{kind} probe failed: {problem}")
     return counted
 
 
 async def run_handler(
     action: Probe | LifecycleHandler, container: Container, container_id: str, *, ip: str, host: Host, runtime: Runtime
 ) -> None:
-    """Carry out a probe or hook. Raises ProbeFailed with the reason when it fails. The deadline is the caller's
-    scope, except for the command of a probe."""
+    """Run a probe or hook, and raise ProbeFailed if it fails.
+
+    The caller's cancel scope sets the timeout, except for an exec probe.
+    """
     if action.exec is not None:
         timeout_seconds = (action.timeout_seconds or 1) if isinstance(action, Probe) else math.inf
         await _exec(action.exec.command, container_id, runtime, timeout_seconds)
@@ -216,8 +230,7 @@ async def run_handler(
 
 
 def port_number(container: Container, port: int | str) -> int:
-    """Return the number of a port given by number or name. Raises ProbeErrored for a name that the container's ports
-    lack."""
+    """Resolve a port number or name. Raises ProbeErrored if the container has no port with that name."""
     if isinstance(port, int):
         return port
     if port.isdigit():
@@ -242,18 +255,18 @@ async def _exec(command: tuple[str, ...], container_id: str, runtime: Runtime, t
     except Orchestr8Error as error:
         raise ProbeFailed(error.message) from error
     if code is None:
-        raise ProbeFailed(f"no answer within {timeout_seconds} s")
+        raise ProbeFailed(f"timed out after {timeout_seconds} s")
     if code != 0:
-        raise ProbeFailed(output.decode(errors="replace").strip() or f"command ended with {code}")
+        raise ProbeFailed(output.decode(errors="replace").strip() or f"command exited with code {code}")
 
 
 async def _read_output(session: ExecSession, output: bytearray, timeout_seconds: float) -> bool:
-    """Read the output to its end. Return False as soon as the command's process is older than the timeout."""
+    """Read all of the output. Return False as soon as the process has run for longer than the timeout."""
     left_seconds = timeout_seconds
     while left_seconds > _AGE_RESOLUTION_SECONDS:
         with trio.move_on_after(left_seconds):
-            while (piece := await session.receive()) is not None:
-                output += piece[1][: OUTPUT_BYTES_MAX - len(output)]
+            while (chunk := await session.receive()) is not None:
+                output += chunk[1][: OUTPUT_BYTES_MAX - len(output)]
             return True
         left_seconds = timeout_seconds - await session.running_seconds()
     return False

@@ -1,9 +1,9 @@
-"""Watches the containers of this node: wakes the pods' tasks, and rotates logs.
+"""Watches this node's containers to wake the pod tasks, and rotates container logs.
 
-The runtime's events only wake. A periodic listing of everything that carries our label proves that nothing was missed,
-and finds what belongs to no pod that is assigned here.
+Runtime events are only wake-up hints. A periodic listing of everything with our label catches missed events and finds
+orphaned sandboxes.
 
-A container keeps 10 log files of 10 MiB each, unless spec.nodes.containerLog... says otherwise.
+By default a container keeps 10 log files of 10 MiB each; the spec.nodes.containerLog* settings change that.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from orchestr8.worker.runtime.base import Runtime, RuntimeFailed, RuntimeUnavail
 LIST_SECONDS = 30.0
 _RETRY_SECONDS = 1.0
 LOG_FILES_DEFAULT = 10
-ROTATION_QUIET_SECONDS = 1.0  # between two checks; a log that fills its file faster is checked more often
+ROTATION_QUIET_SECONDS = 1.0  # check interval; the busy interval applies while logs are filling up
 ROTATION_BUSY_SECONDS = 0.1
 
 
 async def follow_events(runtime: Runtime, tasks: Mapping[str, PodTask]) -> None:
-    """Wake the task of each pod that the runtime reports an event of."""
+    """Wake a pod's task for each runtime event about one of its containers."""
     while True:
         try:
             async with runtime.events() as events:
@@ -36,22 +36,21 @@ async def follow_events(runtime: Runtime, tasks: Mapping[str, PodTask]) -> None:
                     if task is not None:
                         task.container_changed(event.container_id)
         except (RuntimeUnavailable, RuntimeFailed) as error:
-            get_logger().warning("the runtime's events broke off", why=error.message)
+            get_logger().warning("the runtime's event stream was interrupted", why=error.message)
         await trio.sleep(_RETRY_SECONDS)
 
 
 async def list_periodically(
     runtime: Runtime, clock: Clock, tasks: Mapping[str, PodTask], on_stray: Callable[[Sandbox], None]
 ) -> None:
-    """Compare the tasks with a listing of the runtime now and then. ``on_stray`` gets each sandbox of ours that has no
-    task."""
+    """Periodically pass a runtime listing to the tasks. ``on_stray`` receives each sandbox that has no task."""
     while True:
         await trio.sleep_until(next_tick(LIST_SECONDS))
         began_at = clock.monotonic_seconds()
         try:
             sandboxes = {sandbox.pod_uid: sandbox for sandbox in await runtime.list_sandboxes()}
         except (RuntimeUnavailable, RuntimeFailed) as error:
-            get_logger().warning("the runtime did not list its containers", why=error.message)
+            get_logger().warning("failed to list containers", why=error.message)
             continue
         for uid, task in list(tasks.items()):
             task.apply_listing(sandboxes.get(uid), began_at)
@@ -61,13 +60,13 @@ async def list_periodically(
 
 
 async def rotate_logs_periodically(runtime: Runtime, assignments: Callable[[], Assignments]) -> None:
-    """Rotate full logs for ever."""
+    """Periodically rotate the logs that are full."""
     while True:
         files = assignments().settings().spec.nodes.container_log_max_files or LOG_FILES_DEFAULT
         try:
             full = await runtime.rotate_logs(files)
         except (RuntimeUnavailable, RuntimeFailed, OSError) as error:
-            get_logger().warning("logs cannot be put aside", why=str(error))
+            get_logger().warning("failed to rotate logs", why=str(error))
             full = 0
         soon = trio.current_time() + ROTATION_BUSY_SECONDS
         await trio.sleep_until(soon if full else next_tick(ROTATION_QUIET_SECONDS))

@@ -1,8 +1,8 @@
-"""Translates the security contexts of a pod and a container into the rights of its processes. Pure.
+"""Translates the security contexts of a pod and a container into runtime security options. Pure.
 
-What a pod does not say, the cluster's settings decide (api/cluster/security_settings.py). The container's own context
-wins over the pod's.
-Sources: Kubernetes, "Configure a Security Context for a Pod or Container", "Seccomp and Kubernetes".
+The container's context overrides the pod's, and the cluster settings supply the defaults
+(api/cluster/security_settings.py). Sources: Kubernetes, "Configure a Security Context for a Pod or Container", "Seccomp
+and Kubernetes".
 """
 
 from __future__ import annotations
@@ -18,32 +18,35 @@ from orchestr8.api.pods.pod import AppArmorProfile, Capabilities, Container, Pod
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.runtime.isolation import UNCONFINED, ContainerSecurity
 
-# Of the default capabilities, those that Podman's own list lacks; and those of them that sudo and ping need.
-_BEYOND_PODMAN = ("CAP_AUDIT_WRITE", "CAP_MKNOD", "CAP_NET_RAW")
-_OF_SETUID_PROGRAMS = ("CAP_AUDIT_WRITE", "CAP_NET_RAW")
+# The default capabilities that are missing from Podman's own list, and the subset that sudo and ping need.
+_MISSING_FROM_PODMAN = ("CAP_AUDIT_WRITE", "CAP_MKNOD", "CAP_NET_RAW")
+_FOR_SETUID_PROGRAMS = ("CAP_AUDIT_WRITE", "CAP_NET_RAW")
 
 
 class NodeSecurity(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a node confines containers with: its folder of seccomp profiles, whether AppArmor is on, and what
-    holds where a pod says nothing."""
+    """A node's confinement settings: its seccomp profile directory, AppArmor availability, and the defaults."""
 
     seccomp_dir: str
     app_armor: bool = False
     defaults: ContainerDefaults = ContainerDefaults()
 
 
-def rights(pod: Pod, container: Container, *, image_user: str, ground: NodeSecurity) -> ContainerSecurity:
-    """Return the rights of a container's processes. ``image_user``: the user that the image names.
+def container_security(
+    pod: Pod, container: Container, *, image_user: str, node_security: NodeSecurity
+) -> ContainerSecurity:
+    """Return a container's security options. ``image_user`` is the user that the image specifies.
 
-    Raises ConfigMissing when the container would be root and must not, or asks for a profile that cannot be had.
+    Raises ConfigMissing if runAsNonRoot would be violated or a requested profile is unavailable.
     """
-    security, shared = container.security_context or SecurityContext(), pod.spec.security_context
-    user, may_escalate = _user(pod, container, image_user), _may_escalate(security, ground.defaults)
-    adds, drops = _capabilities(security, _beyond_podman(pod, user or image_user, may_escalate), ground.defaults)
-    seccomp = security.seccomp_profile or (shared.seccomp_profile if shared is not None else None)
-    app_armor = security.app_armor_profile or (shared.app_armor_profile if shared is not None else None)
-    # The ingress proxy faces the Internet, and a profile in its template would replace every running one.
-    filtered = ground.defaults.seccomp_default or container.image in (HAPROXY_IMAGE, CADDY_IMAGE)
+    security, pod_context = container.security_context or SecurityContext(), pod.spec.security_context
+    user, may_escalate = _user(pod, container, image_user), _may_escalate(security, node_security.defaults)
+    adds, drops = _capabilities(
+        security, _extra_capabilities(pod, user or image_user, may_escalate), node_security.defaults
+    )
+    seccomp = security.seccomp_profile or (pod_context.seccomp_profile if pod_context is not None else None)
+    app_armor = security.app_armor_profile or (pod_context.app_armor_profile if pod_context is not None else None)
+    # The ingress proxy faces the Internet, but adding a profile to its template would replace all running proxies.
+    filtered = node_security.defaults.seccomp_default or container.image in (HAPROXY_IMAGE, CADDY_IMAGE)
     return ContainerSecurity(
         user=user,
         groups=_groups(pod),
@@ -52,15 +55,14 @@ def rights(pod: Pod, container: Container, *, image_user: str, ground: NodeSecur
         read_only_root=bool(security.read_only_root_filesystem),
         capabilities_add=adds,
         capabilities_drop=drops,
-        seccomp=_seccomp(seccomp, ground.seccomp_dir, filtered),
-        apparmor=_app_armor(app_armor, ground.app_armor),
+        seccomp=_seccomp(seccomp, node_security.seccomp_dir, filtered),
+        apparmor=_app_armor(app_armor, node_security.app_armor),
         unmask_proc=security.proc_mount == "Unmasked",
     )
 
 
 def _may_escalate(security: SecurityContext, defaults: ContainerDefaults) -> bool:
-    """Return whether processes may gain privileges. No default forbids it to a container that could gain them
-    anyhow."""
+    """Return whether privilege escalation is allowed. No default denies it to an already privileged container."""
     if security.allow_privilege_escalation is not None:
         return security.allow_privilege_escalation
     added = map(_capability, (security.capabilities or Capabilities()).add)
@@ -68,24 +70,24 @@ def _may_escalate(security: SecurityContext, defaults: ContainerDefaults) -> boo
     return powerful or defaults.allow_privilege_escalation
 
 
-def _beyond_podman(pod: Pod, user: str, may_escalate: bool) -> tuple[str, ...]:
-    """Return the default capabilities that are added to Podman's own.
+def _extra_capabilities(pod: Pod, user: str, may_escalate: bool) -> tuple[str, ...]:
+    """Return the default capabilities to add to Podman's own.
 
-    Podman hands what is added to the process of an ordinary user itself, where containerd only lets setuid programs
-    gain it. So such a user gets no more than these programs need, and no way to read the node's traffic.
+    Podman grants added capabilities directly to a non-root process, whereas containerd only lets setuid programs gain
+    them. A non-root user therefore gets only what those programs need, and cannot read the node's traffic.
     """
     if user.partition(":")[0] in ("", "0", "root"):
-        return _BEYOND_PODMAN
-    return _OF_SETUID_PROGRAMS if may_escalate and not pod.spec.host_network else ()
+        return _MISSING_FROM_PODMAN
+    return _FOR_SETUID_PROGRAMS if may_escalate and not pod.spec.host_network else ()
 
 
 def _capabilities(
     security: SecurityContext, usual: Sequence[str], defaults: ContainerDefaults
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the capabilities to add and those to drop. ``usual`` are added unless somebody drops them.
+    """Return the capabilities to add and to drop. ``usual`` are added unless they are dropped.
 
-    As in containerd, ALL is added first, then ALL dropped, then names added, then names dropped. Podman refuses what is
-    in both lists.
+    As in containerd, the order is: add ALL, drop ALL, add by name, drop by name. Podman rejects a capability that is in
+    both lists.
     """
     capabilities = security.capabilities or Capabilities()
     drops = tuple(dict.fromkeys(map(_capability, capabilities.drop)))
@@ -94,7 +96,7 @@ def _capabilities(
         return adds, drops
     withheld = (
         *map(_capability, defaults.dropped_capabilities),
-        *(each for each in _BEYOND_PODMAN if each not in usual),
+        *(each for each in _MISSING_FROM_PODMAN if each not in usual),
     )
     drops = tuple(dict.fromkeys((*drops, *(name for name in withheld if name not in adds))))
     return tuple(dict.fromkeys((*adds, *(name for name in usual if name not in drops)))), drops
@@ -105,7 +107,7 @@ def _capability(name: str) -> str:
     return upper if upper == "ALL" or upper.startswith("CAP_") else f"CAP_{upper}"
 
 
-def _seccomp(profile: SeccompProfile | None, folder: str, filtered_by_default: bool) -> str:
+def _seccomp(profile: SeccompProfile | None, directory: str, filtered_by_default: bool) -> str:
     if profile is None:
         return "" if filtered_by_default else UNCONFINED
     if profile.type == "RuntimeDefault":
@@ -115,7 +117,7 @@ def _seccomp(profile: SeccompProfile | None, folder: str, filtered_by_default: b
     name = PurePosixPath(profile.localhost_profile or "")
     if not name.parts or name.is_absolute() or ".." in name.parts:
         raise ConfigMissing(f"seccompProfile.localhostProfile: {str(name)!r} must be a relative path without '..'")
-    return f"{folder}/{name}"
+    return f"{directory}/{name}"
 
 
 def _app_armor(profile: AppArmorProfile | None, enabled: bool) -> str:
@@ -127,22 +129,21 @@ def _app_armor(profile: AppArmorProfile | None, enabled: bool) -> str:
 
 
 def _groups(pod: Pod) -> tuple[int, ...]:
-    """Return the further groups of the processes. fsGroup owns the files of volumes, and so every process belongs to
-    it."""
-    shared = pod.spec.security_context
-    if shared is None:
+    """Return the supplementary groups. They include fsGroup, which owns the files in volumes."""
+    pod_context = pod.spec.security_context
+    if pod_context is None:
         return ()
-    own = (shared.fs_group,) if shared.fs_group is not None else ()
-    return tuple(dict.fromkeys((*own, *shared.supplemental_groups)))
+    own = (pod_context.fs_group,) if pod_context.fs_group is not None else ()
+    return tuple(dict.fromkeys((*own, *pod_context.supplemental_groups)))
 
 
 def _user(pod: Pod, container: Container, image_user: str) -> str:
-    user = _first(pod, container, "run_as_user")
-    group = _first(pod, container, "run_as_group")
-    if _first(pod, container, "run_as_non_root"):
+    user = _effective_field(pod, container, "run_as_user")
+    group = _effective_field(pod, container, "run_as_group")
+    if _effective_field(pod, container, "run_as_non_root"):
         name = str(user) if user is not None else image_user.partition(":")[0] or "0"
         if not name.isdigit():
-            raise ConfigMissing(f"runAsNonRoot is set and the image's user {name!r} is no number: set runAsUser")
+            raise ConfigMissing(f"runAsNonRoot is set and the image's user {name!r} is not numeric: set runAsUser")
         if int(name) == 0:
             raise ConfigMissing("runAsNonRoot is set and the container would run as root: set runAsUser")
     if user is None and group is None:
@@ -151,7 +152,7 @@ def _user(pod: Pod, container: Container, image_user: str) -> str:
     return name if group is None else f"{name}:{group}"
 
 
-def _first(pod: Pod, container: Container, name: str) -> int | None:
-    """Return the container's own value, or else the pod's."""
+def _effective_field(pod: Pod, container: Container, name: str) -> int | None:
+    """Return a security context field of the container, falling back to the pod's."""
     value = getattr(container.security_context, name, None)
     return value if value is not None else getattr(pod.spec.security_context, name, None)

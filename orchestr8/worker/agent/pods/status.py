@@ -1,7 +1,7 @@
-"""Computes a pod's status from what is observed. Pure.
+"""Computes a pod's status from its observed state. Pure.
 
-Phases, container states, reasons and conditions are Kubernetes' ("Pod Lifecycle"). Nobody but this node's agent writes
-them. Transition times move only when a condition's status changes; times are whole seconds, as Kubernetes writes them.
+Phases, container states, reasons and conditions follow Kubernetes ("Pod Lifecycle"), and only this node's agent writes
+them. Transition times change only when a condition's status does. As in Kubernetes, times are whole seconds.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from orchestr8.worker.runtime import base
 from orchestr8.worker.runtime.base import EXIT_CODE_UNKNOWN, ContainerPhase
 
 CONTAINER_ID_PREFIX = "podman://"
-_EXIT_CODE_LOST = 255  # Kubernetes shows this for a container whose end nobody saw
+_EXIT_CODE_LOST = 255  # Kubernetes reports this for a container whose exit was not observed
 _RESIZING = ("PodResizePending", "PodResizeInProgress")
 _DISRUPTED = "DisruptionTarget"
 _CRASH_LOOP = "CrashLoopBackOff"
@@ -48,26 +48,25 @@ _IMAGE_BACKOFF = "ImagePullBackOff"
 def pod_status(
     pod: Pod, observed: ObservedPod, *, node_ips: tuple[str, ...], now: dt.datetime, now_seconds: float
 ) -> PodStatus:
-    """Return the whole status. ``pod.status`` is the status before: its start time, transition times and end are
-    kept."""
+    """Return the pod's status. The start time, transition times and a final phase carry over from ``pod.status``."""
     before, wall = pod.status, now.replace(microsecond=0)
     if before.has_finished and not any(observed.containers.values()):
-        return before  # nothing of it is left here that could change the status
+        return before  # nothing is left on the node that could change the status
     inits = tuple(_container_status(pod, item, observed, now_seconds) for item in pod.spec.init_containers)
     mains = tuple(_container_status(pod, item, observed, now_seconds) for item in pod.spec.containers)
-    added = tuple(_container_status(pod, item, observed, now_seconds) for item in pod.spec.ephemeral_containers)
+    ephemerals = tuple(_container_status(pod, item, observed, now_seconds) for item in pod.spec.ephemeral_containers)
     phase = terminal_phase(pod, observed) or _phase(pod, observed, mains)
     own = node_ips if pod.spec.host_network else observed.ips
     ips = own if observed.attached_pid or before.pod_ip else ()
     problem, ending = observed.pod_problem, observed.ending
-    message = before.message if before.reason else None  # a message without a reason was about a problem that is over
+    message = before.message if before.reason else None  # a message without a reason described a past problem
     if problem is not None and phase == "Pending":
         message = problem.message
-    companions = {container.name for container in pod.spec.sidecars}
-    ready_ones = (*(status for status in inits if status.name in companions), *mains)
+    sidecars = {container.name for container in pod.spec.sidecars}
+    gating = (*(status for status in inits if status.name in sidecars), *mains)
     return PodStatus(
         phase=phase,
-        conditions=tuple(_conditions(pod, observed, ready_ones, phase, wall)),
+        conditions=tuple(_conditions(pod, observed, gating, phase, wall)),
         message=ending.message if ending is not None else message,
         reason=ending.reason if ending is not None else before.reason,
         host_ip=node_ips[0],
@@ -77,7 +76,7 @@ def pod_status(
         start_time=before.start_time or wall,
         init_container_statuses=inits,
         container_statuses=mains,
-        ephemeral_container_statuses=added,
+        ephemeral_container_statuses=ephemerals,
         qos_class=before.qos_class or qos_class(pod),
         nominated_node_name=before.nominated_node_name,
         observed_generation=pod.metadata.generation,
@@ -89,8 +88,10 @@ def pod_status(
 def new_backoffs(
     pod: Pod, before: PodStatus, after: PodStatus, problems: Mapping[str, PodProblem]
 ) -> list[tuple[str, str, str]]:
-    """Return the containers that wait for another try now and did not before: name, type of the event, its message.
-    ``problems``: those of the containers, as observed."""
+    """Return (container name, event type, message) for each container that has just entered backoff.
+
+    ``problems`` holds the observed problems of the containers.
+    """
     already = {status.name for status in _statuses(before) if _backoff_reason(status)}
     backoffs = []
     for status in _statuses(after):
@@ -125,7 +126,7 @@ def is_ready(state: base.RuntimeContainer, observed: ObservedPod) -> bool:
 
 
 def _phase(pod: Pod, observed: ObservedPod, mains: Sequence[ContainerStatus]) -> str:
-    """Return the phase of a pod that is not at its end. It is Pending until every container has been started once."""
+    """Return the phase of a non-terminal pod, which is Pending until every container has started once."""
     if not is_initialized(pod, observed) or (not observed.attached_pid and not any(observed.containers.values())):
         return "Pending"
     never_started = any(
@@ -138,16 +139,16 @@ def _phase(pod: Pod, observed: ObservedPod, mains: Sequence[ContainerStatus]) ->
 
 
 def _conditions(
-    pod: Pod, observed: ObservedPod, ready_ones: Sequence[ContainerStatus], phase: str, now: dt.datetime
+    pod: Pod, observed: ObservedPod, gating: Sequence[ContainerStatus], phase: str, now: dt.datetime
 ) -> Iterable[PodCondition]:
-    """Return the pod's conditions. ``ready_ones``: the containers whose readiness is the pod's, sidecars among them."""
+    """Return the pod's conditions. ``gating`` holds the main and sidecar containers, which determine readiness."""
     before = {condition.type: condition for condition in pod.status.conditions}
     own_types = {"PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled", *_RESIZING}
     ending = observed.ending
     completed = phase == "Succeeded"
-    unready = [status.name for status in ready_ones if not status.ready]
+    unready = [status.name for status in gating if not status.ready]
     uninitialized = incomplete_init_containers(pod, observed)
-    reason, message = ("PodCompleted", "") if completed else ("ContainersNotReady", _unready(unready))
+    reason, message = ("PodCompleted", "") if completed else ("ContainersNotReady", _unready_message(unready))
     if phase == "Failed":
         reason, message = "PodFailed", ""
     ready = not unready and phase == "Running"
@@ -156,7 +157,7 @@ def _conditions(
         init_reason = "ContainersNotInitialized"
         init_message = f"containers with incomplete status: [{' '.join(uninitialized)}]"
     sandbox = observed.sandbox
-    # A restarted agent has not looked at the network yet, but its earlier status still holds.
+    # A restarted agent has not checked the network yet, but its previous status is still valid.
     networked = observed.attached_pid > 0 or (observed.ip != "" and pod.status.pod_ip == observed.ip)
     sandboxed = sandbox is not None and sandbox.network_pid > 0 and networked
     gates = [gate.condition_type for gate in pod.spec.readiness_gates]
@@ -165,7 +166,7 @@ def _conditions(
     if ready and closed:
         pod_reason, pod_message = (
             "ReadinessGatesNotReady",
-            ", ".join(_closed(gate, before.get(gate)) for gate in closed),
+            ", ".join(_gate_message(gate, before.get(gate)) for gate in closed),
         )
     table = [
         ("PodReadyToStartContainers", sandboxed, "", ""),
@@ -180,13 +181,13 @@ def _conditions(
     if ending is not None and ending.reason == EVICTED:
         own_types.add(_DISRUPTED)
         yield _condition(pod, _DISRUPTED, True, "TerminationByKubelet", ending.message, now)
-    for type_, why, text in _resizing(pod, observed):
+    for type_, why, text in _resize_conditions(pod, observed):
         yield _condition(pod, type_, True, why, text, now)
     yield from (condition for condition in pod.status.conditions if condition.type not in own_types)
 
 
-def _resizing(pod: Pod, observed: ObservedPod) -> Iterable[tuple[str, str, str]]:
-    """Return the conditions that are there only while they are true: (type, reason, message)."""
+def _resize_conditions(pod: Pod, observed: ObservedPod) -> Iterable[tuple[str, str, str]]:
+    """Yield (type, reason, message) of the resize conditions, which are present only while they are true."""
     if observed.resize_pending is not None:
         yield _RESIZING[0], *observed.resize_pending
     for container in pod.spec.lasting_containers:
@@ -199,13 +200,13 @@ def _resizing(pod: Pod, observed: ObservedPod) -> Iterable[tuple[str, str, str]]
             return
 
 
-def _closed(gate: str, condition: PodCondition | None) -> str:
+def _gate_message(gate: str, condition: PodCondition | None) -> str:
     if condition is None:
         return f'corresponding condition of pod readiness gate "{gate}" does not exist.'
     return f'the status of pod readiness gate "{gate}" is not "True", but {condition.status}'
 
 
-def _unready(names: Sequence[str]) -> str:
+def _unready_message(names: Sequence[str]) -> str:
     return f"containers with unready status: [{' '.join(names)}]"
 
 
@@ -227,11 +228,11 @@ def _condition(pod: Pod, type_: str, status: bool, reason: str, message: str, no
 def _container_status(pod: Pod, container: Container, observed: ObservedPod, now_seconds: float) -> ContainerStatus:
     attempts = observed.containers.get(container.name, ())
     latest = attempts[-1] if attempts else None
-    current = _current(pod, container, observed, latest, now_seconds)
+    current = _container_state(pod, container, observed, latest, now_seconds)
     last = attempts[-2] if len(attempts) > 1 else None
     if latest is not None and latest.phase is ContainerPhase.EXITED and current.waiting is not None:
         last = latest
-    ends = any(container.name == init.name and not init.is_sidecar for init in pod.spec.init_containers)
+    runs_to_completion = any(container.name == init.name and not init.is_sidecar for init in pod.spec.init_containers)
     started = latest is not None and latest.phase is ContainerPhase.RUNNING and observed.probe_state(latest).started
     done = latest is not None and latest.phase is ContainerPhase.EXITED and latest.exit_code == 0
     return ContainerStatus(
@@ -239,7 +240,7 @@ def _container_status(pod: Pod, container: Container, observed: ObservedPod, now
         image=container.image or "",
         image_id=_image_id(latest),
         container_id=f"{CONTAINER_ID_PREFIX}{latest.id}" if latest is not None else None,
-        ready=done if ends else latest is not None and is_ready(latest, observed),
+        ready=done if runs_to_completion else latest is not None and is_ready(latest, observed),
         started=started,
         restart_count=_restart_count(latest),
         state=current,
@@ -250,19 +251,19 @@ def _container_status(pod: Pod, container: Container, observed: ObservedPod, now
     )
 
 
-def _current(
+def _container_state(
     pod: Pod, container: Container, observed: ObservedPod, latest: base.RuntimeContainer | None, now_seconds: float
 ) -> ContainerState:
     if latest is not None and latest.phase is ContainerPhase.RUNNING:
-        return ContainerState(running=ContainerStateRunning(started_at=_seconds(latest.started_at)))
-    ended = latest is not None and latest.phase is ContainerPhase.EXITED
+        return ContainerState(running=ContainerStateRunning(started_at=_whole_seconds(latest.started_at)))
+    exited = latest is not None and latest.phase is ContainerPhase.EXITED
     problem = observed.problems.get(container.name)
     if problem is not None and (latest is None or will_restart(pod, container, latest, observed)):
         if problem.reason == "ErrImagePull" and now_seconds >= problem.since + ERROR_SHOWN_SECONDS:
             message = f'Back-off pulling image "{problem.image}": ErrImagePull: {problem.message}'
             return _waiting(_IMAGE_BACKOFF, message)
         return _waiting(problem.reason, problem.message)
-    if latest is not None and ended:
+    if latest is not None and exited:
         if will_restart(pod, container, latest, observed) and restart_at(observed, latest) > now_seconds:
             minutes, seconds = divmod(round(observed.backoff_seconds.get(container.name, 0.0)), 60)
             delay = f"{minutes}m{seconds}s" if minutes else f"{seconds}s"
@@ -274,7 +275,7 @@ def _current(
 
 
 def _restart_count(latest: base.RuntimeContainer | None) -> int:
-    """Return how often the container was started again. An attempt that is only created does not count yet."""
+    """Return the container's restart count. An attempt that is created but not started does not count."""
     if latest is None:
         return 0
     return max(latest.attempt - 1, 0) if latest.phase is ContainerPhase.CREATED else latest.attempt
@@ -285,8 +286,7 @@ def _image_id(state: base.RuntimeContainer | None) -> str:
 
 
 def _applied_to_pod(pod: Pod, observed: ObservedPod) -> ResourceRequirements | None:
-    """Return what bounds the pod as a whole: what all of its running containers have been given by now, or else
-    before."""
+    """Return the pod-level resources in effect: the previous ones until every running container is resized."""
     applied = [observed.applied_to_pod[state.id] for state in observed.running() if state.id in observed.applied_to_pod]
     late = (each for each in applied if allocation.differs(pod.spec.resources, each))
     return next(late, pod.spec.resources) if applied and pod.spec.resources is not None else None
@@ -300,11 +300,11 @@ def _allocated_requests(resources: ResourceRequirements | None) -> dict[str, str
 def _applied_resources(
     observed: ObservedPod, latest: base.RuntimeContainer | None, container: Container
 ) -> ResourceRequirements | None:
-    """Return the resources that the running container has; empty ones if the pod specifies none for it."""
-    asks = container.resources is not None and (container.resources.requests or container.resources.limits)
+    """Return the resources applied to a running container, which are empty if its spec sets none."""
+    has_resources = container.resources is not None and (container.resources.requests or container.resources.limits)
     if latest is None or latest.phase is not ContainerPhase.RUNNING:
         return None
-    return observed.applied.get(latest.id) if asks else ResourceRequirements()
+    return observed.applied.get(latest.id) if has_resources else ResourceRequirements()
 
 
 def _waiting(reason: str, message: str) -> ContainerState:
@@ -327,10 +327,10 @@ def _terminated(state: base.RuntimeContainer, observed: ObservedPod) -> Containe
         exit_code=exit_code,
         reason=reason,
         message=message,
-        started_at=_seconds(state.started_at),
-        finished_at=_seconds(state.finished_at),
+        started_at=_whole_seconds(state.started_at),
+        finished_at=_whole_seconds(state.finished_at),
     )
 
 
-def _seconds(moment: dt.datetime | None) -> dt.datetime | None:
+def _whole_seconds(moment: dt.datetime | None) -> dt.datetime | None:
     return moment.replace(microsecond=0) if moment is not None else None

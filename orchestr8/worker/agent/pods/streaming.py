@@ -1,7 +1,7 @@
-"""Serves what masters ask of this node's pods: logs, commands, input and output, and connections to ports.
+"""Serves the pod streams that masters open: logs, exec, attach and port forwarding.
 
-The messages are in docs/development/design/wire-protocol.md. Errors end the stream with their code; those that a user
-should read in the terminal come as ``{"error": ...}`` after the output.
+The messages are specified in docs/development/design/wire-protocol.md. An error closes the stream with its code. Errors
+meant for the user's terminal are sent as ``{"error": ...}`` after the output.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ from orchestr8.worker.runtime.base import (
     RuntimeFailed,
 )
 
-_LAST_OUTPUT_SECONDS = 3.0  # a client that has piped in a script still gets what that prints
-_PIECE_BYTES = 32 * 1024
+_LAST_OUTPUT_SECONDS = 3.0  # lets a client that piped in a script receive the script's output
+_CHUNK_BYTES = 32 * 1024
 
 
 class LogParams(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,8 +57,7 @@ class AttachParams(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ForwardParams(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the parameters for forwarding a port. ``address`` is the pod's, as others reach it; "" stands for its
-    localhost."""
+    """Parameters of a port forward. ``address`` is the pod IP to connect to, or "" for the pod's localhost."""
 
     uid: str
     port: int
@@ -76,18 +75,18 @@ class ExecParams(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def pod_stream_service(runtime: Runtime, network: PodNetwork, tasks: Mapping[str, PodTask], clock: Clock) -> RpcService:
-    """Return the service of streams that concern the node's pods."""
-    served = _Served(runtime, network, tasks, clock)
+    """Return the RPC service for pod streams."""
+    handlers = _PodStreams(runtime, network, tasks, clock)
     streams = {
-        "pod.logs": served.logs,
-        "pod.exec": served.exec,
-        "pod.attach": served.attach,
-        "pod.port_forward": served.port_forward,
+        "pod.logs": handlers.logs,
+        "pod.exec": handlers.exec,
+        "pod.attach": handlers.attach,
+        "pod.port_forward": handlers.port_forward,
     }
     return RpcService(streams=streams, roles=(MASTERS,))
 
 
-class _Served:
+class _PodStreams:
     def __init__(self, runtime: Runtime, network: PodNetwork, tasks: Mapping[str, PodTask], clock: Clock) -> None:
         self._runtime = runtime
         self._network = network
@@ -96,7 +95,7 @@ class _Served:
 
     async def logs(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, LogParams)
-        state = self._attempt(request.uid, request.container, previous=request.previous)
+        state = self._find_attempt(request.uid, request.container, previous=request.previous)
         options = LogOptions(
             follow=request.follow,
             tail_lines=request.tail_lines,
@@ -105,25 +104,25 @@ class _Served:
             limit_bytes=request.limit_bytes,
         )
         try:
-            async with self._runtime.logs(state.id, options) as pieces:
-                async for piece in pieces:
-                    await stream.send(piece)
-        except (ContainerNotFound, RuntimeFailed) as error:  # Podman fails in many ways while it removes something
+            async with self._runtime.logs(state.id, options) as chunks:
+                async for chunk in chunks:
+                    await stream.send(chunk)
+        except (ContainerNotFound, RuntimeFailed) as error:  # Podman reports various errors during a removal
             task = self._tasks.get(request.uid)
-            if isinstance(error, RuntimeFailed) and task is not None and not task.is_ending:
+            if isinstance(error, RuntimeFailed) and task is not None and not task.is_terminating:
                 raise
             raise NotFound(f"container {state.name!r} has just been removed") from error
 
     async def exec(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, ExecParams)
-        state = self._attempt(request.uid, request.container, previous=False)
+        state = self._find_attempt(request.uid, request.container, previous=False)
         if state.phase is not ContainerPhase.RUNNING:
             raise BadRequest(f"container {state.name!r} is not running")
         spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin)
         try:
             async with self._runtime.exec(state.id, spec) as session, trio.open_nursery() as nursery:
-                nursery.start_soon(_take_input, session, stream)
-                await _give_output(session, stream, request)
+                nursery.start_soon(_forward_input, session, stream)
+                await _forward_output(session, stream, request)
                 code = await session.exit_code()
                 nursery.cancel_scope.cancel()
             await stream.send({"exit_code": code})
@@ -131,13 +130,16 @@ class _Served:
             await stream.send({"error": error.message})
 
     async def attach(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        """Connect to the input and output of a container. The stream ends like a command that succeeded when the
-        container ends: how it ended is in the pod's status. As under containerd, it also ends soon after the client's
-        input, unless that ends the container's input too."""
+        """Attach to a container's input and output.
+
+        When the container exits, the stream finishes like a successful command; the real exit code is in the pod
+        status. As with containerd, the stream also finishes shortly after the client's input does, unless that closes
+        the container's stdin too.
+        """
         request = msgspec.convert(params, AttachParams)
-        state = self._attempt(request.uid, request.container, previous=False)
+        state = self._find_attempt(request.uid, request.container, previous=False)
         container = find_container(self._tasks[request.uid].pod, state.name)
-        assert container is not None  # _attempt has checked that
+        assert container is not None  # checked by _find_attempt
         if state.phase is not ContainerPhase.RUNNING:
             raise BadRequest(f"container {state.name!r} is not running")
         spec = AttachSpec(
@@ -148,15 +150,15 @@ class _Served:
         try:
             async with self._runtime.attach(state.id, spec) as session, trio.open_nursery() as nursery:
                 detaches = spec.stdin and (spec.tty or not spec.stdin_once)
-                nursery.start_soon(_take_input, session, stream, nursery.cancel_scope if detaches else None)
-                await _give_output(session, stream, request)
+                nursery.start_soon(_forward_input, session, stream, nursery.cancel_scope if detaches else None)
+                await _forward_output(session, stream, request)
                 nursery.cancel_scope.cancel()
             await stream.send({"exit_code": 0})
         except (RuntimeFailed, ContainerNotFound) as error:
             await stream.send({"error": error.message})
 
     async def port_forward(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        """Carry one connection. Messages are plain bytes; the end of the pod's half ends the stream."""
+        """Forward one connection as raw byte messages. The stream finishes when the pod closes its side."""
         request = msgspec.convert(params, ForwardParams)
         task = self._tasks.get(request.uid)
         sandbox = task.observed.sandbox if task is not None else None
@@ -167,15 +169,15 @@ class _Served:
         except (PodPortRefused, NetworkFailed) as error:
             raise Unavailable(error.message) from error
         async with connection, trio.open_nursery() as nursery:
-            nursery.start_soon(_pour, stream, connection)
+            nursery.start_soon(_forward_to_pod, stream, connection)
             try:
-                while data := await connection.receive_some(_PIECE_BYTES):
+                while data := await connection.receive_some(_CHUNK_BYTES):
                     await stream.send(data)
             except trio.BrokenResourceError as error:
-                raise Unavailable(f"the pod has reset the connection to its port {request.port}") from error
+                raise Unavailable(f"the pod reset the connection to port {request.port}") from error
             nursery.cancel_scope.cancel()
 
-    def _attempt(self, uid: str, container: str, *, previous: bool) -> RuntimeContainer:
+    def _find_attempt(self, uid: str, container: str, *, previous: bool) -> RuntimeContainer:
         task = self._tasks.get(uid)
         if task is None:
             raise NotFound(f"no pod with uid {uid} on this node")
@@ -187,7 +189,7 @@ class _Served:
             if len(attempts) < 2:
                 raise BadRequest(f"previous terminated container {name!r} in pod {task.name.name!r} not found")
             return attempts[-2]
-        if not attempts and task.is_ending:
+        if not attempts and task.is_terminating:
             raise NotFound(f"container {name!r} has just been removed")
         if not attempts:
             raise BadRequest(f"container {name!r} in pod {task.name.name!r} is waiting to start")
@@ -206,27 +208,27 @@ class _Served:
         return None
 
 
-async def _give_output(session: Attachment, stream: MessageStream, request: ExecParams | AttachParams) -> None:
-    while (piece := await session.receive()) is not None:
-        channel, data = piece
+async def _forward_output(session: Attachment, stream: MessageStream, request: ExecParams | AttachParams) -> None:
+    while (chunk := await session.receive()) is not None:
+        channel, data = chunk
         if request.stdout if channel == "stdout" else request.stderr:
             await stream.send({"channel": channel, "data": data})
 
 
-async def _pour(stream: MessageStream, connection: trio.abc.HalfCloseableStream) -> None:
-    """Forward what the client sends, and the end of its half."""
+async def _forward_to_pod(stream: MessageStream, connection: trio.abc.HalfCloseableStream) -> None:
+    """Forward the client's data, followed by EOF."""
     try:
         async for data in stream:
             await connection.send_all(data)
         await connection.send_eof()
     except (trio.BrokenResourceError, Orchestr8Error):
-        return  # the other direction tells; when the stream is gone the handler itself is cancelled
+        return  # the other direction reports the error, and a closed stream cancels the handler
 
 
-async def _take_input(
+async def _forward_input(
     session: Attachment, stream: MessageStream, ends_with_input: trio.CancelScope | None = None
 ) -> None:
-    """Forward input until the master sends no more; whoever goes away takes the command along."""
+    """Forward input until the master stops sending. A client that disconnects terminates its command."""
     try:
         async for message in stream:
             if message.get("channel") == "stdin":
@@ -239,4 +241,4 @@ async def _take_input(
                 columns, rows = message["resize"]
                 await session.resize(int(columns), int(rows))
     except Orchestr8Error:
-        return  # the handler itself is cancelled when the stream is gone
+        return  # a closed stream cancels the handler

@@ -1,11 +1,14 @@
-"""Decides what to do next for one pod. Pure: (pod, what is, what is under way, now) -> steps and the next time to look.
+"""Decides the next steps for one pod from its desired and observed state and the steps in progress. Pure.
 
-Each step is small and safe to decide again; steps returned together may run at the same time. The order for a pod that
-shall run: files, sandbox and images at once; then the network and the containers' creation at once; init containers
-one after the other; then the rest (container_order.py). A pod that shall stop: hooks for all containers at once,
-SIGTERM for the main containers, then for one sidecar after the other, SIGKILL at the deadline, then everything is
-removed; a pod that has ended keeps its dead containers. Source: Kubernetes, "Pod Lifecycle"; restart back-off as there,
-but the first restart is immediate.
+Each step is small and safe to repeat, and steps that are returned together may run concurrently.
+
+Startup order: files, sandbox and images concurrently; then the network and container creation concurrently; then the
+init containers in sequence; then the rest (container_order.py).
+
+Shutdown order: all preStop hooks concurrently, SIGTERM for the main containers, then for the sidecars one by one,
+SIGKILL at the deadline, and finally removal. A pod that has finished but is not deleted keeps its exited containers.
+
+Source: Kubernetes, "Pod Lifecycle". Restart backoff is the same, except that the first restart is immediate.
 """
 
 from __future__ import annotations
@@ -39,31 +42,30 @@ from orchestr8.worker.agent.pods.observed import EVICTED, ObservedPod, PodProble
 from orchestr8.worker.agent.volumes.pod_volumes import image_volumes
 from orchestr8.worker.runtime.base import LABEL_IMAGE, ContainerPhase, RuntimeContainer
 
-ATTEMPTS_KEPT = 2  # the newest attempt and, for ``logs --previous``, the one before
+ATTEMPTS_KEPT = 2  # the newest attempt, and the previous one for ``logs --previous``
 DEFAULT_GRACE_SECONDS = 30
-SIDECAR_GRACE_SECONDS = 2.0  # even when the other containers used up the pod's grace period, as in Kubernetes
+SIDECAR_GRACE_SECONDS = 2.0  # as in Kubernetes, granted even if the pod's grace period is used up
 
 
 def decide(desired: DesiredPod, observed: ObservedPod, busy: Mapping[str, PodStep], now: float) -> PodDecision:
-    """Decide the next steps for one pod. ``busy``: key -> step under way. Returned steps are never under way
-    already."""
+    """Decide the next steps for one pod. ``busy`` holds the steps in progress by key, which are never returned."""
     pod = desired.pod
     if desired.stop_deadline is not None:
         return _stop(pod, observed, busy, desired.stop_deadline)
     if observed.halting is not None:
         return _halt(pod, observed, busy, observed.halting)
     if container_order.outcome(pod, observed) is not None:
-        return _end(pod, observed, busy)
-    steps = [*_pod_steps(pod, observed, now), *_container_steps(pod, observed, now), *_ended_container_steps(observed)]
-    return PodDecision(steps=_not_under_way(steps, busy), wake_at=_wake_at(pod, observed, now))
+        return _finish(pod, observed, busy)
+    steps = [*_pod_steps(pod, observed, now), *_container_steps(pod, observed, now), *_exited_container_steps(observed)]
+    return PodDecision(steps=_not_in_progress(steps, busy), wake_at=_wake_at(pod, observed, now))
 
 
 def grace_seconds(pod: Pod) -> float:
     requested = pod.metadata.deletion_grace_period_seconds
-    return pods_grace_seconds(pod) if requested is None else float(requested)
+    return spec_grace_seconds(pod) if requested is None else float(requested)
 
 
-# -- a pod that shall run ---------------------------------------------------------------------------------
+# -- a pod that should run --------------------------------------------------------------------------------
 
 
 def _pod_steps(pod: Pod, observed: ObservedPod, now: float) -> Iterator[PodStep]:
@@ -74,7 +76,7 @@ def _pod_steps(pod: Pod, observed: ObservedPod, now: float) -> Iterator[PodStep]
     if observed.sandbox is None:
         yield PrepareSandbox()
     elif observed.sandbox.network_pid == 0:
-        if observed.running():  # they are not in the namespaces that a new sandbox process would make
+        if observed.running():  # stop them first: a restarted sandbox has new namespaces
             yield from (
                 StopContainer(container=state.name, container_id=state.id, deadline=now) for state in observed.running()
             )
@@ -85,14 +87,14 @@ def _pod_steps(pod: Pod, observed: ObservedPod, now: float) -> Iterator[PodStep]
 
 
 def _container_steps(pod: Pod, observed: ObservedPod, now: float) -> Iterator[PodStep]:
-    living = container_order.containers_to_run(pod, observed)
-    # Ephemeral ones wait for nobody but for the pod's network, and nobody waits for them.
-    for container in (*living, *(pod.spec.ephemeral_containers if _networked(observed) else ())):
+    active = container_order.containers_to_run(pod, observed)
+    # Ephemeral containers wait only for the pod's network, and nothing waits for them.
+    for container in (*active, *(pod.spec.ephemeral_containers if _has_network(observed) else ())):
         step = _container_step(pod, container, observed, now)
         if step is not None:
             yield step
-    for container in pod.spec.containers:  # meanwhile the images of the others are brought
-        if container not in living:
+    for container in pod.spec.containers:  # pull the remaining images in the meantime
+        if container not in active:
             yield from _image_step(pod, container, observed, now)
 
 
@@ -108,12 +110,12 @@ def _container_step(pod: Pod, container: Container, observed: ObservedPod, now: 
     if _is_backing_off(observed.problems.get(container.name), now):
         return None
     if state is not None and state.phase is ContainerPhase.CREATED:
-        return StartContainer(container=container.name, container_id=state.id) if _networked(observed) else None
-    if state is not None and not _starts_again(pod, container, observed, state, now):
+        return StartContainer(container=container.name, container_id=state.id) if _has_network(observed) else None
+    if state is not None and not _should_recreate(pod, container, observed, state, now):
         return None
     for step in _image_step(pod, container, observed, now):
         return step
-    # Files that cannot be made anew, because what they come from is gone, say, are still there as they were.
+    # If the files cannot be refreshed, say because their source was deleted, the previous ones are still usable.
     has_files = observed.files_ready or (observed.paths and observed.pod_problem is not None)
     if observed.sandbox is None or not observed.sandbox.network_pid or not has_files:
         return None
@@ -121,11 +123,13 @@ def _container_step(pod: Pod, container: Container, observed: ObservedPod, now: 
 
 
 def _image_change(pod: Pod, container: Container, state: RuntimeContainer, now: float) -> PodStep | None:
-    """Stop a running container whose image was changed, whatever the restart policy: it is created anew. A container of
-    an earlier version does not say what it was made of, and is left alone."""
+    """Stop a running container whose image has changed, so that it is re-created regardless of restart policy.
+
+    A container created by an earlier version has no image label and is left alone.
+    """
     if state.labels.get(LABEL_IMAGE, container.image) == container.image:
         return None
-    deadline, why = now + pods_grace_seconds(pod), f"Container {container.name} definition changed, will be restarted"
+    deadline, why = now + spec_grace_seconds(pod), f"Container {container.name} definition changed, will be restarted"
     return StopContainer(container=container.name, container_id=state.id, deadline=deadline, why=why, again=True)
 
 
@@ -133,7 +137,7 @@ def _resize_step(
     pod: Pod, container: Container, state: RuntimeContainer, observed: ObservedPod, now: float
 ) -> PodStep | None:
     applied = observed.applied.get(state.id)
-    if applied is None:  # found running: only its control group knows
+    if applied is None:  # an adopted container, whose actual limits are known only to its cgroup
         requested = (container.resources, pod.spec.resources)
         due = any(each is not None and (each.requests or each.limits) for each in requested)
     else:
@@ -141,15 +145,16 @@ def _resize_step(
     if not due or _is_backing_off(observed.resize_problems.get(container.name), now):
         return None
     if applied is not None and allocation.needs_restart(pod, container, applied, observed.applied_to_pod[state.id]):
-        deadline = now + pods_grace_seconds(pod)
+        deadline = now + spec_grace_seconds(pod)
         why = f"Container {container.name} resize requires restart"
         return StopContainer(container=container.name, container_id=state.id, deadline=deadline, why=why, again=True)
     return ResizeContainer(container=container.name, container_id=state.id)
 
 
-def _starts_again(pod: Pod, container: Container, observed: ObservedPod, state: RuntimeContainer, now: float) -> bool:
-    """Return whether an ended container is created again; an init container also when it has to run in a sandbox that
-    was started again."""
+def _should_recreate(
+    pod: Pod, container: Container, observed: ObservedPod, state: RuntimeContainer, now: float
+) -> bool:
+    """Return whether an exited container should be re-created. Init containers also rerun in a restarted sandbox."""
     stale = observed.current(container.name) is None and container in pod.spec.init_containers
     return stale or (
         container_order.will_restart(pod, container, state, observed) and restart_at(observed, state) <= now
@@ -157,7 +162,7 @@ def _starts_again(pod: Pod, container: Container, observed: ObservedPod, state: 
 
 
 def _image_step(pod: Pod, container: Container, observed: ObservedPod, now: float) -> Iterator[PodStep]:
-    """Bring a container's images. The images of volumes are those that the first attempt of the container found."""
+    """Yield the step that pulls a container's images. Image volumes are resolved only for the first attempt."""
     if container.name not in observed.images and not _is_backing_off(observed.problems.get(container.name), now):
         image = container.image or ""
         policy = container.image_pull_policy or "IfNotPresent"
@@ -168,7 +173,7 @@ def _image_step(pod: Pod, container: Container, observed: ObservedPod, now: floa
         yield EnsureImage(container=container.name, image=image, policy=policy, volumes=volume_images)
 
 
-def _ended_container_steps(observed: ObservedPod) -> Iterator[PodStep]:
+def _exited_container_steps(observed: ObservedPod) -> Iterator[PodStep]:
     for attempts in observed.containers.values():
         for state in attempts[:-ATTEMPTS_KEPT]:
             yield RemoveContainer(container=state.name, container_id=state.id)
@@ -178,7 +183,7 @@ def _ended_container_steps(observed: ObservedPod) -> Iterator[PodStep]:
                 yield ReadMessage(container=state.name, container_id=state.id)
 
 
-def _networked(observed: ObservedPod) -> bool:
+def _has_network(observed: ObservedPod) -> bool:
     sandbox = observed.sandbox
     return sandbox is not None and sandbox.network_pid > 0 and observed.attached_pid == sandbox.network_pid
 
@@ -187,10 +192,10 @@ def _liveness_grace(pod: Pod, container: Container) -> float:
     for probe in (container.liveness_probe, container.startup_probe):
         if probe is not None and probe.termination_grace_period_seconds is not None:
             return float(probe.termination_grace_period_seconds)
-    return pods_grace_seconds(pod)
+    return spec_grace_seconds(pod)
 
 
-def pods_grace_seconds(pod: Pod) -> float:
+def spec_grace_seconds(pod: Pod) -> float:
     seconds = pod.spec.termination_grace_period_seconds
     return float(DEFAULT_GRACE_SECONDS if seconds is None else seconds)
 
@@ -215,7 +220,7 @@ def _wake_at(pod: Pod, observed: ObservedPod, now: float) -> float | None:
     return min((time for time in times if time > now), default=None)
 
 
-# -- a pod that shall stop --------------------------------------------------------------------------------
+# -- a pod that should stop -------------------------------------------------------------------------------
 
 
 def _stop(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline: float) -> PodDecision:
@@ -225,10 +230,10 @@ def _stop(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline
     return decision
 
 
-def _end(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep]) -> PodDecision:
-    """Stop what still runs of a pod whose end is clear; its dead containers stay for their logs."""
+def _finish(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep]) -> PodDecision:
+    """Stop the remaining containers of a pod whose outcome is decided. Exited ones are kept for their logs."""
     ending = observed.ending
-    deadline = container_order.ended_at(pod, observed) + pods_grace_seconds(pod)
+    deadline = container_order.ended_at(pod, observed) + spec_grace_seconds(pod)
     if ending is not None:
         if ending.reason == EVICTED and not observed.running() and not busy:
             left = observed.sandbox is not None or observed.files_ready
@@ -236,7 +241,7 @@ def _end(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep]) -> PodDec
         deadline = ending.deadline
     decision = _halt(pod, observed, busy, deadline)
     return msgspec.structs.replace(
-        decision, steps=decision.steps + _not_under_way([*_ended_container_steps(observed)], busy)
+        decision, steps=decision.steps + _not_in_progress([*_exited_container_steps(observed)], busy)
     )
 
 
@@ -247,13 +252,13 @@ def _halt(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline
     pulls = {key for key, step in busy.items() if isinstance(step, EnsureImage)}
     hooks = {key for key, step in busy.items() if isinstance(step, StartContainer) and _has_post_start(pod, step)}
     first = container_order.next_to_stop(pod, observed)
-    companions = {container.name for container in pod.spec.sidecars}
+    sidecars = {container.name for container in pod.spec.sidecars}
     steps: list[PodStep] = [
         StopContainer(
             container=state.name,
             container_id=state.id,
             deadline=deadline,
-            least_seconds=SIDECAR_GRACE_SECONDS if state.name in companions else 0.0,
+            least_seconds=SIDECAR_GRACE_SECONDS if state.name in sidecars else 0.0,
         )
         for state in first
     ]
@@ -267,17 +272,17 @@ def _halt(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline
         and state not in first
         and state.id not in observed.pre_stop_begun
     ]
-    return PodDecision(steps=_not_under_way(steps, busy), cancel=frozenset(late | pulls | hooks))
+    return PodDecision(steps=_not_in_progress(steps, busy), cancel=frozenset(late | pulls | hooks))
 
 
 def _has_post_start(pod: Pod, step: StartContainer) -> bool:
-    """Return whether the start waits for a hook, which may never end."""
+    """Return whether the start step waits for a postStart hook, which may never finish."""
     lifecycle = container_order.step_container(pod, step.container).lifecycle
     return lifecycle is not None and lifecycle.post_start is not None
 
 
-def _not_under_way(steps: Sequence[PodStep], busy: Mapping[str, PodStep]) -> tuple[PodStep, ...]:
-    """Return the steps whose key is not taken, by a step under way or by an earlier one of these."""
+def _not_in_progress(steps: Sequence[PodStep], busy: Mapping[str, PodStep]) -> tuple[PodStep, ...]:
+    """Return the steps whose key is used neither by a step in progress nor by an earlier step in the list."""
     first: dict[str, PodStep] = {}
     for step in steps:
         first.setdefault(step.key, step)

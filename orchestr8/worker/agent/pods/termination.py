@@ -1,11 +1,11 @@
-"""Decides how long a pod may be active, and how long a deleted one goes on serving. Pure.
+"""Computes a pod's active deadline, and how long a deleted pod keeps serving. Pure.
 
-A pod is active for spec.activeDeadlineSeconds at most, counted from when its node took it.
+A pod may be active for at most spec.activeDeadlineSeconds, counted from its start time on the node.
 
-A deleted pod that is an endpoint of a Service goes on serving for a short time, which is part of its grace period: a
-program that closes its port at once would refuse the connections that nodes still send it. That this node's
-EndpointSlices call it terminating does not end the wait. Other nodes may hear of it later, or be slow to load their
-rules, and a Service without a ready endpoint goes on using the terminating ones.
+A deleted pod that is a Service endpoint keeps serving briefly, as part of its grace period. Otherwise a program that
+closes its port immediately would refuse connections that nodes are still sending to it. The wait continues even after
+this node's EndpointSlices mark the pod as terminating: other nodes may receive the change or load their rules later,
+and a Service with no ready endpoints keeps using terminating ones.
 
 Source: Kubernetes, "Pod Lifecycle" and the PodSpec reference.
 """
@@ -19,19 +19,19 @@ from collections.abc import Iterable
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod
 
-SECONDS_MAX = 2.0  # for the change to reach the other nodes and their kernels
-LOOK_SECONDS = 0.05  # between two looks at the slices
+SECONDS_MAX = 2.0  # time for the change to reach the other nodes and their kernels
+POLL_SECONDS = 0.05  # interval between checks of the EndpointSlices
 DEADLINE_REASON = "DeadlineExceeded"
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
 
 
 def serves_at_most_until(now: float, grace_seconds: float) -> float:
-    """Return until when a pod that is deleted now goes on serving at the latest."""
+    """Return the latest time until which a pod that is deleted now keeps serving."""
     return now + min(SECONDS_MAX, grace_seconds / 2)
 
 
 def serves_until(latest: float, pod_uid: str, slices: Iterable[EndpointSlice], now: float) -> float:
-    """Return until when the pod goes on serving: ``latest``, or ``now`` if no Service has any use for it."""
+    """Return until when the pod keeps serving: ``latest``, or ``now`` if it serves no Service."""
     states = [
         endpoint.conditions
         for part in slices
@@ -42,7 +42,7 @@ def serves_until(latest: float, pod_uid: str, slices: Iterable[EndpointSlice], n
 
 
 def active_seconds_left(pod: Pod, now: dt.datetime) -> float:
-    """Return how long the pod may still run; infinity without a deadline, or when it has ended anyhow."""
+    """Return how long the pod may still run, or infinity if it has no deadline or has finished."""
     allowed, since = pod.spec.active_deadline_seconds, pod.status.start_time
     if allowed is None or since is None or pod.has_finished:
         return math.inf

@@ -1,7 +1,7 @@
-"""Gets the certificates of pods from their signers, through a master, and the next ones when the signers say so.
+"""Requests pod certificates from their signers through a master, and renews them when the signer specifies.
 
-Each certificate has a new key, which never leaves the node and is kept nowhere but in the pod's volume, in memory.
-After a restart of the agent pods keep what is there until the next one is issued; after a boot they wait for it.
+Each certificate has a new key, which never leaves the node and is stored only in the pod's in-memory volume. After an
+agent restart, pods keep their current certificate until the next one is issued; after a reboot they wait for it.
 Source: Kubernetes, "Projected Volumes" (podCertificate).
 """
 
@@ -29,15 +29,18 @@ from orchestr8.worker.agent.volumes.content import pem_blocks
 from orchestr8.worker.agent.volumes.tokens import ConfiguredTask, ServiceAccountTokens
 
 _CALL_SECONDS = 5.0
-_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 0.2, 10.0  # between two questions for a signer's answer
-_REFUSED_SECONDS = 600.0  # until a signer that has refused is asked again
-_NOT_ISSUED = "is not issued yet"
+_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 0.2, 10.0  # backoff when polling for the signer's decision
+_REJECTED_RETRY_SECONDS = 600.0  # delay before retrying after a signer's rejection
+_NOT_ISSUED = "has not been issued yet"
 
 
 @dataclass(slots=True)
 class _Certificate:
-    """Holds the state of one projection. ``files`` are by path, and empty while there is no certificate.
-    ``next_key`` is the key and the request that wait for the signer. ``ask_at`` is in monotonic seconds."""
+    """The state of one podCertificate projection.
+
+    ``files`` is keyed by path and is empty until a certificate is issued. ``next_key`` holds the key and the request
+    that are awaiting the signer. ``request_at`` is in monotonic seconds.
+    """
 
     pod: Pod
     volume: str
@@ -45,13 +48,13 @@ class _Certificate:
     projection: PodCertificateProjection
     files: dict[str, bytes]
     next_key: tuple[bytes, bytes] | None = None
-    ask_at: float = -math.inf
+    request_at: float = -math.inf
     pause_seconds: float = _FIRST_PAUSE_SECONDS
     state: str = _NOT_ISSUED
 
 
 class PodCredentials:
-    """Gets the certificates and the tokens of pods. ``connection()``: the one to the present master, if any."""
+    """Provides pods with certificates and tokens. ``connection()`` returns the master connection, if any."""
 
     def __init__(self, host: Host, clock: Clock, connection: Callable[[], RpcConnection | None]) -> None:
         self._host = host
@@ -62,7 +65,7 @@ class PodCredentials:
         self._added = Wakeup()
 
     async def for_pod(self, pod: Pod) -> dict[tuple[str, str], bytes]:
-        """Return the files of tokens and certificates by volume and path. Raises VolumePending and ConfigMissing."""
+        """Return the token and certificate files by volume and path. Raises VolumePending or ConfigMissing."""
         uid = pod.metadata.uid
         if uid not in self._certificates and (projections := certificate_projections(pod)):
             self._certificates[uid] = [
@@ -83,39 +86,39 @@ class PodCredentials:
         self.tokens.forget(pod_uid)
 
     async def run(self, tasks: Mapping[str, ConfiguredTask]) -> None:
-        """Ask for what is due and have the files of its pods written anew, for ever."""
+        """Request credentials as they become due, and trigger a refresh of the affected pods' files."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.tokens.run, tasks)
             while True:
-                for each in self._all():
-                    is_answered = each.ask_at <= self._clock.monotonic_seconds() and await self._ask(each)
-                    if is_answered and (task := tasks.get(each.pod.metadata.uid)) is not None:
+                for each in self._all_certificates():
+                    is_decided = each.request_at <= self._clock.monotonic_seconds() and await self._poll_signer(each)
+                    if is_decided and (task := tasks.get(each.pod.metadata.uid)) is not None:
                         task.configuration_changed()
-                next_at = min((each.ask_at for each in self._all()), default=math.inf)
+                next_at = min((each.request_at for each in self._all_certificates()), default=math.inf)
                 with trio.move_on_after(max(0.0, next_at - self._clock.monotonic_seconds())):
                     await self._added.wait()
 
-    def _all(self) -> list[_Certificate]:
-        return [each for of_pod in self._certificates.values() for each in of_pod]
+    def _all_certificates(self) -> list[_Certificate]:
+        return [each for certificates in self._certificates.values() for each in certificates]
 
     async def _saved_files(self, pod_uid: str, volume: str, projection: PodCertificateProjection) -> dict[str, bytes]:
-        """Return the files that the agent wrote before it was restarted."""
+        """Return the files that a previous run of the agent wrote."""
         files = {path: await self._host.read_volume_file(pod_uid, volume, path) for path in projection.paths.values()}
         return files if all(files.values()) else {}
 
-    async def _ask(self, certificate: _Certificate) -> bool:
-        """Ask for the signer's answer once, and return whether there is one."""
+    async def _poll_signer(self, certificate: _Certificate) -> bool:
+        """Poll once for the signer's decision, and return whether it has decided."""
         projection, pod_name = certificate.projection, certificate.pod.metadata.name
         key, stub = certificate.next_key = certificate.next_key or await _new_key(projection.key_type)
         try:
             state, message, chain, refresh_seconds = await self._call(certificate, stub)
         except Orchestr8Error as error:
-            state, certificate.state = PENDING, f"cannot be asked for: {error.message}"
+            state, certificate.state = PENDING, f"cannot be requested: {error.message}"
         else:
-            certificate.state = _NOT_ISSUED if state in (PENDING, ISSUED) else f"is refused ({state}): {message}"
+            certificate.state = _NOT_ISSUED if state in (PENDING, ISSUED) else f"was rejected ({state}): {message}"
         now = self._clock.monotonic_seconds()
         if state == PENDING:
-            certificate.ask_at = now + certificate.pause_seconds
+            certificate.request_at = now + certificate.pause_seconds
             certificate.pause_seconds = min(2 * certificate.pause_seconds, _LONGEST_PAUSE_SECONDS)
             return False
         certificate.next_key, certificate.pause_seconds = None, _FIRST_PAUSE_SECONDS
@@ -123,10 +126,10 @@ class PodCredentials:
             blocks = "".join(pem_blocks(chain)).encode()
             contents = {"credentialBundlePath": key + blocks, "keyPath": key, "certificateChainPath": blocks}
             certificate.files = {path: contents[field] for field, path in projection.paths.items()}
-            certificate.ask_at = now + max(refresh_seconds, _LONGEST_PAUSE_SECONDS)
+            certificate.request_at = now + max(refresh_seconds, _LONGEST_PAUSE_SECONDS)
         else:
-            get_logger().warning("a signer has refused a pod's certificate", pod=pod_name, why=message)
-            certificate.ask_at = now + _REFUSED_SECONDS
+            get_logger().warning("a signer rejected a pod certificate request", pod=pod_name, why=message)
+            certificate.request_at = now + _REJECTED_RETRY_SECONDS
         return True
 
     async def _call(self, certificate: _Certificate, stub: bytes) -> tuple[str, str, str, float]:
@@ -136,12 +139,12 @@ class PodCredentials:
         pod = {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid}
         params = {**pod, "volume": certificate.volume, "source": certificate.source, "stub": stub}
         with trio.move_on_after(_CALL_SECONDS):
-            answer = await connection.call("node.pod_certificate", params)
-            return answer["state"], answer["message"], answer["chain"], answer["refresh_seconds"]
-        raise Unavailable("the master did not answer in time")
+            response = await connection.call("node.pod_certificate", params)
+            return response["state"], response["message"], response["chain"], response["refresh_seconds"]
+        raise Unavailable("the request to the master timed out")
 
 
 async def _new_key(key_type: str) -> tuple[bytes, bytes]:
-    if key_type.startswith("RSA"):  # takes seconds
+    if key_type.startswith("RSA"):  # RSA key generation takes seconds
         return await trio.to_thread.run_sync(new_key_and_stub, key_type)
     return new_key_and_stub(key_type)

@@ -1,7 +1,7 @@
-"""Generates the files of volumes from ConfigMaps, Secrets, certificates and the pod's own fields. Pure.
+"""Generates volume files from ConfigMaps, Secrets, certificates and the pod's own fields. Pure.
 
-Later sources of a projected volume win over earlier ones at the same path. With fsGroup the files belong to that group
-and it may read them. Sources: Kubernetes, "Projected Volumes", "Downward API", "Configure a Security Context".
+In a projected volume, a later source overrides an earlier one at the same path. With fsGroup, the files belong to that
+group and are group-readable. Sources: Kubernetes, "Projected Volumes", "Downward API", "Configure a Security Context".
 """
 
 from __future__ import annotations
@@ -32,15 +32,18 @@ from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 DEFAULT_FILE_MODE = 0o644
-_OWNER_ALONE = 0o600
+_OWNER_ONLY = 0o600
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
-_GROUP_READS = 0o440  # as in Kubernetes: owner and group may read what fsGroup owns
+_GROUP_READS = 0o440  # as in Kubernetes, files owned by fsGroup are readable by owner and group
 _MAPS = {"metadata.labels": "labels", "metadata.annotations": "annotations"}
 
 
 class FileContext(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a pod's files are made from. ``allocatable`` is what pods may have of the node, for limits that are
-    not set. ``tokens`` are the files of the pod's tokens and certificates, by volume and path."""
+    """The inputs for generating a pod's files.
+
+    ``allocatable`` is the node's allocatable resources, which stand in for unset limits. ``tokens`` holds the pod's
+    token and certificate files by volume and path.
+    """
 
     pod: Pod
     lookup: Lookup
@@ -50,7 +53,7 @@ class FileContext(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def generated_files(volume: Volume, context: FileContext) -> dict[str, VolumeFile]:
-    """Return the files of a volume by their relative paths. Raises ConfigMissing and VolumeFailed."""
+    """Return a volume's files by relative path. Raises ConfigMissing or VolumeFailed."""
     files: dict[str, VolumeFile] = {}
     mode: int | None = None
     user: int | None = None
@@ -62,7 +65,7 @@ def generated_files(volume: Volume, context: FileContext) -> dict[str, VolumeFil
         files = _entries(_secret(context, volume.secret), volume.secret, volume.name, mode, user)
     elif volume.downward_api is not None:
         mode, user = volume.downward_api.default_mode, volume.downward_api.default_user
-        files = _of_pod(context, volume.downward_api.items, volume.name, mode, user)
+        files = _downward_api_files(context, volume.downward_api.items, volume.name, mode, user)
     elif volume.projected is not None:
         mode, user = volume.projected.default_mode, volume.projected.default_user
         for source in volume.projected.sources:
@@ -72,13 +75,13 @@ def generated_files(volume: Volume, context: FileContext) -> dict[str, VolumeFil
 
 
 def is_generated(volume: Volume) -> bool:
-    """Return whether the volume's files are made here, and made again when what they come from changes."""
+    """Return whether the volume's files are generated here, and regenerated when their sources change."""
     sources = (volume.config_map, volume.secret, volume.downward_api, volume.projected)
     return any(source is not None for source in sources)
 
 
 def follows_pod_fields(pod: Pod) -> bool:
-    """Return whether any file follows the pod's own labels, annotations or resources."""
+    """Return whether any file depends on the pod's labels, annotations or resources."""
     return any(
         volume.downward_api is not None
         or (volume.projected is not None and any(each.downward_api is not None for each in volume.projected.sources))
@@ -92,7 +95,7 @@ def fs_group(pod: Pod) -> int | None:
 
 
 def checked_relative_path(path: str, what: str) -> str:
-    """Return ``path`` if it stays inside a volume. Raises VolumeFailed if not."""
+    """Return ``path``, or raise VolumeFailed if it could escape its volume."""
     if not path or path.startswith("/") or ".." in PurePosixPath(path).parts:
         raise VolumeFailed(f"{what}: {path!r} must be a relative path without '..'")
     return path
@@ -106,21 +109,21 @@ def _projected(
     if source.secret is not None:
         return _entries(_secret(context, source.secret), source.secret, volume, mode, user)
     if source.downward_api is not None:
-        return _of_pod(context, source.downward_api.items, volume, mode, user)
+        return _downward_api_files(context, source.downward_api.items, volume, mode, user)
     if (token_source := source.service_account_token) is not None:
         path = checked_relative_path(token_source.path, f"serviceAccountToken of volume {volume!r}")
         token = context.tokens.get((volume, token_source.path))
-        if token is None:  # No master could be asked. The file appears when one is back.
+        if token is None:  # No master was reachable. The file appears once one is.
             return {}
         contents, owner = {path: token}, token_source.user
     elif (bundle := source.cluster_trust_bundle) is not None:
-        contents, owner = {bundle.path: _trusted(context, bundle)}, bundle.user
+        contents, owner = {bundle.path: _trust_bundle_pem(context, bundle)}, bundle.user
     elif (certificate := source.pod_certificate) is not None:
         contents, owner = {path: context.tokens[volume, path] for path in certificate.paths.values()}, certificate.user
     else:
         return {}
-    owner = next((each for each in (owner, user, _only_user(context.pod)) if each is not None), None)
-    mode = _or(mode, DEFAULT_FILE_MODE) if owner is None and fs_group(context.pod) is None else _OWNER_ALONE
+    owner = next((each for each in (owner, user, _common_user(context.pod)) if each is not None), None)
+    mode = _or_default(mode, DEFAULT_FILE_MODE) if owner is None and fs_group(context.pod) is None else _OWNER_ONLY
     return {
         checked_relative_path(path, f"certificates of volume {volume!r}"): VolumeFile(content, mode, owner or 0)
         for path, content in contents.items()
@@ -128,29 +131,29 @@ def _projected(
 
 
 def pem_blocks(text: str) -> list[str]:
-    """Return the certificates in a text, each in the same form and without what stands between them."""
+    """Return the certificates in a text as normalised PEM blocks, dropping any other content."""
     bodies = ("".join(body.split()) for body in _CERTIFICATE.findall(text))
     lines = ("".join(f"{body[start : start + 64]}\n" for start in range(0, len(body), 64)) for body in bodies)
     return [f"-----BEGIN CERTIFICATE-----\n{each}-----END CERTIFICATE-----\n" for each in lines]
 
 
-def _trusted(context: FileContext, source: ClusterTrustBundleProjection) -> bytes:
-    """Return the certificates of the bundles that are meant, each once. Raises ConfigMissing."""
+def _trust_bundle_pem(context: FileContext, source: ClusterTrustBundleProjection) -> bytes:
+    """Return the deduplicated certificates of the selected trust bundles. Raises ConfigMissing."""
     if source.name is not None:
-        meant = [each for each in context.trust_bundles() if each.metadata.name == source.name]
+        selected = [each for each in context.trust_bundles() if each.metadata.name == source.name]
         missing = f"clustertrustbundle {source.name!r} not found"
     else:
         selector = selectors.from_object(source.label_selector)
-        of_signer = (each for each in context.trust_bundles() if each.spec.signer_name == source.signer_name)
-        meant = [each for each in of_signer if selector.matches(each.metadata.labels)]
+        by_signer = (each for each in context.trust_bundles() if each.spec.signer_name == source.signer_name)
+        selected = [each for each in by_signer if selector.matches(each.metadata.labels)]
         missing = f"signerName {source.signer_name!r} and labelSelector match no clustertrustbundle"
-    if not meant and not source.optional:
+    if not selected and not source.optional:
         raise ConfigMissing(missing)
-    return "".join(sorted({block for each in meant for block in pem_blocks(each.spec.trust_bundle)})).encode()
+    return "".join(sorted({block for each in selected for block in pem_blocks(each.spec.trust_bundle)})).encode()
 
 
-def _only_user(pod: Pod) -> int | None:
-    """Return the user whom all containers run as; None: there are several, or the images name them."""
+def _common_user(pod: Pod) -> int | None:
+    """Return the user that all containers run as, or None if they differ or the images determine it."""
     shared, containers = pod.spec.security_context, pod.spec.init_and_main_containers
     default = shared.run_as_user if shared is not None else None
     own = [each.security_context.run_as_user if each.security_context is not None else None for each in containers]
@@ -191,7 +194,7 @@ def _entries(
     for item in source.items:
         if item.key in data:
             path = checked_relative_path(item.path, f"items of volume {volume!r}")
-            files[path] = VolumeFile(data[item.key], _or(item.mode, mode), _user(item, default_user))
+            files[path] = VolumeFile(data[item.key], _or_default(item.mode, mode), _user(item, default_user))
         elif not source.optional:
             if isinstance(source, SecretVolumeSource | SecretProjection):
                 raise ConfigMissing(f"references non-existent secret key: {item.key}")
@@ -199,7 +202,7 @@ def _entries(
     return files
 
 
-def _of_pod(
+def _downward_api_files(
     context: FileContext,
     items: Iterable[DownwardAPIVolumeFile],
     volume: str,
@@ -209,13 +212,13 @@ def _of_pod(
     mode = DEFAULT_FILE_MODE if default_mode is None else default_mode
     return {
         checked_relative_path(item.path, f"items of volume {volume!r}"): VolumeFile(
-            _text(context, item).encode(), _or(item.mode, mode), _user(item, default_user)
+            _downward_api_value(context, item).encode(), _or_default(item.mode, mode), _user(item, default_user)
         )
         for item in items
     }
 
 
-def _text(context: FileContext, item: DownwardAPIVolumeFile) -> str:
+def _downward_api_value(context: FileContext, item: DownwardAPIVolumeFile) -> str:
     pod = context.pod
     if item.resource_field_ref is not None:
         return resource_field(pod, Container(), item.resource_field_ref, context.allocatable)
@@ -228,7 +231,7 @@ def _text(context: FileContext, item: DownwardAPIVolumeFile) -> str:
 
 
 def _quoted(text: str) -> str:
-    """Quote a text as Go's %q does for what labels and annotations usually hold."""
+    """Quote a string like Go's %q, for the characters that labels and annotations usually contain."""
     return msgspec.json.encode(text).decode()
 
 
@@ -236,7 +239,7 @@ def _for_group(file: VolumeFile, gid: int) -> VolumeFile:
     return msgspec.structs.replace(file, mode=file.mode | _GROUP_READS, gid=gid)
 
 
-def _or(value: int | None, default: int) -> int:
+def _or_default(value: int | None, default: int) -> int:
     return default if value is None else value
 
 

@@ -1,16 +1,18 @@
-"""Looks after the folders of PersistentVolumes on this node, and moves their data for the masters.
+"""Cleans up this node's PersistentVolume directories, and transfers their data for the masters.
 
-``folder_tasks`` decides which folders to remove: those of deleted volumes and what a move left behind. It also reports
-which are there, until that shows in the assignments, so that a lost folder is never taken for a new one.
+``volume_directory_tasks`` decides which directories to remove: those of deleted volumes, and the sources of completed
+moves. It also reports existing directories until the assignments reflect them, so that a lost directory is never
+mistaken for a new volume.
 
-Masters may ask for the data with these streams:
+Masters access the data through these streams:
 
-    volume.usage   {}              the node answers {name: bytes} once, for every folder that it has
-    volume.read    {name}          the node sends the archive in pieces of bytes
-    volume.write   {name}          the master sends pieces, then {end: true}; the node answers {bytes} when it has them
-    volume.remove  {name}          the node removes a folder that a move left half made, and answers {}
+    volume.usage   {}       the node responds once with {name: bytes} for all of its volumes
+    volume.read    {name}   the node sends the archive in chunks
+    volume.write   {name}   the master sends chunks, then {end: true}; the node responds with {bytes} when done
+    volume.remove  {name}   the node removes the directory of an incomplete move and responds with {}
 
-Whoever asks has made sure that no pod uses the volume: a pod of this node that does is named, and nothing is done.
+The caller must ensure that no pod uses the volume. If a pod on this node does, a write or removal fails and names the
+pod.
 """
 
 from __future__ import annotations
@@ -34,25 +36,23 @@ from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
 from orchestr8.worker.agent.outbox import VolumeReport
 
-_AGAIN_SECONDS = 30.0
+_RESYNC_SECONDS = 30.0
 _NAMES_MAX = 1_000
 
 
-class FolderTasks(msgspec.Struct, frozen=True, kw_only=True):
-    """Says what to do about folders. ``remove`` has those that are to go, ``report`` what is done already and the
-    masters do not know yet."""
+class VolumeDirectoryTasks(msgspec.Struct, frozen=True, kw_only=True):
+    """Pending work on volume directories: those to ``remove``, and completed changes to ``report`` to the masters."""
 
     remove: tuple[VolumeReport, ...] = ()
     report: tuple[VolumeReport, ...] = ()
 
 
-def folder_tasks(
-    volumes: Iterable[PersistentVolume], folders: Collection[str], node: str, hostname: str
-) -> FolderTasks:
-    """Decide what to do about folders. ``volumes``: those that this node knows of; ``folders``: those that are on its
-    disk."""
+def volume_directory_tasks(
+    volumes: Iterable[PersistentVolume], directories: Collection[str], node: str, hostname: str
+) -> VolumeDirectoryTasks:
+    """Compare the volumes known to this node with the directories on its disk, and return the pending work."""
     remove: list[VolumeReport] = []
-    say: list[VolumeReport] = []
+    unreported: list[VolumeReport] = []
     for volume in volumes:
         meta = volume.metadata
         is_here = storage.node_of(volume) == hostname
@@ -62,26 +62,26 @@ def folder_tasks(
             continue
         elif meta.deletion_timestamp is not None and meta.finalizers == (storage.NODE_FINALIZER,):
             remove.append(VolumeReport(meta.name, meta.uid, "removed"))
-        elif meta.name in folders and storage.MADE not in meta.annotations:
-            say.append(VolumeReport(meta.name, meta.uid, "made"))
-    return FolderTasks(remove=tuple(remove), report=tuple(say))
+        elif meta.name in directories and storage.MADE not in meta.annotations:
+            unreported.append(VolumeReport(meta.name, meta.uid, "made"))
+    return VolumeDirectoryTasks(remove=tuple(remove), report=tuple(unreported))
 
 
-class FolderCleanup:
-    """Removes folders of PersistentVolumes, and reports which there are."""
+class VolumeDirectoryCleanup:
+    """Removes the directories of PersistentVolumes and reports those that exist."""
 
     def __init__(self, context: AgentContext) -> None:
         self._context = context
         self._woken = Wakeup()
 
     def changed(self) -> None:
-        """Look again, since the assignments have changed."""
+        """Trigger a reconcile after the assignments have changed."""
         self._woken.set()
 
     async def run(self) -> None:
-        """Look after the folders for ever."""
+        """Reconcile the directories until cancelled."""
         while True:
-            with trio.move_on_after(_AGAIN_SECONDS):
+            with trio.move_on_after(_RESYNC_SECONDS):
                 await self._woken.wait()
             assignments = self._context.assignments()
             if not assignments.volumes():
@@ -89,8 +89,8 @@ class FolderCleanup:
             name = self._context.settings.node_name
             own = assignments.node(name)
             hostname = own.metadata.labels.get(HOSTNAME_LABEL, name) if own is not None else name
-            folders = await self._context.host.volumes.folders()
-            tasks = folder_tasks(assignments.volumes(), folders, name, hostname)
+            directories = await self._context.host.volumes.directories()
+            tasks = volume_directory_tasks(assignments.volumes(), directories, name, hostname)
             for report in tasks.report:
                 self._context.outbox.volume(report)
             for report in tasks.remove:
@@ -100,11 +100,11 @@ class FolderCleanup:
         try:
             await self._context.host.volumes.remove(report.name)
         except VolumeFailed as error:
-            get_logger().error("the folder of a volume cannot be removed", volume=report.name, why=error.message)
+            get_logger().error("failed to remove a volume directory", volume=report.name, why=error.message)
             regarding = {"kind": "PersistentVolume", "name": report.name, "uid": report.uid, "apiVersion": "v1"}
             self._context.outbox.event(regarding, "Warning", "VolumeFailedDelete", error.message)
             return
-        get_logger().info("removed the folder of a volume", volume=report.name, why=report.what)
+        get_logger().info("removed a volume directory", volume=report.name, why=report.what)
         self._context.outbox.volume(report)
 
 
@@ -113,7 +113,7 @@ class VolumeParams(msgspec.Struct, frozen=True):
 
 
 class VolumeTransferService:
-    """Serves the streams for the data of volumes."""
+    """Serves the volume data streams."""
 
     def __init__(self, volumes: VolumeHost, assignments: Callable[[], Assignments]) -> None:
         self._volumes = volumes
@@ -130,15 +130,15 @@ class VolumeTransferService:
         )
 
     async def _usage(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        names = sorted(await self._volumes.folders())[:_NAMES_MAX]
-        await stream.send({name: await self._volumes.folder_bytes(name) for name in names})
+        names = sorted(await self._volumes.directories())[:_NAMES_MAX]
+        await stream.send({name: await self._volumes.directory_bytes(name) for name in names})
 
     async def _read(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         name = msgspec.convert(params, VolumeParams).name
         try:
-            async with self._volumes.read(name) as pieces:
-                async for piece in pieces:
-                    await stream.send(piece)
+            async with self._volumes.read(name) as chunks:
+                async for chunk in chunks:
+                    await stream.send(chunk)
         except VolumeFailed as error:
             raise BadRequest(error.message) from error
 
@@ -152,7 +152,7 @@ class VolumeTransferService:
                         break
                     await receiver.send(message)
                 else:
-                    raise BadRequest("the data ended before they were complete; the volume is what it was")
+                    raise BadRequest("the upload is incomplete; the volume was not changed")
                 self._check_unused(name)
                 length_bytes = await receiver.finish()
         except VolumeFailed as error:
@@ -169,14 +169,13 @@ class VolumeTransferService:
         await stream.send({})
 
     def _check_unused(self, name: str) -> None:
-        """Raise Conflict if a pod of this node has not ended and its claim is bound to the volume, as far as this node
-        knows."""
+        """Raise Conflict if, according to the assignments, an unfinished pod on this node uses the volume."""
         assignments = self._assignments()
         volume = assignments.volume(name)
         claim = volume.spec.claim_ref if volume is not None else None
         if claim is None:
             return
         for pod in assignments.pods().values():
-            ended = pod.metadata.namespace != claim.namespace or pod.has_finished
-            if not ended and uses_claim(pod, claim.name or ""):
-                raise Conflict(f"pod {pod.metadata.name} on this node uses the volume: stop it first")
+            is_irrelevant = pod.metadata.namespace != claim.namespace or pod.has_finished
+            if not is_irrelevant and uses_claim(pod, claim.name or ""):
+                raise Conflict(f"pod {pod.metadata.name} on this node is using the volume: stop it first")

@@ -1,8 +1,8 @@
-"""Decides what each volume of a pod needs on the host. Pure.
+"""Decides what each of a pod's volumes needs on the host. Pure.
 
-A volume is a folder of the host: empty and the pod's own, an existing path, files that are made, a share of the
-network, or the folder of a PersistentVolume that the pod's claim is bound to. What is made lives in memory unless it
-comes from a ConfigMap alone. Source: Kubernetes, "Volumes", "Persistent Volumes", "Ephemeral Volumes".
+A volume is a host directory: an empty one for the pod, an existing path, generated files, an NFS share, or the
+directory of the PersistentVolume that the pod's claim is bound to. Generated files are kept in memory, except in a
+plain ConfigMap volume. Source: Kubernetes, "Volumes", "Persistent Volumes", "Ephemeral Volumes".
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from orchestr8.worker.agent.volumes.content import FileContext, generated_files,
 
 
 class VolumePending(Orchestr8Error):
-    """Raised when the claim has no volume yet, as far as this node knows; it will learn of it."""
+    """Raised when a volume is not available to this node yet, but is expected to become so."""
 
     code = "VolumePending"
 
 
 class VolumeSourceMissing(ConfigMissing):
-    """Raised when what the files of ``volume`` are made from is not there."""
+    """Raised when an object that the files of ``volume`` are generated from does not exist."""
 
     def __init__(self, volume: str, message: str) -> None:
         super().__init__(message)
@@ -44,7 +44,7 @@ class VolumeSourceMissing(ConfigMissing):
 
 
 class VolumeLookup(Lookup, Protocol):
-    """Finds what volumes depend on in the assignments."""
+    """Looks up the objects that volumes depend on."""
 
     def claim(self, namespace: str, name: str) -> PersistentVolumeClaim | None: ...
     def volume(self, name: str) -> PersistentVolume | None: ...
@@ -60,8 +60,7 @@ class EmptyDir(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostPath(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for an existing path of the host. ``prefix`` is the folder that it must not lead out of; if empty, it may
-    lead anywhere."""
+    """A path on the host. ``prefix`` is the directory that it must stay within, or "" for no restriction."""
 
     name: str
     path: str
@@ -70,7 +69,7 @@ class HostPath(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GeneratedFiles(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for files that are made here. With ``secret`` they are kept in memory, and gone with it."""
+    """Generated files. With ``secret``, they are kept only in memory."""
 
     name: str
     files: Mapping[str, VolumeFile]
@@ -78,15 +77,17 @@ class GeneratedFiles(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NfsMount(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for an NFS share."""
+    """An NFS share."""
 
     name: str
     share: NfsShare
 
 
-class ProvisionedFolder(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for a folder that our own provisioner made. With ``made`` it was there before, so its absence is a loss and
-    not a beginning."""
+class ProvisionedDirectory(msgspec.Struct, frozen=True, kw_only=True):
+    """A directory managed by the built-in provisioner.
+
+    ``made`` means that it has already been created, so a missing directory indicates data loss.
+    """
 
     name: str
     volume: str
@@ -95,15 +96,15 @@ class ProvisionedFolder(msgspec.Struct, frozen=True, kw_only=True):
     read_only: bool
 
 
-class LocalFolder(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for a folder that an operator made a volume of."""
+class LocalVolumeDirectory(msgspec.Struct, frozen=True, kw_only=True):
+    """An existing directory that an operator published as a local volume."""
 
     name: str
     path: str
     read_only: bool
 
 
-VolumeNeed = EmptyDir | HostPath | GeneratedFiles | NfsMount | ProvisionedFolder | LocalFolder
+VolumeNeed = EmptyDir | HostPath | GeneratedFiles | NfsMount | ProvisionedDirectory | LocalVolumeDirectory
 
 
 def plan(
@@ -113,10 +114,10 @@ def plan(
     prepared: Collection[str] = (),
     tokens: Mapping[tuple[str, str], bytes] = MappingProxyType({}),
 ) -> list[VolumeNeed]:
-    """Return what each volume needs, without those of images, which their first container mounts.
+    """Return the needs of each volume, except image volumes, which are mounted when a container is created.
 
-    ``prepared``: uids of the pods whose volumes are ready. ``tokens``: by volume and path. Raises ConfigMissing,
-    VolumePending, or VolumeFailed for what this node cannot mount.
+    ``prepared`` holds the uids of the pods whose volumes are set up. ``tokens`` is keyed by volume and path. Raises
+    ConfigMissing, VolumePending, or VolumeFailed for a volume that this node cannot mount.
     """
     named = {use.volume: use for use in claims_of(pod)}
     prefixes = assignments.settings().spec.nodes.host_path_prefixes
@@ -124,9 +125,9 @@ def plan(
         pod=pod, lookup=assignments, allocatable=allocatable, tokens=tokens, trust_bundles=assignments.trust_bundles
     )
     return [
-        _claimed(pod, named[volume.name], assignments, prepared)
+        _plan_claim(pod, named[volume.name], assignments, prepared)
         if volume.name in named
-        else _own(volume, context, prefixes)
+        else _plan_inline_volume(volume, context, prefixes)
         for volume in pod.spec.volumes
         if volume.image is None
     ]
@@ -150,16 +151,16 @@ def created_volumes(pod: Pod, assignments: VolumeLookup) -> set[str]:
 
 
 def follows_configuration(pod: Pod) -> bool:
-    """Return whether any volume follows objects that may change while the pod runs."""
+    """Return whether any volume depends on objects that can change while the pod runs."""
     return any(map(is_generated, pod.spec.volumes))
 
 
-def _own(volume: Volume, context: FileContext, prefixes: tuple[str, ...]) -> VolumeNeed:
+def _plan_inline_volume(volume: Volume, context: FileContext, prefixes: tuple[str, ...]) -> VolumeNeed:
     if volume.empty_dir is not None:
         in_memory = volume.empty_dir.medium == "Memory"
         size = quantity.memory_bytes(volume.empty_dir.size_limit) if volume.empty_dir.size_limit else 0
         return EmptyDir(
-            name=volume.name, in_memory=in_memory, size_bytes=_bounded(size, context) if in_memory else size
+            name=volume.name, in_memory=in_memory, size_bytes=_memory_volume_size(size, context) if in_memory else size
         )
     if volume.host_path is not None:
         return _host_path(volume.name, volume.host_path, context.pod, prefixes)
@@ -173,12 +174,15 @@ def _own(volume: Volume, context: FileContext, prefixes: tuple[str, ...]) -> Vol
         return GeneratedFiles(name=volume.name, files=files, secret=volume.config_map is None)
     if all(getattr(volume, name) is None for name in volume.__struct_fields__ if name != "name"):
         return EmptyDir(name=volume.name, in_memory=False, size_bytes=0)  # as in Kubernetes
-    raise VolumeFailed(f"volume {volume.name!r} has a source that is not mounted here")
+    raise VolumeFailed(f"volume {volume.name!r} has an unsupported volume source")
 
 
 def _host_path(name: str, source: HostPathVolumeSource, pod: Pod, prefixes: tuple[str, ...]) -> HostPath:
-    """Return what a hostPath volume needs. A pod that was there before the prefixes keeps its path. So does one whose
-    mounts shall show on the host: its container is privileged, and needs no symlink to reach the host."""
+    """Return the needs of a hostPath volume.
+
+    The path is unconfined if the pod predates the prefix setting, or if it uses bidirectional mount propagation. The
+    latter requires a privileged container, which can reach the host without a symlink.
+    """
     prefix = host_paths.covering_prefix(source.path, prefixes)
     bidirectional = any(
         mount.name == name and mount.mount_propagation == "Bidirectional"
@@ -190,8 +194,8 @@ def _host_path(name: str, source: HostPathVolumeSource, pod: Pod, prefixes: tupl
     return HostPath(name=name, path=host_paths.normalized(source.path), kind=source.type or "", prefix=prefix)
 
 
-def _bounded(size_bytes: int, context: FileContext) -> int:
-    """Return the size of a folder in memory: never more than the pod's containers may use, or the node can give."""
+def _memory_volume_size(size_bytes: int, context: FileContext) -> int:
+    """Return the size of a memory-backed emptyDir, capped by the pod's limits and the node's allocatable memory."""
     containers = context.pod.spec.containers
     limits = [each.resources.limits.get("memory") if each.resources is not None else None for each in containers]
     bounds = [size_bytes] if size_bytes else []
@@ -206,7 +210,7 @@ def _share(source: NFSVolumeSource, options: tuple[str, ...]) -> NfsShare:
     return NfsShare(server=source.server, path=source.path, options=options, read_only=bool(source.read_only))
 
 
-def _claimed(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Collection[str]) -> VolumeNeed:
+def _plan_claim(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Collection[str]) -> VolumeNeed:
     namespace, name = pod.metadata.namespace, use.claim
     claim = assignments.claim(namespace, name)
     if claim is None:
@@ -217,23 +221,25 @@ def _claimed(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Colle
         raise VolumePending(f'persistentvolumeclaim "{name}" is not bound to a volume yet')
     volume = assignments.volume(claim.spec.volume_name)
     if volume is None:
-        raise VolumePending(f'persistentvolume "{claim.spec.volume_name}" is not known here yet')
+        raise VolumePending(f'persistentvolume "{claim.spec.volume_name}" is not known to this node yet')
     reference = volume.spec.claim_ref
     if reference is None or reference.uid != claim.metadata.uid:
         raise VolumePending(f'persistentvolume "{volume.metadata.name}" is not bound to claim "{name}"')
     if storage.BUSY in volume.metadata.annotations:
         raise VolumePending(f'the data of persistentvolumeclaim "{name}" is being moved or restored')
-    if "ReadWriteOncePod" in claim.spec.access_modes and (other := _other_user(pod, name, assignments, prepared)):
+    if "ReadWriteOncePod" in claim.spec.access_modes and (other := _competing_pod(pod, name, assignments, prepared)):
         raise VolumeFailed(
             f'volume uses the ReadWriteOncePod access mode and is already in use by another pod: "{other}"'
         )
-    return _of_volume(use, volume)
+    return _plan_persistent_volume(use, volume)
 
 
-def _of_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNeed:
+def _plan_persistent_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNeed:
     spec = volume.spec
     if spec.volume_mode == "Block":
-        raise VolumeFailed(f'persistentvolume "{volume.metadata.name}" has volumeMode Block, and volumes are folders')
+        raise VolumeFailed(
+            f'persistentvolume "{volume.metadata.name}" has volumeMode Block, but only Filesystem is supported'
+        )
     if spec.nfs is not None:
         share = _share(spec.nfs, spec.mount_options)
         return NfsMount(
@@ -242,17 +248,19 @@ def _of_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNeed:
     if spec.host_path is not None:
         return HostPath(name=use.volume, path=spec.host_path.path, kind=spec.host_path.type or "")
     if spec.local is None:
-        raise VolumeFailed(f'persistentvolume "{volume.metadata.name}" has a source that is not mounted here')
+        raise VolumeFailed(f'persistentvolume "{volume.metadata.name}" has an unsupported volume source')
     if storage.is_ours(volume):
         made = storage.MADE in volume.metadata.annotations
         name, uid = volume.metadata.name, volume.metadata.uid
-        return ProvisionedFolder(name=use.volume, volume=name, uid=uid, made=made, read_only=use.read_only)
-    return LocalFolder(name=use.volume, path=host_paths.normalized(spec.local.path), read_only=use.read_only)
+        return ProvisionedDirectory(name=use.volume, volume=name, uid=uid, made=made, read_only=use.read_only)
+    return LocalVolumeDirectory(name=use.volume, path=host_paths.normalized(spec.local.path), read_only=use.read_only)
 
 
-def _other_user(pod: Pod, claim: str, assignments: VolumeLookup, prepared: Collection[str]) -> str:
-    """Return the pod of this node that has the claim: the one whose volumes were made ready first, or that runs, or is
-    older."""
+def _competing_pod(pod: Pod, claim: str, assignments: VolumeLookup, prepared: Collection[str]) -> str:
+    """Return the name of another pod on this node that takes precedence for the claim, or "".
+
+    Precedence goes to a pod whose volumes are already set up, then to a running pod, then to the older pod.
+    """
 
     def rank(one: Pod) -> tuple[bool, bool, float, str]:
         meta = one.metadata

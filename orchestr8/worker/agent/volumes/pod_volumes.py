@@ -1,7 +1,7 @@
-"""Makes a pod's volumes ready on the host, and decides where they appear in each container.
+"""Sets up a pod's volumes on the host and resolves each container's mounts.
 
-What is made from objects is read-only: its copy here is replaced when the object changes.
-Source: Kubernetes, "Volumes" (subPath, mountPropagation, recursiveReadOnly).
+Volumes generated from API objects are read-only, because their files are replaced when the object changes. Source:
+Kubernetes, "Volumes" (subPath, mountPropagation, recursiveReadOnly).
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ PROPAGATION = {"None": "rprivate", "HostToContainer": "rslave", "Bidirectional":
 
 
 class Credentials(Protocol):
-    """Gets the files by which pods prove who they are."""
+    """Provides the files with which pods authenticate."""
 
     async def for_pod(self, pod: Pod) -> dict[tuple[str, str], bytes]: ...
     def forget(self, pod_uid: str) -> None: ...
 
 
 class ResolvedMount(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes one mount of a container. ``sub_path`` is inside ``folder``, or empty for the folder itself.
+    """One mount of a container. ``sub_path`` is relative to the volume's directory, or "" for the whole volume.
 
-    With ``recursive``, everything that is mounted below is read-only, too. With ``of_image``, nothing can be made in
-    it, and the owners of its files are the sandbox's own users.
+    With ``recursive``, submounts are read-only too. ``of_image`` marks an image volume: nothing can be created in it,
+    and its files already belong to the sandbox's users.
     """
 
-    folder: str
+    directory: str
     sub_path: str
     target: str
     read_only: bool
@@ -51,25 +51,25 @@ class ResolvedMount(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def image_volumes(pod: Pod, container: Container) -> dict[str, ImageVolumeSource]:
-    """Return the source of each of the container's volumes that is an image."""
+    """Return the source of each image volume that the container mounts."""
     mounted = {mount.name for mount in container.volume_mounts}
     return {volume.name: volume.image for volume in pod.spec.volumes if volume.image and volume.name in mounted}
 
 
 def mounts_to_fill(pod: Pod, container: Container) -> list[VolumeMount]:
-    """Return the mounts whose volumes, if they are empty, get what the image has there, because the pod asks for it.
+    """Return the mounts whose volumes the pod wants populated from the image when they are empty.
 
-    Not with users of the pod's own: the image's files then have owners that mean nothing in a volume.
+    This does not apply with a user namespace, where the owners of the image's files would be meaningless in a volume.
     """
-    asked = pod.metadata.annotations.get(FILL_FROM_IMAGE)
-    if not asked or pod.spec.host_users is False:
+    requested = pod.metadata.annotations.get(FILL_FROM_IMAGE)
+    if not requested or pod.spec.host_users is False:
         return []
     names = {
         volume.name
         for volume in pod.spec.volumes
         if (volume.persistent_volume_claim is not None and not volume.persistent_volume_claim.read_only)
         or (volume.empty_dir is not None and not volume.empty_dir.medium)
-    }.intersection(asked.split(","))
+    }.intersection(requested.split(","))
     return [
         each for each in container.volume_mounts if each.name in names and not (each.sub_path or each.sub_path_expr)
     ]
@@ -78,7 +78,7 @@ def mounts_to_fill(pod: Pod, container: Container) -> list[VolumeMount]:
 def resolve_mounts(
     pod: Pod, container: Container, paths: Mapping[str, str], environment: Mapping[str, str]
 ) -> list[ResolvedMount]:
-    """Return the container's mounts. ``paths``: volume name -> folder on the host. Raises VolumeFailed."""
+    """Return the container's mounts. ``paths`` maps volume names to host directories. Raises VolumeFailed."""
     read_only = {volume.name for volume in pod.spec.volumes if is_generated(volume)}
     read_only |= {
         volume.name
@@ -87,12 +87,12 @@ def resolve_mounts(
     }
     images = image_volumes(pod, container)
     return [
-        _wanted(container, mount, paths, environment, mount.name in read_only, mount.name in images)
+        _resolve_mount(container, mount, paths, environment, mount.name in read_only, mount.name in images)
         for mount in container.volume_mounts
     ]
 
 
-def _wanted(
+def _resolve_mount(
     container: Container,
     mount: VolumeMount,
     paths: Mapping[str, str],
@@ -102,12 +102,12 @@ def _wanted(
 ) -> ResolvedMount:
     source = paths.get(mount.name)
     if source is None:
-        raise VolumeFailed(f"container {container.name!r} mounts volume {mount.name!r}, which the pod lacks")
-    sub_path = mount.sub_path or _expanded(mount, environment)
+        raise VolumeFailed(f"container {container.name!r} mounts volume {mount.name!r}, which the pod does not define")
+    sub_path = mount.sub_path or _expand_sub_path(mount, environment)
     if sub_path:
         checked_relative_path(sub_path, f"subPath of volume {mount.name!r}")
     return ResolvedMount(
-        folder=source,
+        directory=source,
         sub_path=sub_path,
         target=mount.mount_path,
         read_only=read_only or of_image or bool(mount.read_only),
@@ -117,17 +117,18 @@ def _wanted(
     )
 
 
-def _expanded(mount: VolumeMount, environment: Mapping[str, str]) -> str:
-    """Expand subPathExpr. An unknown variable is an error: a folder named ``$(POD)`` is never what was meant."""
+def _expand_sub_path(mount: VolumeMount, environment: Mapping[str, str]) -> str:
+    """Expand subPathExpr. An unknown variable is an error, because a directory named ``$(POD)`` is never intended."""
     text = expand(mount.sub_path_expr or "", environment)
     if "$(" in text.replace("$$", ""):
-        raise VolumeFailed(f"subPathExpr {mount.sub_path_expr!r} of volume {mount.name!r} names an unknown variable")
+        raise VolumeFailed(
+            f"subPathExpr {mount.sub_path_expr!r} of volume {mount.name!r} refers to an undefined variable"
+        )
     return text
 
 
 class PodVolumes:
-    """Makes volumes ready for all pods. ``allocatable()``: what pods may have of this node, for limits that are not
-    set."""
+    """Sets up the volumes of all pods. ``allocatable()`` returns the resources that stand in for unset limits."""
 
     def __init__(
         self,
@@ -147,43 +148,41 @@ class PodVolumes:
         self._prepared: set[str] = set()  # uids of the pods whose claims are in use
 
     async def prepare(self, pod: Pod) -> dict[str, str]:
-        """Make the pod's volumes ready, and return the path of each on the host. Raises ConfigMissing, VolumePending
-        and VolumeFailed."""
+        """Set up the pod's volumes and return their host paths. Raises ConfigMissing, VolumePending or VolumeFailed."""
         tokens = await self._tokens.for_pod(pod)
         needs = plan.plan(pod, self._assignments(), self._allocatable(), self._prepared, tokens)
-        if claims_of(pod):  # Before anything is awaited, so that of two pods that want a claim alone one is first.
+        if claims_of(pod):  # No await since planning, so only one of two pods can win an exclusive claim.
             self._prepared.add(pod.metadata.uid)
-        return {need.name: await self._ready(pod, need) for need in needs}
+        return {need.name: await self._set_up_volume(pod, need) for need in needs}
 
     def forget(self, pod_uid: str) -> None:
-        """Give up the claims and tokens of a pod that is gone."""
+        """Release the claims and tokens of a pod that is gone."""
         self._prepared.discard(pod_uid)
         self._tokens.forget(pod_uid)
 
     async def image_paths(self, pod: Pod, container: Container, sandbox: Sandbox) -> dict[str, str]:
-        """Mount those of the container's volumes that are images, and return the path of each on the host. Raises
-        RuntimeFailed."""
+        """Mount the container's image volumes and return their host paths. Raises RuntimeFailed."""
         return {
             name: await self._runtime.mount_image(sandbox, name, complete(source.reference or ""))
             for name, source in image_volumes(pod, container).items()
         }
 
     async def fill_from_image(self, pod: Pod, container: Container, sandbox: Sandbox, paths: Mapping[str, str]) -> None:
-        """Fill the empty ones of ``mounts_to_fill``. Raises RuntimeFailed and VolumeFailed."""
+        """Populate the empty volumes among ``mounts_to_fill``. Raises RuntimeFailed or VolumeFailed."""
         for mount in mounts_to_fill(pod, container):
             if await self._host.volumes.may_fill(paths[mount.name]):
-                name = f"{container.name}.image"  # no volume has a dot in its name
+                name = f"{container.name}.image"  # cannot clash, because volume names contain no dots
                 root = await self._runtime.mount_image(sandbox, name, complete(container.image or ""))
                 await self._host.volumes.fill(paths[mount.name], root, mount.mount_path)
 
     async def container_mounts(
         self, pod: Pod, container: Container, paths: Mapping[str, str], environment: Mapping[str, str]
     ) -> list[Mount]:
-        """Return where each mount of a container comes from. Raises VolumeFailed."""
+        """Prepare and return the container's mounts. Raises VolumeFailed."""
         result, volumes, uid = [], self._host.volumes, pod.metadata.uid
         created_here = plan.created_volumes(pod, self._assignments())
         for index, resolved in enumerate(resolve_mounts(pod, container, paths, environment)):
-            source = resolved.folder
+            source = resolved.directory
             if resolved.sub_path:
                 mount_name = f"part-{container.name}-{index}"
                 source = await volumes.mount_sub_path(
@@ -204,7 +203,7 @@ class PodVolumes:
             )
         return result
 
-    async def _ready(self, pod: Pod, need: plan.VolumeNeed) -> str:
+    async def _set_up_volume(self, pod: Pod, need: plan.VolumeNeed) -> str:
         host, uid = self._host, pod.metadata.uid
         match need:
             case plan.HostPath(prefix=prefix) if prefix:
@@ -218,21 +217,24 @@ class PodVolumes:
                 return await host.volumes.mount(uid, need.name, need.share)
             case plan.EmptyDir():
                 path = await host.empty_dir(uid, need.name, need.in_memory, need.size_bytes)
-                await self._own(pod, need.name, path, read_only=False, outlives=False)
-            case plan.ProvisionedFolder():
-                path = await host.volumes.ensure_folder(need.volume, make=not need.made)
+                await self._apply_fs_group(pod, need.name, path, read_only=False, outlives=False)
+            case plan.ProvisionedDirectory():
+                path = await host.volumes.ensure_directory(need.volume, make=not need.made)
                 if not need.made:
                     self._outbox.volume(VolumeReport(need.volume, need.uid, "made"))
-                await self._own(pod, need.name, path, read_only=need.read_only, outlives=True)
-            case plan.LocalFolder():
+                await self._apply_fs_group(pod, need.name, path, read_only=need.read_only, outlives=True)
+            case plan.LocalVolumeDirectory():
                 path = need.path
                 await host.volumes.check_local(path)
-                await self._own(pod, need.name, path, read_only=need.read_only, outlives=True)
+                await self._apply_fs_group(pod, need.name, path, read_only=need.read_only, outlives=True)
         return path
 
-    async def _own(self, pod: Pod, volume: str, path: str, *, read_only: bool, outlives: bool) -> None:
-        """Give a folder to the pod's fsGroup. One of the pod's own is right for as long as it is there; ``outlives``:
-        fsGroupChangePolicy decides."""
+    async def _apply_fs_group(self, pod: Pod, volume: str, path: str, *, read_only: bool, outlives: bool) -> None:
+        """Apply the pod's fsGroup to a directory.
+
+        If the volume ``outlives`` the pod, fsGroupChangePolicy applies. Otherwise checking its root directory is
+        enough.
+        """
         gid, context = fs_group(pod), pod.spec.security_context
         if gid is None or context is None:
             return

@@ -1,9 +1,9 @@
-"""Gets the tokens of pods' ServiceAccounts from a master, and renews them after four fifths of their life.
+"""Requests ServiceAccount tokens for pods from a master, and renews them after 80% of their lifetime.
 
-While no master answers pods work on with the tokens they have. A token is kept nowhere but in the pod's volume, in
-memory; there the agent finds it again after a restart, but not after a boot. A host that boots while no master is there
-starts its pods without: the token's file appears as soon as a master is back.
-Source: Kubernetes, "Projected Volumes" (serviceAccountToken).
+While no master is reachable, pods keep their current tokens. A token is stored only in the pod's in-memory volume,
+where the agent finds it after a restart but not after a reboot. A host that boots with no master available starts its
+pods without tokens, and the files appear once a master is back. Source: Kubernetes, "Projected Volumes"
+(serviceAccountToken).
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from orchestr8.wakeup import next_tick
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.volumes.plan import VolumePending
 
-RENEWED_AFTER = 0.8  # the part of a token's life after which it is renewed
+RENEWED_AFTER = 0.8  # fraction of a token's lifetime after which it is renewed
 _CALL_SECONDS = 5.0
 _RETRY_SECONDS = 10.0
-_LOOK_SECONDS = 10.0
-_ALONE_SECONDS = 20.0  # then pods start without a token; a master that boots at the same time is there by then
+_CHECK_SECONDS = 10.0
+_WAIT_FOR_MASTER_SECONDS = 20.0  # after this, pods start without a token; enough for a master that is also booting
 
 
 class PodTokenRequest(msgspec.Struct, frozen=True):
-    """Describes a token that a pod has as a file of a volume. ``audience`` "" stands for the API."""
+    """A token that is projected into a pod's volume. An empty ``audience`` means the API server."""
 
     volume: str
     path: str
@@ -44,8 +44,11 @@ class PodTokenRequest(msgspec.Struct, frozen=True):
 
 
 class _IssuedToken(msgspec.Struct, frozen=True):
-    """Holds a token in use. ``token`` is b"" when the pod started without one. ``renew_at`` is in monotonic seconds.
-    With ``is_refused`` a master has said that the pod gets no other: its account is gone."""
+    """A token in use.
+
+    ``token`` is empty if the pod started without one. ``renew_at`` is in monotonic seconds. ``is_refused`` means that a
+    master refused to renew it because the account no longer exists.
+    """
 
     token: bytes
     renew_at: float
@@ -58,7 +61,7 @@ class _Claims(msgspec.Struct, frozen=True):
 
 
 class ConfiguredTask(Protocol):
-    """Looks after a pod, and writes its files anew when it is told to."""
+    """A pod task that refreshes its files when notified."""
 
     def configuration_changed(self) -> None: ...
 
@@ -72,25 +75,25 @@ def token_requests(pod: Pod) -> Iterator[PodTokenRequest]:
 
 
 class ServiceAccountTokens:
-    """Gets tokens for pods and renews them. ``connection()``: the one to the present master, if any."""
+    """Requests and renews pod tokens. ``connection()`` returns the master connection, if any."""
 
     def __init__(self, host: Host, clock: Clock, connection: Callable[[], RpcConnection | None]) -> None:
         self._connection = connection
         self._host = host
         self._clock = clock
         self._tokens: dict[tuple[str, PodTokenRequest], _IssuedToken] = {}
-        self._unanswered_since: dict[str, float] = {}  # by pod uid
+        self._unreachable_since: dict[str, float] = {}  # by pod uid
 
     async def for_pod(self, pod: Pod) -> dict[tuple[str, str], bytes]:
-        """Return by volume and path all tokens that the pod's volumes ask for and that can be had now.
+        """Return the currently available tokens for the pod's volumes, by volume and path.
 
-        Raises VolumePending while a master may still give a first one.
+        Raises VolumePending while it is still waiting for a first token.
         """
         tokens = {(request.volume, request.path): await self._token(pod, request) for request in token_requests(pod)}
         return {file: token for file, token in tokens.items() if token}
 
     async def expire_unless_signed_by(self, pod: Pod, key_id: str) -> bool:
-        """Make the pod's tokens due that another key has signed, and return whether any such is in its files."""
+        """Mark the pod's tokens that another key signed for renewal. Return whether its files contain such a token."""
         found = False
         for request in token_requests(pod):
             key = (pod.metadata.uid, request)
@@ -98,25 +101,25 @@ class ServiceAccountTokens:
             kept = self._tokens.get(key, _IssuedToken(in_file, -math.inf))
             if kept.is_refused:
                 continue
-            if kept.token and named_key_id(kept.token) != key_id:  # also one that waits for the pod's other volumes
+            if kept.token and named_key_id(kept.token) != key_id:  # includes tokens not yet written to a file
                 self._tokens[key] = _IssuedToken(kept.token, -math.inf)
             found |= bool(in_file) and named_key_id(in_file) != key_id
         return found
 
     def forget(self, pod_uid: str) -> None:
-        self._unanswered_since.pop(pod_uid, None)
+        self._unreachable_since.pop(pod_uid, None)
         for key in [key for key in self._tokens if key[0] == pod_uid]:
             del self._tokens[key]
 
     async def run(self, tasks: Mapping[str, ConfiguredTask]) -> None:
-        """Have the files of pods written anew when their tokens are due, for ever."""
+        """Periodically trigger a file refresh for pods whose tokens are due for renewal."""
         while True:
             now = self._clock.monotonic_seconds()
             due = {uid for (uid, _), kept in self._tokens.items() if kept.renew_at <= now}
             for uid in due if self._connection() is not None else ():
                 if uid in tasks:
                     tasks[uid].configuration_changed()
-            await trio.sleep_until(next_tick(_LOOK_SECONDS))
+            await trio.sleep_until(next_tick(_CHECK_SECONDS))
 
     async def _token(self, pod: Pod, request: PodTokenRequest) -> bytes:
         key = (pod.metadata.uid, request)
@@ -126,36 +129,38 @@ class ServiceAccountTokens:
                 kept = await self._request_token(pod, request)
             except Orchestr8Error as error:
                 now = self._clock.monotonic_seconds()
-                if kept is None and not self._is_alone(pod.metadata.uid, error, now):
+                if kept is None and not self._may_start_without_token(pod.metadata.uid, error, now):
                     raise VolumePending(f"no token for volume {request.volume!r} yet: {error.message}") from error
-                get_logger().debug("a pod's token is not renewed yet", pod=pod.metadata.name, why=error.message)
+                get_logger().debug(
+                    "failed to renew a pod's token; will retry", pod=pod.metadata.name, why=error.message
+                )
                 is_refused = isinstance(error, NotFound | Forbidden)
                 kept = _IssuedToken(kept.token if kept is not None else b"", now + _RETRY_SECONDS, is_refused)
         self._tokens[key] = kept
         return kept.token
 
-    def _is_alone(self, pod_uid: str, error: Orchestr8Error, now: float) -> bool:
-        """Return whether no master could be asked for so long that the pod had better start without a token."""
+    def _may_start_without_token(self, pod_uid: str, error: Orchestr8Error, now: float) -> bool:
+        """Return whether the masters have been unreachable for so long that the pod should start without a token."""
         if not isinstance(error, Unavailable):
-            self._unanswered_since.pop(pod_uid, None)
+            self._unreachable_since.pop(pod_uid, None)
             return False
-        return now - self._unanswered_since.setdefault(pod_uid, now) >= _ALONE_SECONDS
+        return now - self._unreachable_since.setdefault(pod_uid, now) >= _WAIT_FOR_MASTER_SECONDS
 
     async def _request_token(self, pod: Pod, request: PodTokenRequest) -> _IssuedToken:
         connection, meta = self._connection(), pod.metadata
         if connection is None:
             raise Unavailable("no master is connected")
         params = {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid}
-        began = self._clock.monotonic_seconds()
+        requested_at = self._clock.monotonic_seconds()
         with trio.move_on_after(_CALL_SECONDS):
-            answer = await connection.call(
+            response = await connection.call(
                 "node.token", {**params, "audience": request.audience, "seconds": request.seconds}
             )
-            return _IssuedToken(answer["token"].encode(), began + RENEWED_AFTER * answer["seconds"])
-        raise Unavailable("the master did not answer in time")
+            return _IssuedToken(response["token"].encode(), requested_at + RENEWED_AFTER * response["seconds"])
+        raise Unavailable("the request to the master timed out")
 
     async def _saved_token(self, pod_uid: str, request: PodTokenRequest) -> _IssuedToken | None:
-        """Return the token that the agent wrote before it was restarted."""
+        """Return the token that a previous run of the agent wrote."""
         token = await self._host.read_volume_file(pod_uid, request.volume, request.path)
         try:
             body = token.split(b".")[1]

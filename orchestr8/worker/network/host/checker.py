@@ -1,7 +1,7 @@
-"""Check that the host lets pods work, repair what is ours to repair, and report the rest.
+"""Checks the host's network configuration for pods, fixes what it safely can, and reports the rest.
 
-A restart of the firewall, a start of Docker or an administrator's script may change the host at any time. The tables
-that exist show which iptables a host uses, the older or the newer. It may use both, and a packet must then pass both.
+A firewall restart, a Docker start or an administrator's script can change the host at any time. The existing tables
+show whether a host uses iptables-legacy or iptables-nft. It may use both, in which case a packet must pass both.
 """
 
 from __future__ import annotations
@@ -34,20 +34,20 @@ from orchestr8.worker.network.ipam import node_address
 from orchestr8.worker.network.overlay.model import PROTOCOL
 from orchestr8.worker.network.pod_links import GATEWAY
 
-# How often to check without a reported change. The older iptables reports none.
-_LOOK_SECONDS, _LEGACY_SECONDS = 60.0, 10.0
+# Check intervals in the absence of change notifications, which iptables-legacy never sends.
+_CHECK_SECONDS, _LEGACY_SECONDS = 60.0, 10.0
 _SYSCTL = trio.Path("/proc/sys")
 _FORWARD = "net.ipv4.ip_forward"
 _MINIMUM = {"fs.inotify.max_user_instances": 512, "fs.inotify.max_user_watches": 65_536, "fs.file-max": 100_000}
 _RECOMMENDED = {"fs.inotify.max_user_instances": 1024, "fs.inotify.max_user_watches": 524_288, "fs.file-max": 1_000_000}
 _LEGACY = {4: Path("/proc/net/ip_tables_names"), 6: Path("/proc/net/ip6_tables_names")}
 _OWN_TABLES = ("o8", "o8policy", "o8policy_next")
-_WORLD = {4: host_address.TEST_NET_IP, 6: host_address.TEST_NET_IP_V6}
+_EXTERNAL_IP = {4: host_address.TEST_NET_IP, 6: host_address.TEST_NET_IP_V6}
 _POD_LINK = "o8pod"
 
 
 class NodeAddressing(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the addresses and ranges of this node and the routes to others."""
+    """This node's addresses and CIDRs, and its routes to other nodes."""
 
     node_ips: tuple[str, ...]
     pod_cidrs: tuple[str, ...]
@@ -57,23 +57,22 @@ class NodeAddressing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostChecker:
-    """Check the host now and then and remember the result."""
+    """Checks the host and caches the result."""
 
     def __init__(self, commands: CommandRunner) -> None:
         self._commands = commands
         self._checked: object = None
-        self._look_at = -float("inf")
+        self._next_check_at = -float("inf")
         self._problems: tuple[HostProblem, ...] = ()
 
     async def check(self, node: NodeAddressing) -> tuple[HostProblem, ...]:
-        """Return the problems that only the host's operator can solve. Raise NetworkFailed if the host cannot be
-        examined.
+        """Return the problems that only the host's operator can fix. Raises NetworkFailed if the check fails.
 
-        This may be called often: it costs next to nothing while nobody changes rules.
+        This can be called often: it costs almost nothing while the rules are unchanged.
         """
         legacy = [_legacy_tables(version) for version in _LEGACY]
         now, state = trio.current_time(), (node, legacy, self._commands.foreign_rule_changes())
-        if state == self._checked and now < self._look_at:
+        if state == self._checked and now < self._next_check_at:
             return self._problems
         iptables_rules, chains = await self._open_firewall(node), await self._dropping_chains()
         links = await host_address.list_links(self._commands)
@@ -92,11 +91,11 @@ class HostChecker:
             routes=routes,
             addresses=gateways,
             limits=await _raise_limits(),
-            forwards=await _at_least(_FORWARD, 1, 1) is None,
+            forwards=await _ensure_at_least(_FORWARD, 1, 1) is None,
         )
         self._problems = find_problems(facts)
         self._checked = (node, legacy, self._commands.foreign_rule_changes())
-        self._look_at = now + (_LEGACY_SECONDS if any(legacy) else _LOOK_SECONDS)
+        self._next_check_at = now + (_LEGACY_SECONDS if any(legacy) else _CHECK_SECONDS)
         return self._problems
 
     async def remove(self) -> None:
@@ -109,14 +108,14 @@ class HostChecker:
     # -- the firewall -------------------------------------------------------------------------------------
 
     async def _open_firewall(self, node: NodeAddressing) -> dict[str, str]:
-        """Let pods' packets pass the host's firewall. Return the rules that are then in force, by command."""
+        """Allow pod traffic through the host's firewall. Return the resulting rules by iptables command."""
         rules = {}
         for command in await self._commands_in_use():
             version = 6 if command.startswith("ip6") else 4
             text = await self._commands.run(command, "-S")
             if change := iptables.accept_change(text, _accept_rules(node, version), _packets_to_accept(node, version)):
                 await self._restore(command, change)
-                get_logger().warning("the host's firewall was told to let pods' packets pass", command=command)
+                get_logger().warning("added rules to the host's firewall to allow pod traffic", command=command)
                 text = await self._commands.run(command, "-S")
             rules[command] = text
         return rules
@@ -126,11 +125,11 @@ class HostChecker:
         await self._commands.run(restore, "--noflush", "--wait", "5", stdin=text)
 
     async def _commands_in_use(self) -> list[str]:
-        """Return the iptables commands whose table ``filter`` exists. To look into another one would create it."""
+        """Return the iptables commands whose ``filter`` table exists. Listing a missing table would create it."""
         chains = await self._base_chains()
         commands = []
         for version, family, name in ((4, "ip", "iptables"), (6, "ip6", "ip6tables")):
-            if any(_is_of_iptables(each) and each["family"] == family for each in chains):
+            if any(_is_iptables_chain(each) and each["family"] == family for each in chains):
                 commands.append(_tool(name, "nft"))
             if "filter" in _legacy_tables(version).split():
                 commands.append(_tool(name, "legacy"))
@@ -144,7 +143,7 @@ class HostChecker:
     async def _dropping_chains(self) -> list[DroppingChain]:
         dropping, texts = [], dict[str, str]()
         for each in await self._base_chains():
-            if each["table"] in _OWN_TABLES or _is_of_iptables(each):
+            if each["table"] in _OWN_TABLES or _is_iptables_chain(each):
                 continue
             table = f"{each['family']} {each['table']}"
             if table not in texts:
@@ -157,10 +156,10 @@ class HostChecker:
 def foreign_routes(
     routes: Iterable[Mapping[str, Any]], link_names: Collection[str]
 ) -> tuple[dict[str, str], list[str]]:
-    """Return the networks that this host has routes to, except our own, and its gateways.
+    """Return the networks that this host has routes to, excluding our own, and its gateways.
 
-    ``ip`` looks up the name of a route's link after it has read the route. If the link has gone meanwhile, as those of
-    ending pods do, it prints ``if`` and the link's index instead, and the route has gone with the link.
+    ``ip`` resolves a route's link name after reading the route. If the link has disappeared by then, as those of
+    terminating pods do, it prints ``if`` and the link's index instead; such a route no longer exists.
     """
     networks, gateways = dict[str, str](), list[str]()
     for route in routes:
@@ -179,10 +178,10 @@ def _pod_ranges(node: NodeAddressing) -> list[str]:
 
 
 def _accept_rules(node: NodeAddressing, version: int) -> dict[str, list[str]]:
-    """Return the rules that accept pods' packets, by chain, as ``iptables -S`` prints them.
+    """Return the rules that accept pod traffic, by chain, in the notation of ``iptables -S``.
 
-    What a pod sends to the node comes from the pod's link: DNS queries, and traffic to Services that lead to the node
-    itself, such as the API. The node's address in its own range answers the probes of paths.
+    Traffic from a pod to the node arrives on the pod's link: DNS queries, and connections to Services backed by the
+    node itself, such as the API. Path probes go to the node's address in its pod CIDR.
     """
     pods = collapse_ranges(families.of(version, _pod_ranges(node)))
     forward = [rule for pod in pods for rule in (f"-s {pod} -j ACCEPT", f"-d {pod} -j ACCEPT")]
@@ -200,7 +199,7 @@ def _packets_to_accept(node: NodeAddressing, version: int) -> Iterator[Packet]:
     pod_cidr, node_ip = families.first(version, node.pod_cidrs), families.first(version, node.node_ips)
     if not pod_cidr:
         return
-    pod, world = collapse_ranges([pod_cidr])[0].partition("/")[0], _WORLD[version]
+    pod, world = collapse_ranges([pod_cidr])[0].partition("/")[0], _EXTERNAL_IP[version]
     yield Packet(hook="FORWARD", source=pod, destination=world, link_in=_POD_LINK, link_out="eth0")
     yield Packet(hook="FORWARD", source=world, destination=pod, link_in="eth0", link_out=_POD_LINK)
     for other in families.of(version, (cidr for route in node.routes for cidr in route.pod_cidrs)):
@@ -214,57 +213,56 @@ def _packets_to_accept(node: NodeAddressing, version: int) -> Iterator[Packet]:
 
 
 def _legacy_tables(version: int) -> str:
-    """Return the names of the older iptables' tables. The kernel answers from memory, sooner than a thread would."""
+    """Return the names of the iptables-legacy tables. This reads kernel memory, which is faster than a thread."""
     try:
         return _LEGACY[version].read_bytes().decode().strip()
     except OSError:
         return ""
 
 
-def _is_of_iptables(chain: dict[str, Any]) -> bool:
+def _is_iptables_chain(chain: dict[str, Any]) -> bool:
     return chain["family"] in ("ip", "ip6") and chain["table"] == "filter" and chain["name"] in iptables.HOOKS
 
 
 def _ends_with_drop(table: str, chain: str) -> bool:
-    """Tell whether the last rule of the chain drops or refuses whatever reaches it."""
+    """Return whether the chain's last rule drops or rejects everything."""
     lines = table.partition(f"chain {chain} {{")[2].partition("\n\t}")[0].split("\n")
     last = next((line.strip() for line in reversed(lines) if line.strip()), "")
     return last == "drop" or last.startswith("reject")
 
 
 def _tool(name: str, kind: str) -> str:
-    """Return ``iptables-nft`` or the like where the distribution has both kinds, else the one that it has."""
+    """Return the specific command, such as ``iptables-nft``, if it is installed, and otherwise the generic one."""
     return next((each for each in (f"{name}-{kind}", name) if shutil.which(each, path=PATH)), "")
 
 
-# -- the kernel's settings ----------------------------------------------------------------------------------
+# -- sysctls ------------------------------------------------------------------------------------------------
 
 
 async def _raise_limits() -> dict[str, tuple[int, int]]:
     too_low = {}
     for name, minimum in _MINIMUM.items():
-        value = await _at_least(name, minimum, _RECOMMENDED[name])
+        value = await _ensure_at_least(name, minimum, _RECOMMENDED[name])
         if value is not None:
             too_low[name] = (value, _RECOMMENDED[name])
     return too_low
 
 
-async def _at_least(name: str, minimum: int, recommended: int) -> int | None:
-    """Raise a setting to ``recommended`` if it is below ``minimum``. Return None on success, or the value that it
-    keeps."""
+async def _ensure_at_least(name: str, minimum: int, recommended: int) -> int | None:
+    """Raise a sysctl to ``recommended`` if it is below ``minimum``. Return its value if that fails, else None."""
     file = _SYSCTL / name.replace(".", "/")
-    value = int(await _text(file) or minimum)
+    value = int(await _read_text(file) or minimum)
     if value >= minimum:
         return None
     try:
         await file.write_text(str(recommended))
-    except OSError:  # the host is a container itself
+    except OSError:  # the host is itself a container
         return value
-    get_logger().info("a setting of the kernel was too low for pods", name=name, before=value, now=recommended)
+    get_logger().info("raised a sysctl that was too low for pods", name=name, before=value, now=recommended)
     return None
 
 
-async def _text(file: trio.Path) -> str:
+async def _read_text(file: trio.Path) -> str:
     try:
         return (await file.read_text()).strip()
     except OSError:

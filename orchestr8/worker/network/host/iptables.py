@@ -1,8 +1,8 @@
-"""Predict what the host's own iptables rules do with a packet, and write the rules that let pods' packets pass. Pure.
+"""Predicts how the host's iptables rules treat a packet, and generates rules that allow pod traffic. Pure.
 
-This follows flannel and kube-proxy. Where others' rules would drop packets of pods (Docker's policy, ufw), a chain of
-ours goes first and accepts them. Where no rule would, nothing is added. For a rule that cannot be interpreted, both
-outcomes count as possible. The notation is that of iptables-save(8), as ``iptables -S`` prints it.
+This follows flannel and kube-proxy. If other rules (Docker's policy, ufw) would drop pod traffic, our own chain is
+inserted first to accept it; otherwise nothing is added. A rule that cannot be interpreted is assumed to allow either
+outcome. Rules use the iptables-save(8) notation that ``iptables -S`` prints.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ import msgspec
 
 ACCEPT, DROP, RETURN = "ACCEPT", "DROP", "RETURN"
 HOOKS = ("FORWARD", "INPUT")
-_OURS = "ORCHESTR8-"
-_PASSED_BY = ("LOG", "NFLOG", "ULOG", "MARK", "CONNMARK", "TRACE", "AUDIT", "TCPMSS", "")
+_CHAIN_PREFIX = "ORCHESTR8-"
+_NON_TERMINATING_TARGETS = ("LOG", "NFLOG", "ULOG", "MARK", "CONNMARK", "TRACE", "AUDIT", "TCPMSS", "")
 _PROTOCOLS = {"6": "tcp", "17": "udp", "1": "icmp", "58": "ipv6-icmp", "icmpv6": "ipv6-icmp"}
 
 
 class Packet(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe the first packet of a connection. It is ``translated`` if it was sent to a Service's address."""
+    """The first packet of a connection. ``translated`` means that it was sent to a Service address."""
 
     hook: str
     source: str
@@ -34,7 +34,7 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class IptablesRules(msgspec.Struct, frozen=True):
-    """Hold the policy of each base chain and the words of each rule, by chain."""
+    """The policy of each base chain, and the tokenised rules of each chain."""
 
     policies: Mapping[str, str]
     chains: Mapping[str, Sequence[Sequence[str]]]
@@ -57,22 +57,21 @@ def parse_rules(text: str) -> IptablesRules:
 
 
 def possible_verdicts(rules: IptablesRules, packet: Packet) -> frozenset[str]:
-    """Return ACCEPT, DROP, or both if the outcome depends on something that is not known here."""
-    ends = _walk(rules, packet.hook, packet, frozenset())
+    """Return ACCEPT, DROP, or both if the outcome depends on something unknown."""
+    verdicts = _walk(rules, packet.hook, packet, frozenset())
     policy = ACCEPT if rules.policies.get(packet.hook, ACCEPT) == ACCEPT else DROP
-    return frozenset(policy if end == RETURN else end for end in ends)
+    return frozenset(policy if end == RETURN else end for end in verdicts)
 
 
 def accept_change(text: str, ours: Mapping[str, Sequence[str]], packets: Iterable[Packet]) -> str:
-    """Return the input for ``iptables-restore --noflush`` that makes the packets pass, or "" if they pass already.
+    """Return the ``iptables-restore --noflush`` input that lets the packets pass, or "" if they already do.
 
-    ``text`` is the table as ``iptables -S`` prints it. ``ours`` holds the accepting rules for each hook in the same
-    notation.
+    ``text`` is the output of ``iptables -S``. ``ours`` holds the accept rules for each hook in the same notation.
     """
     rules, all_packets = parse_rules(text), tuple(packets)
     lines: list[str] = []
     for hook in HOOKS:
-        name = _OURS + hook
+        name = _CHAIN_PREFIX + hook
         jumps = [rule for rule in rules.chains.get(hook, ()) if name in rule]
         others = [rule for rule in rules.chains.get(hook, ()) if name not in rule]
         without = IptablesRules(rules.policies, {**rules.chains, hook: others})
@@ -100,17 +99,14 @@ def _all_pass(rules: IptablesRules, packets: Iterable[Packet]) -> bool:
 
 
 def _walk(rules: IptablesRules, chain: str, packet: Packet, above: frozenset[str]) -> set[str]:
-    """Return the possible verdicts for the packet in this chain.
-
-    RETURN means that the packet leaves the chain again.
-    """
-    ends: set[str] = set()
+    """Return the possible verdicts for the packet in this chain. RETURN means that it returns to the caller."""
+    verdicts: set[str] = set()
     for rule in rules.chains.get(chain, ()):
         matches = _matches(rule, packet)
         if matches is False:
             continue
         target = next((rule[i + 1] for i, word in enumerate(rule) if word in ("-j", "-g")), "")
-        if target in _PASSED_BY:
+        if target in _NON_TERMINATING_TARGETS:
             continue
         if target in (ACCEPT, RETURN):
             outcome = {target}
@@ -123,14 +119,14 @@ def _walk(rules: IptablesRules, chain: str, packet: Packet, above: frozenset[str
                 matches = None  # the packet continues after this rule
         else:
             outcome, matches = {ACCEPT, DROP}, None
-        ends |= outcome
+        verdicts |= outcome
         if matches:
-            return ends
-    return ends | {RETURN}
+            return verdicts
+    return verdicts | {RETURN}
 
 
 def _matches(rule: Sequence[str], packet: Packet) -> bool | None:
-    """Tell whether the rule matches the packet, or return None if that cannot be told."""
+    """Return whether the rule matches the packet, or None if that cannot be determined."""
     results = list(_conditions(rule, packet))
     return False if False in results else None if None in results else True
 

@@ -1,7 +1,6 @@
-"""Find what on the host keeps pods from working, each problem with its remedy. Pure.
+"""Finds host problems that keep pods from working, each with its fix. Pure.
 
-checker.py has already repaired what is ours to repair and does no harm. What is reported here is for the host's
-operator.
+checker.py has already fixed what it safely can. The problems reported here need the host's operator.
 """
 
 from __future__ import annotations
@@ -20,17 +19,14 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class HostProblem(msgspec.Struct, frozen=True, order=True):
-    """Hold one problem of the host.
-
-    ``name`` is one word for its kind; ``message`` says what is wrong and what to do about it.
-    """
+    """A host problem. ``name`` is a one-word reason, and ``message`` describes the problem and its fix."""
 
     name: str
     message: str
 
 
 class RequiredPort(msgspec.Struct, frozen=True, kw_only=True):
-    """Name a port of this host that other hosts must reach. ``purpose`` says who needs it."""
+    """A port on this host that other hosts must reach. ``purpose`` describes what it is for."""
 
     protocol: str
     port: int
@@ -38,9 +34,9 @@ class RequiredPort(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DroppingChain(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a chain of nft that drops unknown packets and was made neither by us nor by iptables.
+    """An nft chain that drops unknown packets and was created by neither orchestr8 nor iptables.
 
-    ``table`` is the family and name of its table, and ``text`` is that whole table.
+    ``table`` is the family and name of its table, and ``text`` is the listing of that table.
     """
 
     hook: str
@@ -50,13 +46,14 @@ class DroppingChain(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostNetworkFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold what was found out about the host.
+    """The facts collected about the host's network.
 
-    ``iptables_rules`` holds the output of each iptables command with ``-S``. ``link`` is the link with the node's
-    address ``node_ip``. ``peers`` are addresses of other nodes. ``routes`` maps the destinations of others' routes on
-    this host to their links. ``addresses`` are further addresses that this host must reach, such as its router.
-    ``limits`` holds kernel settings that are too low and could not be raised, each with its value and the value that is
-    needed.
+    - ``link``: the interface that has ``node_ip``.
+    - ``peers``: the addresses of other nodes.
+    - ``iptables_rules``: the ``-S`` output of each iptables command.
+    - ``routes``: the interface for each route destination, excluding our own routes.
+    - ``addresses``: other addresses that this host must reach, such as its router.
+    - ``limits``: (current, needed) for each sysctl that is too low and could not be raised.
     """
 
     node_ip: str
@@ -75,39 +72,40 @@ class HostNetworkFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 def find_problems(facts: HostNetworkFacts) -> tuple[HostProblem, ...]:
     """Return the problems in a stable order."""
-    groups = (_closed_doors(facts), _chains(facts), _overlaps(facts), _kernel(facts))
+    groups = (_blocked_ports(facts), _dropping_chain_problems(facts), _overlaps(facts), _sysctl_problems(facts))
     return tuple(dict.fromkeys(problem for part in groups for problem in part))
 
 
-def _closed_doors(facts: HostNetworkFacts) -> Iterator[HostProblem]:
+def _blocked_ports(facts: HostNetworkFacts) -> Iterator[HostProblem]:
     v6 = ":" in facts.node_ip
     peer = next((each for each in facts.peers if (":" in each) == v6), "")
     for command, text in facts.iptables_rules.items():
         if not peer or command.startswith("ip6") != v6:
             continue
         rules = iptables.parse_rules(text)
-        for door in facts.required_ports:
+        for required in facts.required_ports:
             packet = Packet(
                 hook="INPUT", source=peer, destination=facts.node_ip, link_in=facts.link,
-                protocol=door.protocol, port=door.port,
+                protocol=required.protocol, port=required.port,
             )  # fmt: skip
             if iptables.possible_verdicts(rules, packet) == {DROP}:
-                port = f"{door.port}/{door.protocol}"
+                port = f"{required.port}/{required.protocol}"
                 ufw = any(chain.startswith("ufw") for chain in rules.chains)
                 remedy = (
                     f"ufw allow {port}"
                     if ufw
-                    else f"{command} -I INPUT -p {door.protocol} --dport {door.port} -j ACCEPT"
+                    else f"{command} -I INPUT -p {required.protocol} --dport {required.port} -j ACCEPT"
                 )
                 yield HostProblem(
                     "FirewallClosesPort",
                     as_message(
-                        f"the host's firewall drops what other hosts send to port {port} ({door.purpose})", remedy
+                        f"the host's firewall drops traffic from other hosts to port {port} ({required.purpose})",
+                        remedy,
                     ),
                 )
 
 
-def _chains(facts: HostNetworkFacts) -> Iterator[HostProblem]:
+def _dropping_chain_problems(facts: HostNetworkFacts) -> Iterator[HostProblem]:
     for each in facts.dropping_chains:
         if '"o8*"' in each.text:
             continue  # the table has a rule for pods
@@ -117,12 +115,10 @@ def _chains(facts: HostNetworkFacts) -> Iterator[HostProblem]:
             rules = ['iifname "o8*" accept']
             rules += ['oifname "o8*" accept', "ct status dnat accept"] if each.hook == "forward" else []
             insert = f"nft insert rule {each.table} {each.chain}"
-            remedy = (
-                "; ".join(f"{insert} '{rule}'" for rule in rules) + "  # and the same in the file that it comes from"
-            )
+            remedy = "; ".join(f"{insert} '{rule}'" for rule in rules) + "  # also add this to the nftables config file"
         cause = (
-            f"the host's firewall drops packets of pods: the chain {each.chain} of the nft table {each.table} does not"
-            " know them"
+            f"the host's firewall drops pod traffic: chain {each.chain} of the nft table {each.table} has no rule "
+            "that accepts it"
         )
         yield HostProblem("FirewallDropsPods", as_message(cause, remedy))
 
@@ -140,10 +136,10 @@ def _overlaps(facts: HostNetworkFacts) -> Iterator[HostProblem]:
             inside += [f"the address {ip}" for ip in dict.fromkeys(addresses) if ip and _inside(ip, cluster_range)]
             if inside:
                 cause = (
-                    f"{', '.join(inside[:3])} of this host's surroundings is in the range of {kind}, {cluster_range},"
-                    " and cannot be reached from here"
+                    f"the range for {kind}, {cluster_range}, overlaps {', '.join(inside[:3])}, which this host "
+                    "therefore cannot reach"
                 )
-                remedy = f"give it another one, or make the cluster with another network.{key}"
+                remedy = f"change the conflicting address, or create the cluster with a different network.{key}"
                 yield HostProblem("AddressesOverlap", as_message(cause, remedy))
 
 
@@ -152,12 +148,12 @@ def _inside(text: str, cluster_range: Network) -> bool:
     return network.version == cluster_range.version and network.subnet_of(cluster_range)  # type: ignore[arg-type]
 
 
-def _kernel(facts: HostNetworkFacts) -> Iterator[HostProblem]:
+def _sysctl_problems(facts: HostNetworkFacts) -> Iterator[HostProblem]:
     if not facts.forwards:
         problem = no_forwarding(facts.node_ip)
         yield HostProblem(problem.reason, as_message(problem.cause, problem.remedy))
     for name, (value, needed) in facts.limits.items():
-        remedy = f"sysctl -w {name}={needed}  # and in /etc/sysctl.d"
+        remedy = f"sysctl -w {name}={needed}  # also add it to /etc/sysctl.d"
         yield HostProblem("LowLimit", as_message(f"{name} is {value}, too low for a node's pods", remedy))
 
 

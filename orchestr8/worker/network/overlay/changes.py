@@ -1,8 +1,7 @@
-"""Plan the changes that turn the observed overlay into the desired one, so that no route goes before the next works.
-Pure.
+"""Plans the changes from the observed to the desired overlay, in make-before-break order. Pure.
 
-New links come first, with their peers and neighbours, then the routes, and last the removal of what nobody uses any
-more. What is already right is not touched: a second plan right after the first is empty.
+New links come first, with their peers and neighbours, then the routes, and finally the removal of unused links.
+Anything that is already correct is left alone, so a second plan straight after the first is empty.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ from orchestr8.worker.network.overlay.model import (
 
 
 class OverlayPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """List the changes in the order in which to make them.
+    """The changes, in the order to apply them.
 
-    ``delete_links`` names links to remove first, because they cannot be changed into the desired ones.
-    ``add_wireguard`` names the links to make. ``ip`` and ``bridge`` are lines for the ``-batch`` option of these tools,
-    and each entry of ``wg`` holds the arguments of one ``wg`` command.
+    ``delete_links`` names the links to remove first because they cannot be updated in place. ``add_wireguard`` names
+    the links to create. ``ip`` and ``bridge`` are lines for those tools' ``-batch`` option, and each entry of ``wg``
+    holds the arguments of one ``wg`` command.
     """
 
     delete_links: tuple[str, ...] = ()
@@ -48,7 +47,7 @@ class OverlayPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan(desired: DesiredOverlay, observed: ObservedOverlay, keys: tuple[OwnKey, ...]) -> OverlayPlan:
-    """Return the changes. ``keys`` say which file holds the private key of each WireGuard link."""
+    """Return the changes. ``keys`` gives the private key file of each WireGuard link."""
     ip, bridge, wg = list[str](), list[str](), list[tuple[str, ...]]()
     removals, additions = sorted(observed.links_down), list[str]()
     ip += [node_address_line(address) for address in sorted(desired.node_addresses - observed.node_addresses)]
@@ -57,11 +56,11 @@ def plan(desired: DesiredOverlay, observed: ObservedOverlay, keys: tuple[OwnKey,
         if present is not None and _vxlan_differs(desired.vxlan, present):
             removals.append(VXLAN_LINK)
             present = None
-        ip += _make_vxlan(desired.vxlan, present)
+        ip += _vxlan_lines(desired.vxlan, present)
         bridge += _forwarding(desired.vxlan.forwarding, present.forwarding if present is not None else {})
     for name, link in sorted(desired.wireguard.items()):
         present_link = observed.wireguard.get(name)
-        if present_link is None and name in observed.links:  # it is somebody else's, or its program has ended
+        if present_link is None and name in observed.links:  # it is not ours, or its userspace program has exited
             removals.append(name)
         if present_link is None:
             additions.append(name)
@@ -70,7 +69,7 @@ def plan(desired: DesiredOverlay, observed: ObservedOverlay, keys: tuple[OwnKey,
         file = next(key.file for key in keys if key.link == name)
         if arguments := _set_wireguard(name, link, present_link, file):
             wg.append(arguments)
-    stay = {*desired.wireguard, *desired.keep_links, *([VXLAN_LINK] if desired.vxlan is not None else [])}
+    retained = {*desired.wireguard, *desired.keep_links, *([VXLAN_LINK] if desired.vxlan is not None else [])}
     return OverlayPlan(
         delete_links=tuple(removals),
         add_wireguard=tuple(additions),
@@ -79,16 +78,13 @@ def plan(desired: DesiredOverlay, observed: ObservedOverlay, keys: tuple[OwnKey,
         bridge=tuple(bridge),
         routes=tuple(_routes(desired, observed, frozenset(removals))),
         delete_unused=tuple(
-            f"link delete {name}" for name in LINKS if name in observed.links - stay and name not in removals
+            f"link delete {name}" for name in LINKS if name in observed.links - retained and name not in removals
         ),
     )
 
 
 def removal(observed: ObservedOverlay, node_addresses: frozenset[str]) -> tuple[str, ...]:
-    """Return the lines for ``ip -batch`` that remove everything.
-
-    ``node_addresses`` are the node's addresses in its ranges.
-    """
+    """Return the ``ip -batch`` lines that remove everything. ``node_addresses`` are those in the pod CIDRs."""
     lines = [_route_line("delete", route) for route in sorted(observed.routes, key=_order)]
     lines += [_rule_line("delete", cidr) for cidr in sorted(observed.rules)]
     lines += [f"link delete {name}" for name in LINKS if name in observed.links | observed.links_down]
@@ -102,17 +98,17 @@ def removal(observed: ObservedOverlay, node_addresses: frozenset[str]) -> tuple[
 
 
 def node_address_line(address: str) -> str:
-    """Return the line that gives ``lo`` an address which is never the source of this node's packets."""
+    """Return the line that adds an address to ``lo`` in a way that it is never chosen as a source address."""
     scope = "preferred_lft 0" if families.is_v6(address) else "scope link"
     return f"addr replace {families.host_prefix(address)} dev lo {scope}"
 
 
 def _vxlan_differs(desired: VxlanLink, present: VxlanLink) -> bool:
-    """Tell whether the links differ in something that cannot be changed without removing the link."""
+    """Return whether the links differ in a setting that cannot be changed in place."""
     return (desired.local, desired.port, desired.mac) != (present.local, present.port, present.mac)
 
 
-def _make_vxlan(desired: VxlanLink, present: VxlanLink | None) -> Iterator[str]:
+def _vxlan_lines(desired: VxlanLink, present: VxlanLink | None) -> Iterator[str]:
     if present is None:
         yield (
             f"link add {VXLAN_LINK} address {desired.mac} mtu {desired.mtu} type vxlan id {VXLAN_ID}"
@@ -147,7 +143,7 @@ def _set_wireguard(name: str, desired: WireGuardLink, present: WireGuardLink | N
     for public_key in sorted(before.keys() - desired.peers.keys()):
         arguments += ["peer", public_key, "remove"]
     for public_key, tunnel in sorted(desired.peers.items()):
-        if not _same(tunnel, before.get(public_key)):
+        if not _is_same_peer(tunnel, before.get(public_key)):
             arguments += ["peer", public_key, "endpoint", tunnel.endpoint]
             arguments += [
                 "persistent-keepalive",
@@ -158,14 +154,14 @@ def _set_wireguard(name: str, desired: WireGuardLink, present: WireGuardLink | N
     return ("set", name, *arguments) if arguments else ()
 
 
-def _same(desired: WireGuardPeer, present: WireGuardPeer | None) -> bool:
+def _is_same_peer(desired: WireGuardPeer, present: WireGuardPeer | None) -> bool:
     return present is not None and (desired.endpoint, desired.allowed_ips) == (present.endpoint, present.allowed_ips)
 
 
-def _routes(desired: DesiredOverlay, observed: ObservedOverlay, unmade: frozenset[str]) -> Iterator[str]:
+def _routes(desired: DesiredOverlay, observed: ObservedOverlay, removed_links: frozenset[str]) -> Iterator[str]:
     desired_routes = {(route.policy, route.dst): route for route in desired.routes}
-    # A link that is made anew has lost its routes.
-    present = {(route.policy, route.dst): route for route in observed.routes if route.dev not in unmade}
+    # A re-created link has lost its routes.
+    present = {(route.policy, route.dst): route for route in observed.routes if route.dev not in removed_links}
     for key in sorted(desired_routes, key=str):
         if present.get(key) != desired_routes[key]:
             yield _route_line("replace", desired_routes[key])
@@ -175,9 +171,9 @@ def _routes(desired: DesiredOverlay, observed: ObservedOverlay, unmade: frozense
 
 
 def _route_line(verb: str, route: Route) -> str:
-    """Return the line for ``ip``.
+    """Return the ``ip`` line for a route.
 
-    ``onlink`` keeps the kernel from checking the next hop, which is no neighbour on our links.
+    ``onlink`` skips the kernel's check of the next hop, which is not in a subnet of our links.
     """
     parts = [f"route {verb} {route.dst}"]
     parts += [f"via {route.via}"] if route.via else []

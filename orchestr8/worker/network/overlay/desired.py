@@ -1,17 +1,17 @@
-"""Decide which links, peers and routes this node needs to reach the pods of the others. Pure.
+"""Decides which links, peers and routes this node needs to reach the pods on other nodes. Pure.
 
-``node_routes`` and ``overlay_spec`` read the API objects, and ``desired_overlay`` decides what this node does about
-them. Users can write these objects, so whatever the kernel would refuse is left out.
+``node_routes`` and ``overlay_spec`` read the API objects, and ``desired_overlay`` computes this node's configuration.
+Users can write these objects, so values that the kernel would reject are skipped.
 
-A route that works is replaced only by one that works. While keys or modes change, each route stays on its old link
-until the new one has completed a handshake (WireGuard) or until the other nodes have had time to make theirs (VXLAN,
-routes). So a firewall that blocks WireGuard costs a cluster that merely prefers encryption no traffic, and its nodes
-report that they do not encrypt. Only where nothing may go unencrypted is an unencrypted route dropped at once. Unused
-links go last.
+A working route is replaced only by another working route. During a key rotation or mode change, each route stays on its
+old link until the new one has completed a handshake (WireGuard) or the other nodes have had time to set up theirs
+(VXLAN, routes). If encryption is only preferred, a firewall that blocks WireGuard therefore causes no outage, and the
+nodes report that traffic is unencrypted. If it is required, unencrypted routes are dropped immediately. Unused links
+are removed last.
 
-Traffic from this node's pods to another node's own address goes through the tunnel, too, by a routing table that the
-source address selects. This way answers to node ports and to a node's processes are encrypted like everything else. The
-tunnel's own packets have this node's address as their source and therefore never match.
+Traffic from this node's pods to another node's own address also uses the tunnel, through a routing table selected by
+source address. Replies to node ports and to a node's processes are therefore encrypted too. The tunnel's own packets
+have the node's address as their source, so they never match.
 """
 
 from __future__ import annotations
@@ -47,15 +47,15 @@ from orchestr8.worker.network.overlay.model import (
     VxlanLink,
     WireGuardLink,
     WireGuardPeer,
-    gateway_of,
-    mac_of,
+    vxlan_gateway,
+    vxlan_mac,
 )
 
 _KEY = re.compile("[A-Za-z0-9+/]{43}=")
 
 
 def node_routes(nodes: Iterable[Node], node_name: str) -> tuple[NodeRoute, ...]:
-    """Return a route to the pods of every other node that has a pod range and an address."""
+    """Return a route for every other node that has a pod CIDR and an address."""
     result = []
     for node in sorted(nodes, key=lambda n: n.metadata.name or ""):
         internal = map(families.valid_address, node.internal_addresses)
@@ -81,10 +81,7 @@ def node_routes(nodes: Iterable[Node], node_name: str) -> tuple[NodeRoute, ...]:
 
 
 def overlay_spec(settings: ClusterSettings) -> OverlaySpec:
-    """Return what the masters decided.
-
-    Where encryption is required, return no less than that, whatever they have decided.
-    """
+    """Return the overlay that the masters chose. If encryption is required, the mode is always WireGuard."""
     network, decision = settings.spec.network, settings.status.network
     required = network.encrypt == "required"
     mode = WIREGUARD if required else decision.mode
@@ -99,7 +96,7 @@ def overlay_spec(settings: ClusterSettings) -> OverlaySpec:
 
 
 OTHERS_READY_SECONDS = 3.0  # all nodes learn of a new mode within a second of each other
-HANDSHAKE_SECONDS = 15.0  # WireGuard tries three times; after that, a pending change is no longer polled quickly
+HANDSHAKE_SECONDS = 15.0  # three WireGuard attempts; afterwards a pending change is no longer polled quickly
 LINKS_STAY_SECONDS = 6.0
 
 
@@ -110,23 +107,24 @@ def desired_overlay(
     observed: ObservedOverlay,
     elapsed_seconds: float,
 ) -> DesiredOverlay:
-    """Return the desired overlay. ``elapsed_seconds`` is the time since this node learnt of the present mode."""
+    """Return the desired overlay. ``elapsed_seconds`` is the time since this node learnt of the current mode."""
     node_addresses = frozenset(node_address(cidr) for cidr in node.pod_cidrs)
     if spec.mode == WIREGUARD and node.problem:
         return DesiredOverlay(
             node_addresses=node_addresses,
             mtu=_pod_mtu(spec, observed, WIREGUARD_BYTES),
-            refused=f"traffic between nodes is to be encrypted, and this node has no WireGuard: {node.problem}",
-            unreachable={peer.node: "this node has no WireGuard" for peer in peers},
+            refused="traffic between nodes must be encrypted, but WireGuard is unavailable on this node: "
+            f"{node.problem}",
+            unreachable={peer.node: "WireGuard is unavailable on this node" for peer in peers},
         )
-    decision = _Decision(spec, node, observed, elapsed_seconds)
+    builder = _OverlayBuilder(spec, node, observed, elapsed_seconds)
     for peer in peers:
-        decision.add(peer)
-    return decision.result(node_addresses, peers)
+        builder.add(peer)
+    return builder.result(node_addresses, peers)
 
 
-class _Decision:
-    """Collect the routes to one peer after the other."""
+class _OverlayBuilder:
+    """Builds the desired overlay one peer at a time."""
 
     def __init__(
         self, spec: OverlaySpec, node: LocalOverlayNode, observed: ObservedOverlay, elapsed_seconds: float
@@ -148,14 +146,14 @@ class _Decision:
             preferred = self._preferred_link(peer, version)
             if preferred == VXLAN_LINK and peer not in self._by_vxlan:
                 self._by_vxlan.append(peer)
-            link = self._link_for_now(peer, cidr, preferred) if preferred else ""
+            link = self._current_link(peer, cidr, preferred) if preferred else ""
             if not link:
                 continue
             self._waiting = self._waiting or (link != preferred and self._elapsed < HANDSHAKE_SECONDS)
             if link not in WIREGUARD_LINKS and peer.node not in self._unencrypted:
                 self._unencrypted.append(peer.node)
-            self._routes |= set(self._routes_by(link, peer, cidr, version))
-        if self._spec.mode == WIREGUARD and (key := self._key(peer)) is not None:
+            self._routes |= set(self._routes_via(link, peer, cidr, version))
+        if self._spec.mode == WIREGUARD and (key := self._shared_key(peer)) is not None:
             self._generations.append(key.key.generation)
 
     def result(self, node_addresses: frozenset[str], peers: tuple[NodeRoute, ...]) -> DesiredOverlay:
@@ -185,18 +183,18 @@ class _Decision:
     # -- the link to each peer ----------------------------------------------------------------------------
 
     def _preferred_link(self, peer: NodeRoute, version: int) -> str:
-        """Return the name of the link that should lead to the peer, or ``direct``.
+        """Return the name of the link to use for the peer, or ``direct``.
 
-        Return "" if none can, and note the reason.
+        If there is none, record the reason and return "".
         """
         mode, ip = self._spec.mode, families.first(version, peer.node_ips)
         if mode == WIREGUARD:
-            key = self._key(peer)
+            key = self._shared_key(peer)
             if key is not None:
                 return key.link
             self._unreachable[peer.node] = (
                 f"{peer.node} has no WireGuard key of a generation that this node uses" if peer.keys
-                else f"{peer.node} has published no WireGuard key"
+                else f"{peer.node} has not published a WireGuard key"
             )  # fmt: skip
             return ""
         on_segment = bool(ip and families.first(version, self._node.node_ips)) and self._observed.reach.on_link(ip)
@@ -204,14 +202,15 @@ class _Decision:
             return VXLAN_LINK
         if not on_segment:
             self._unreachable[peer.node] = (
-                f"{ip} is not on this node's segment: routes cannot lead there, overlay auto or vxlan can" if ip
-                else f"{peer.node} has no IPv{version} address for a route: overlay auto or vxlan needs none"
+                f"{ip} is not on this node's network segment, so it cannot be routed directly: use overlay auto or "
+                "vxlan" if ip
+                else f"{peer.node} has no IPv{version} address to route to: use overlay auto or vxlan"
             )  # fmt: skip
             return ""
         return DIRECT
 
-    def _link_for_now(self, peer: NodeRoute, cidr: str, preferred: str) -> str:
-        """Return the preferred link, or the link in use for as long as that is the better choice."""
+    def _current_link(self, peer: NodeRoute, cidr: str, preferred: str) -> str:
+        """Return the preferred link, or the current one until it is safe to switch."""
         present = self._present_routes.get(cidr)
         in_use = "" if present is None else present.dev if present.dev in LINKS else DIRECT
         if in_use in ("", preferred) or (in_use in WIREGUARD_LINKS and preferred in WIREGUARD_LINKS):
@@ -225,8 +224,8 @@ class _Decision:
             return preferred if ready else in_use
         return preferred if self._elapsed >= OTHERS_READY_SECONDS else in_use
 
-    def _key(self, peer: NodeRoute) -> OwnKey | None:
-        """Return the newest key that both nodes have, if possible one that has led to a handshake."""
+    def _shared_key(self, peer: NodeRoute) -> OwnKey | None:
+        """Return the newest key that both nodes have, preferring one that has completed a handshake."""
         peer_generations = {key.generation for key in peer.keys}
         common = [key for key in self._node.keys if key.key.generation in peer_generations]
         common.sort(key=lambda key: key.key.generation, reverse=True)
@@ -241,12 +240,12 @@ class _Decision:
 
     # -- routes and links ---------------------------------------------------------------------------------
 
-    def _routes_by(self, link: str, peer: NodeRoute, cidr: str, version: int) -> Iterator[Route]:
+    def _routes_via(self, link: str, peer: NodeRoute, cidr: str, version: int) -> Iterator[Route]:
         ip = families.first(version, peer.node_ips)
         if link == DIRECT:
             yield Route(dst=cidr, via=ip)
             return
-        via = gateway_of(version, peer.pod_cidrs[0]) if link == VXLAN_LINK else ""
+        via = vxlan_gateway(version, peer.pod_cidrs[0]) if link == VXLAN_LINK else ""
         source = families.first(version, self._node.node_ips) or node_address(
             families.first(version, self._node.pod_cidrs)
         )
@@ -267,16 +266,16 @@ class _Decision:
         return WireGuardLink(public_key=key.key.public_key, port=key.key.port, mtu=mtu, peers=tunnels)
 
     def _vxlan(self) -> VxlanLink:
-        """Return the VXLAN link. It carries both families over the first one of which this node has an address."""
+        """Return the VXLAN link. It carries both IP families over the family of this node's first address."""
         node, neighbours, forwarding = self._node, dict[str, str](), dict[str, str]()
         for peer in self._by_vxlan:
-            mac = mac_of(peer.pod_cidrs[0])
-            neighbours |= {gateway_of(version, peer.pod_cidrs[0]): mac for version in families.FAMILIES}
+            mac = vxlan_mac(peer.pod_cidrs[0])
+            neighbours |= {vxlan_gateway(version, peer.pod_cidrs[0]): mac for version in families.FAMILIES}
             forwarding[mac] = self._underlay(peer)
         return VxlanLink(
             local=node.node_ips[0],
             port=self._spec.vxlan_port,
-            mac=mac_of(node.pod_cidrs[0]),
+            mac=vxlan_mac(node.pod_cidrs[0]),
             mtu=_pod_mtu(self._spec, self._observed, _vxlan_bytes(node)),
             neighbours=neighbours,
             forwarding=forwarding,

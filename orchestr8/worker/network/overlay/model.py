@@ -1,8 +1,7 @@
-"""Describe the network between nodes, desired and observed in the same notation, so that the two can be compared. Pure.
+"""The data model of the overlay. Desired and observed state use the same types so that they can be compared. Pure.
 
-The names of our links are fixed, so that another run, or another version, finds them again. Nodes need not exchange
-their VXLAN addresses: the MAC and the next hops of a node's link are computed from its pod range, which all others
-know.
+Our link names are fixed, so that a later run or version finds them. Nodes do not need to exchange VXLAN addresses: a
+node's MAC and next hops are derived from its pod CIDR, which all nodes know.
 """
 
 from __future__ import annotations
@@ -19,10 +18,9 @@ from orchestr8.worker.network.base import PeerKey
 
 
 class ReachablePrefixes(msgspec.Struct, frozen=True):
-    """Hold each network of the kernel's main table, and whether its hosts are reached without a gateway.
+    """The networks in the kernel's main routing table, each with whether it is reachable without a gateway.
 
-    This tells which nodes are on the same segment as this one. It applies the kernel's own rule: the longest prefix
-    wins.
+    This determines which nodes are on the same segment. As in the kernel, the longest prefix wins.
     """
 
     prefixes: tuple[tuple[str, bool], ...]
@@ -38,8 +36,10 @@ class ReachablePrefixes(msgspec.Struct, frozen=True):
 
 
 def reachable_prefixes(routes: Iterable[Mapping[str, Any]], ours: str) -> ReachablePrefixes:
-    """Return the networks of ``routes``, which are of both families, as ``ip -j route show`` prints them. Skip our own
-    routes, those with the protocol ``ours``, as they say nothing about segments."""
+    """Return the networks in ``ip -j route show`` output of both families.
+
+    Routes with the protocol ``ours`` are skipped, because our own routes say nothing about segments.
+    """
     prefixes = []
     for route in routes:
         if str(route.get("protocol")) == ours or route.get("type", "unicast") != "unicast":
@@ -65,8 +65,7 @@ VXLAN_BYTES = {4: 50, 6: 70}
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a route. With an empty ``dev``, it uses the link that leads to ``via``. A ``policy`` route is in the
-    table that only this node's pods use."""
+    """A route. If ``dev`` is empty, the kernel picks the link to ``via``. ``policy`` selects the pods' table."""
 
     dst: str
     via: str = ""
@@ -76,10 +75,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WireGuardPeer(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a peer of a WireGuard link.
-
-    ``handshake`` tells whether the two have ever communicated; it is only observed.
-    """
+    """A peer of a WireGuard link. ``handshake``, which is only observed, is whether one has ever completed."""
 
     endpoint: str
     allowed_ips: frozenset[str]
@@ -87,7 +83,7 @@ class WireGuardPeer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WireGuardLink(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a WireGuard link with its ``peers`` by public key."""
+    """A WireGuard link, with its ``peers`` keyed by public key."""
 
     public_key: str
     port: int
@@ -96,8 +92,7 @@ class WireGuardLink(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VxlanLink(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe the VXLAN link. ``neighbours`` maps the next hop to another node to its MAC, and ``forwarding`` maps
-    that MAC to the node's own address."""
+    """The VXLAN link. ``neighbours`` maps next hops to MACs, and ``forwarding`` maps MACs to node addresses."""
 
     local: str
     port: int
@@ -108,10 +103,7 @@ class VxlanLink(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OwnKey(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold one of this node's keys.
-
-    ``file`` holds the private half, which no value here ever contains. ``link`` uses the key.
-    """
+    """One of this node's keys, used by ``link``. The private key is only in ``file``, never in these values."""
 
     key: PeerKey
     link: str
@@ -119,7 +111,7 @@ class OwnKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LocalOverlayNode(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe this node. ``problem`` says why it has no WireGuard and is empty if it has."""
+    """This node. ``problem`` is why WireGuard is unavailable, or ""."""
 
     node_ips: tuple[str, ...]
     pod_cidrs: tuple[str, ...]
@@ -128,10 +120,10 @@ class LocalOverlayNode(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ObservedOverlay(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold what the kernel has of our links, routes and rules.
+    """Our links, routes and rules as they exist in the kernel.
 
-    ``underlay_mtu`` is that of the link with the node's own address. ``links`` are the names of those of ``LINKS`` that
-    exist and are up, and ``links_down`` those that exist but are not up. ``rules`` are the ranges that have our rule.
+    ``underlay_mtu`` is the MTU of the interface with the node's address. ``links`` and ``links_down`` are those of
+    ``LINKS`` that are up and down. ``rules`` holds the CIDRs that have our routing rule.
     """
 
     underlay_mtu: int
@@ -146,10 +138,10 @@ class ObservedOverlay(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DesiredOverlay(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the links, routes and rules that there should be.
+    """The links, routes and rules that should exist.
 
-    ``node_addresses`` are the node's addresses in its ranges. ``keep_links`` are links that are not needed but must not
-    be removed yet.
+    ``node_addresses`` are the node's addresses in its pod CIDRs. ``keep_links`` are no longer needed but must not be
+    removed yet.
     """
 
     routes: frozenset[Route] = frozenset()
@@ -166,25 +158,24 @@ class DesiredOverlay(msgspec.Struct, frozen=True, kw_only=True):
     pending: bool = False
 
 
-def mac_of(pod_cidr: str) -> str:
-    """Return the MAC of the VXLAN link of the node whose first range this is. It is locally administered."""
-    return ":".join(f"{byte:02x}" for byte in (0x02, 0x08, *_mark(pod_cidr).to_bytes(4, "big")))
+def vxlan_mac(pod_cidr: str) -> str:
+    """Return the locally administered VXLAN MAC of the node whose first pod CIDR is ``pod_cidr``."""
+    return ":".join(f"{byte:02x}" for byte in (0x02, 0x08, *_node_id(pod_cidr).to_bytes(4, "big")))
 
 
-def gateway_of(version: int, pod_cidr: str) -> str:
-    """Return the next hop by VXLAN to the node whose first range this is.
+def vxlan_gateway(version: int, pod_cidr: str) -> str:
+    """Return the VXLAN next hop to the node whose first pod CIDR is ``pod_cidr``.
 
-    For IPv6 this is one of the link's own addresses, as the kernel refuses any other while a route of another link
-    leads to it.
+    For IPv6 it is link-local, because the kernel rejects a next hop that another link has a route to.
     """
-    mark = _mark(pod_cidr)
-    return str(ipaddress.IPv6Address((0xFE80 << 112) + mark) if version == 6 else ipaddress.IPv4Address(mark))
+    node_id = _node_id(pod_cidr)
+    return str(ipaddress.IPv6Address((0xFE80 << 112) + node_id) if version == 6 else ipaddress.IPv4Address(node_id))
 
 
-def _mark(pod_cidr: str) -> int:
+def _node_id(pod_cidr: str) -> int:
     return int(ipaddress.ip_network(pod_cidr).network_address) & 0xFFFF_FFFF
 
 
 def with_prefix_length(dst: str) -> str:
-    """Return a destination with its prefix length, which ``ip`` leaves out for single addresses."""
+    """Return a destination with its prefix length, which ``ip`` omits for single addresses."""
     return dst if "/" in dst or dst == "default" else families.host_prefix(dst)

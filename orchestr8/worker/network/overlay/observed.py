@@ -1,7 +1,7 @@
-"""Parse what ``ip -j``, ``bridge -j`` and ``wg show`` print into the notation of ``model.py``. Pure.
+"""Parses the output of ``ip -j``, ``bridge -j`` and ``wg show`` into the types of ``model.py``. Pure.
 
-iproute2 of Debian 12 and of Debian 13 print the same for the fields that are read here. Fields that one of them leaves
-out have defaults.
+iproute2 on Debian 12 and 13 prints the same values for the fields used here. Fields that one version omits have
+defaults.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from orchestr8.worker.network.overlay.model import (
 
 
 class ToolOutput(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the output of the tools.
+    """The raw output of the tools.
 
-    ``routes`` is the main table and ``policy`` holds our routes of all tables, each for both families.
+    ``routes`` is the main table and ``policy`` holds our routes in all tables, each for both families.
     """
 
     links: str
@@ -46,16 +46,13 @@ class ToolOutput(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def observed_overlay(printed: ToolOutput, node_ip: str, service_cidrs: tuple[str, ...]) -> ObservedOverlay:
-    """Return what the kernel has of our overlay.
-
-    The routes for ``service_cidrs`` are ours, too, but belong to host_routes.py.
-    """
-    of_services = frozenset(service_cidrs)
+    """Return the overlay as it exists in the kernel, without the Service routes, which belong to host_routes.py."""
+    service_routes = frozenset(service_cidrs)
     links = {str(link["ifname"]): link for link in parse_ip_json(printed.links)}
     main = [route for text in printed.routes for route in parse_ip_json(text)]
     policy = [route for text in printed.policy for route in parse_ip_json(text)]
-    ours = [_route(route, False) for route in main if str(route.get("protocol")) == PROTOCOL]
-    ours += [_route(route, True) for route in policy if str(route.get("table")) == TABLE]
+    ours = [_parse_route(route, False) for route in main if str(route.get("protocol")) == PROTOCOL]
+    ours += [_parse_route(route, True) for route in policy if str(route.get("table")) == TABLE]
     underlay = next((link for link in links.values() if node_ip in _addresses(link)), {})
     own_links = {name: link for name, link in links.items() if name in LINKS}
     mtus = {name: int(link.get("mtu", 0)) for name, link in own_links.items()}
@@ -63,12 +60,12 @@ def observed_overlay(printed: ToolOutput, node_ip: str, service_cidrs: tuple[str
     return ObservedOverlay(
         underlay_mtu=int(underlay.get("mtu", 1500)),
         reach=reachable_prefixes(main, PROTOCOL),
-        routes=frozenset(route for route in ours if route.dst not in of_services),
+        routes=frozenset(route for route in ours if route.dst not in service_routes),
         links=frozenset(up),
         links_down=frozenset(own_links.keys() - up),
-        vxlan=_vxlan(links[VXLAN_LINK], printed) if VXLAN_LINK in up else None,
+        vxlan=_parse_vxlan(links[VXLAN_LINK], printed) if VXLAN_LINK in up else None,
         wireguard={
-            name: link for name, link in _wireguard(printed.wireguard, mtus).items() if name in up
+            name: link for name, link in _parse_wireguard(printed.wireguard, mtus).items() if name in up
         },
         rules=frozenset(
             with_prefix_length(f"{rule['src']}/{rule['srclen']}" if "srclen" in rule else str(rule["src"]))
@@ -88,7 +85,7 @@ def has_wireguard(links: str) -> bool:
     return any(link["ifname"] in WIREGUARD_LINKS for link in parse_ip_json(links))
 
 
-def _route(route: Mapping[str, Any], policy: bool) -> Route:
+def _parse_route(route: Mapping[str, Any], policy: bool) -> Route:
     dev = str(route.get("dev", ""))
     return Route(
         dst=with_prefix_length(str(route["dst"])),
@@ -103,7 +100,7 @@ def _addresses(link: Mapping[str, Any]) -> list[str]:
     return [str(address["local"]) for address in link.get("addr_info", ()) if "local" in address]
 
 
-def _vxlan(link: Mapping[str, Any], printed: ToolOutput) -> VxlanLink:
+def _parse_vxlan(link: Mapping[str, Any], printed: ToolOutput) -> VxlanLink:
     data = link.get("linkinfo", {}).get("info_data", {})
     neighbours = [each for text in printed.neighbours for each in parse_ip_json(text)]
     return VxlanLink(
@@ -122,7 +119,7 @@ def _vxlan(link: Mapping[str, Any], printed: ToolOutput) -> VxlanLink:
     )
 
 
-def _wireguard(dump: str, mtus: Mapping[str, int]) -> dict[str, WireGuardLink]:
+def _parse_wireguard(dump: str, mtus: Mapping[str, int]) -> dict[str, WireGuardLink]:
     """Parse ``wg show all dump``.
 
     Each link has a line of 5 fields, of which the second is the private key and is not kept. Each peer has a line of 9
@@ -139,10 +136,10 @@ def _wireguard(dump: str, mtus: Mapping[str, int]) -> dict[str, WireGuardLink]:
         elif len(fields) == 9:
             allowed = () if fields[4] == "(none)" else fields[4].split(",")
             peers.setdefault(name, {})[fields[1]] = WireGuardPeer(
-                endpoint=fields[3], allowed_ips=frozenset(_normal(allowed)), handshake=fields[5] != "0"
+                endpoint=fields[3], allowed_ips=frozenset(_normalise(allowed)), handshake=fields[5] != "0"
             )
     return {name: msgspec.structs.replace(link, peers=peers.get(name, {})) for name, link in links.items()}
 
 
-def _normal(ranges: Iterable[str]) -> Iterable[str]:
+def _normalise(ranges: Iterable[str]) -> Iterable[str]:
     return (families.valid_network(each) or each for each in ranges)

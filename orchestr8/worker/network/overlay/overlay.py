@@ -1,7 +1,7 @@
-"""Set up the network between nodes: observe it, let ``desired_overlay`` and ``changes`` decide, and make the changes.
+"""Reconciles the overlay: observes the kernel, plans with ``desired_overlay`` and ``changes``, and applies the plan.
 
-Everything is found again after a restart: links by their names, routes by their protocol number, keys on the disk. This
-needs no master, as it keeps using the nodes that were last reported.
+All state is rediscovered after a restart: links by name, routes by protocol number, and keys from disk. No master is
+needed, because the last known nodes stay in use.
 """
 
 from __future__ import annotations
@@ -32,20 +32,20 @@ from orchestr8.worker.network.overlay.wireguard import WireGuardKeys, WireGuardS
 
 _RP_FILTER = trio.Path("/proc/sys/net/ipv4/conf")
 _LOOSE = "2"
-_PURPOSE = "packets from the pods of other nodes"
+_PURPOSE = "traffic from pods on other nodes"
 
 
 class Overlay:
-    """Keep the links and routes to the other nodes in the desired state.
+    """Keeps the links and routes to other nodes in the desired state.
 
-    ``mtu`` is that of new pods, and 0 until ``sync`` was called. ``userspace`` names a program for hosts whose kernel
-    has no WireGuard, such as wireguard-go, or is empty.
+    ``mtu`` is the MTU for new pods, or 0 before the first ``sync``. ``userspace`` optionally names a program, such as
+    wireguard-go, for kernels without WireGuard.
     """
 
-    def __init__(self, commands: CommandRunner, folder: Path, userspace: str = "") -> None:
+    def __init__(self, commands: CommandRunner, directory: Path, userspace: str = "") -> None:
         self._commands = commands
         self._wireguard = WireGuardSupport(commands, userspace)
-        self._keys = WireGuardKeys(commands, folder)
+        self._keys = WireGuardKeys(commands, directory)
         self._loaded = False
         self._node = LocalOverlayNode(node_ips=(), pod_cidrs=())
         self._service_cidrs: tuple[str, ...] = ()
@@ -77,7 +77,7 @@ class Overlay:
         return self._report(spec, node, decision, failed)
 
     def required_ports(self) -> tuple[RequiredPort, ...]:
-        """Return the ports at which packets of other nodes' tunnels arrive."""
+        """Return the ports on which tunnel traffic from other nodes arrives."""
         if self._spec is None:
             return ()
         links = {name for _, name in socket.if_nameindex()}
@@ -97,7 +97,7 @@ class Overlay:
         return OverlaySurvey(await probes.probe(targets, source), udp_ports)
 
     async def remove(self) -> None:
-        """Remove links, routes and rules. The keys stay, as they belong to the node, like its certificate."""
+        """Remove the links, routes and rules. The keys are kept: like the certificate, they belong to the node."""
         node_addresses = frozenset(node_address(cidr) for cidr in self._node.pod_cidrs)
         await self._batch(changes.removal(await self._observe(), node_addresses))
 
@@ -110,7 +110,7 @@ class Overlay:
         change = key_changes(self._keys.own, spec.generation, self._settled_generation, peers)
         await self._keys.drop(change.drop)
         if change.make is not None:
-            await self._keys.make(*change.make)
+            await self._keys.create(*change.make)
         self._keys.use_port(spec.wireguard_port)
 
     # -- observing ----------------------------------------------------------------------------------------
@@ -120,9 +120,9 @@ class Overlay:
         vxlan = observed.has_vxlan(links)
         printed = observed.ToolOutput(
             links=links,
-            routes=await self._both("route", "show"),
-            policy=await self._both("route", "show", "table", "all", "proto", "88"),
-            rules=await self._both("rule", "show"),
+            routes=await self._list_both_families("route", "show"),
+            policy=await self._list_both_families("route", "show", "table", "all", "proto", "88"),
+            rules=await self._list_both_families("rule", "show"),
             neighbours=await self._neighbours() if vxlan else (),
             forwarding=await self._commands.run("bridge", "-j", "fdb", "show", "dev", VXLAN_LINK) if vxlan else "",
             wireguard=await self._wireguard.dump() if observed.has_wireguard(links) else "",
@@ -131,57 +131,56 @@ class Overlay:
             printed, families.first(4, self._node.node_ips) or "".join(self._node.node_ips[:1]), self._service_cidrs
         )
 
-    async def _both(self, *arguments: str) -> tuple[str, ...]:
+    async def _list_both_families(self, *arguments: str) -> tuple[str, ...]:
         return (await self._commands.ip_listing("-4", *arguments), await self._commands.ip_listing("-6", *arguments))
 
     async def _neighbours(self) -> tuple[str, ...]:
         arguments = ("neigh", "show", "dev", VXLAN_LINK, "nud", "permanent")
         return tuple([await self._commands.run("ip", "-j", family, *arguments) for family in ("-4", "-6")])
 
-    # -- changing -----------------------------------------------------------------------------------------
+    # -- applying -----------------------------------------------------------------------------------------
 
     async def _apply(self, plan: OverlayPlan) -> str:
-        """Make as many of the changes as the kernel accepts. Return the words of the first refusal, or ""."""
-        refused: list[NetworkFailed] = []
+        """Apply as many changes as the kernel accepts. Return the first error message, or ""."""
+        errors: list[NetworkFailed] = []
         for name in plan.delete_links:
-            await self._try(refused, "ip", "link", "delete", name)
+            await self._try_run(errors, "ip", "link", "delete", name)
         for name in plan.add_wireguard:
             try:
-                await self._wireguard.make(name)
+                await self._wireguard.create(name)
             except NetworkFailed as error:
-                refused.append(error)
+                errors.append(error)
         try:
             await self._batch(plan.ip)
         except NetworkFailed as error:
-            refused.append(error)
+            errors.append(error)
         for arguments in plan.wg:
-            await self._try(refused, "wg", *arguments)
+            await self._try_run(errors, "wg", *arguments)
         if plan.bridge:
-            await self._try(refused, "bridge", "-force", "-batch", "-", stdin=_text(plan.bridge))
+            await self._try_run(errors, "bridge", "-force", "-batch", "-", stdin=_text(plan.bridge))
         for link in (*plan.add_wireguard, *([VXLAN_LINK] if plan.bridge else [])):
             await _relax_rp_filter(link)
         for lines in (plan.routes, plan.delete_unused):
             try:
                 await self._batch(lines)
             except NetworkFailed as error:
-                refused.append(error)
-        return refused[0].message if refused else ""
+                errors.append(error)
+        return errors[0].message if errors else ""
 
-    async def _try(self, refused: list[NetworkFailed], *argv: str, stdin: str = "") -> None:
+    async def _try_run(self, errors: list[NetworkFailed], *argv: str, stdin: str = "") -> None:
         try:
             await self._commands.run(*argv, stdin=stdin)
         except NetworkFailed as error:
-            refused.append(error)
+            errors.append(error)
 
     async def _batch(self, lines: tuple[str, ...]) -> None:
-        """Run the lines for ``ip -batch``.
-
-        The IP family of ``ip rule`` must be an option of the command, not part of the line.
+        """Run lines with ``ip -batch``. For ``ip rule`` the IP family must be a command option, not part of the
+        line.
         """
         v6 = tuple(line.removeprefix("-6 ") for line in lines if line.startswith("-6 "))
         others = tuple(line for line in lines if not line.startswith("-6 "))
         if others:
-            await self._commands.ip(*others, go_on=True)
+            await self._commands.ip(*others, force=True)
         if v6:
             await self._commands.run("ip", "-6", "-force", "-batch", "-", stdin=_text(v6))
 
@@ -205,7 +204,7 @@ class Overlay:
 
 
 async def _relax_rp_filter(link: str) -> None:
-    """Accept packets by the tunnel whose answers take another link, as happens while modes change."""
+    """Accept tunnel packets whose replies use another link, as happens during a mode change."""
     file = _RP_FILTER / link / "rp_filter"
     if await file.exists():
         await file.write_text(_LOOSE)

@@ -1,9 +1,9 @@
-"""Test whether packets of the pods' size reach the other nodes, with echo requests that must not be fragmented.
+"""Probes the path MTU to other nodes with ICMP echo requests that must not be fragmented.
 
-They go to each node's address in its pod range, so they take the same way as the pods' packets, through the tunnel
-where there is one. The reply has the same size. One probe thus tests both directions, and each node probes all others.
-The usual fault is a path that silently drops large packets. A small packet tells it from a node that is not there; then
-the largest size that passes is searched.
+Requests go to each node's address in its pod CIDR, so they take the same path as pod traffic, including any tunnel. The
+reply has the same size, so one probe tests both directions. Each node probes all others. The typical fault is a path
+that silently drops large packets. A small packet distinguishes that from a node that is down, and a binary search then
+finds the largest size that passes.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from orchestr8.worker.network.services.neighbour_frames import internet_checksum
 
 SMALL_BYTES = 128
 LEAST_BYTES = 576  # every IPv4 host accepts packets of this size (RFC 791)
-ANSWER_SECONDS = 0.5
+ECHO_TIMEOUT_SECONDS = 0.5
 TRIES = 2
-AT_ONCE = 8
+MAX_CONCURRENT_PROBES = 8
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0
-_HEADER_BYTES = 28  # of IPv4 and ICMP
+_HEADER_BYTES = 28  # IPv4 and ICMP headers
 _STEP_BYTES = 4
 _IP_MTU_DISCOVER, _IP_PMTUDISC_PROBE = 10, 3  # linux/in.h: set "don't fragment" and ignore the known path MTU
 
@@ -33,9 +33,9 @@ Passes = Callable[[int], Awaitable[bool]]
 
 
 async def largest_passing(packet_bytes: int, passes: Passes) -> int:
-    """Return the largest packet size that passes, within 4 bytes.
+    """Return the largest packet size that passes, to within 4 bytes.
 
-    Return ``packet_bytes`` if that passes, and 0 if not even small packets do.
+    The result is ``packet_bytes`` if that passes, and 0 if even small packets are lost.
     """
     if await passes(packet_bytes):
         return packet_bytes
@@ -54,13 +54,12 @@ async def largest_passing(packet_bytes: int, passes: Passes) -> int:
 
 
 async def probe(targets: Sequence[tuple[str, str, int]], source: str) -> tuple[ProbedPath, ...]:
-    """Probe the targets, each given as (node, address, size), with packets from ``source``. Raise NetworkFailed if this
-    process may not send them."""
+    """Probe each (node, address, size) from ``source``. Raises NetworkFailed without permission for raw sockets."""
     paths: list[ProbedPath] = []
-    limiter = trio.CapacityLimiter(AT_ONCE)
-    _icmp_socket().close()  # fails here, once, if this process may not send echo requests
+    limiter = trio.CapacityLimiter(MAX_CONCURRENT_PROBES)
+    _icmp_socket().close()  # fail early, and only once, if raw sockets are not permitted
 
-    async def one(node: str, address: str, packet_bytes: int) -> None:
+    async def probe_target(node: str, address: str, packet_bytes: int) -> None:
         async with limiter:
             with _icmp_socket() as icmp:
 
@@ -77,32 +76,32 @@ async def probe(targets: Sequence[tuple[str, str, int]], source: str) -> tuple[P
 
     async with trio.open_nursery() as nursery:
         for target in targets:
-            nursery.start_soon(one, *target)
+            nursery.start_soon(probe_target, *target)
     return tuple(sorted(paths, key=lambda each: each.node))
 
 
 def _icmp_socket() -> trio.socket.SocketType:
     try:
-        made = trio.socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
+        sock = trio.socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
     except OSError as error:
-        raise NetworkFailed(f"no packets can be sent to probe paths: {error.strerror}") from error
-    made.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_PROBE)
-    return made
+        raise NetworkFailed(f"cannot send path probes: {error.strerror}") from error
+    sock.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_PROBE)
+    return sock
 
 
 async def _echo(icmp: trio.socket.SocketType, size: int) -> bool:
     for _ in range(TRIES):
         token = os.urandom(8)
         request = echo_request(token, size)
-        with trio.move_on_after(ANSWER_SECONDS):
+        with trio.move_on_after(ECHO_TIMEOUT_SECONDS):
             try:
                 await icmp.send(request)
                 while True:
-                    answer = await icmp.recv(65_535)
-                    header = (answer[0] & 0x0F) * 4
-                    if answer[header] == _ECHO_REPLY and answer[header + 8 : header + 16] == token:
-                        return len(answer) == size
-            except OSError:  # the packet is larger than the link allows, or there is no route
+                    reply = await icmp.recv(65_535)
+                    header = (reply[0] & 0x0F) * 4
+                    if reply[header] == _ECHO_REPLY and reply[header + 8 : header + 16] == token:
+                        return len(reply) == size
+            except OSError:  # the packet exceeds the link's MTU, or there is no route
                 return False
     return False
 

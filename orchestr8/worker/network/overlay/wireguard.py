@@ -1,10 +1,10 @@
-"""Find out whether this host has WireGuard, make WireGuard links, and keep and rotate the node's keys.
+"""Detects WireGuard support, creates WireGuard links, and stores and rotates the node's keys.
 
-The kernel makes the links, or a program if one is named. The test is to make a link, which also loads the kernel
-module. ``wg`` (wireguard-tools) configures both kinds.
+Links are created by the kernel, or by a userspace program if one is configured; ``wg`` (wireguard-tools) configures
+both kinds. Support is detected by creating a test link, which also loads the kernel module.
 
-Each key is a file ``LINK.GENERATION.key`` of mode 0600 in a folder of mode 0700. ``wg set`` reads the file itself, so
-no private key is ever in an argument, a log or a message.
+Each key is a file ``LINK.GENERATION.key`` with mode 0600 in a directory with mode 0700. ``wg set`` reads the file
+itself, so a private key never appears in an argument, a log or a message.
 """
 
 from __future__ import annotations
@@ -21,31 +21,28 @@ from orchestr8.worker.network.base import NetworkFailed, NodeRoute, PeerKey
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.overlay.model import WIREGUARD_LINKS, OwnKey
 
-ASK_AGAIN_SECONDS = 60.0
-_TRIAL = "o8wgtry"
+WIREGUARD_RECHECK_SECONDS = 60.0
+_TEST_LINK = "o8wgtry"
 
 
 class WireGuardSupport:
-    """Make WireGuard links and remember why there are none.
-
-    ``userspace`` names the program, or is empty for the kernel.
-    """
+    """Detects WireGuard support and creates links. ``userspace`` names the program, or is "" for the kernel."""
 
     def __init__(self, commands: CommandRunner, userspace: str) -> None:
         self._commands = commands
         self._userspace = userspace
         self._problem: str | None = None
-        self._asked_at = 0.0
+        self._checked_at = 0.0
 
     async def problem(self) -> str:
-        """Return why there is no WireGuard, or "" if there is. If it is missing, look again after a minute."""
-        again = self._problem and trio.current_time() - self._asked_at >= ASK_AGAIN_SECONDS
-        if self._problem is None or again:
-            self._problem, self._asked_at = await self._find_out(), trio.current_time()
+        """Return why WireGuard is unavailable, or "". A negative result is rechecked after a minute."""
+        is_stale = self._problem and trio.current_time() - self._checked_at >= WIREGUARD_RECHECK_SECONDS
+        if self._problem is None or is_stale:
+            self._problem, self._checked_at = await self._detect(), trio.current_time()
         return self._problem
 
-    async def make(self, name: str) -> None:
-        """Make a link. Raise NetworkFailed if that fails."""
+    async def create(self, name: str) -> None:
+        """Create a link. Raises NetworkFailed."""
         if self._userspace:
             await self._commands.run(self._userspace, name)
         else:
@@ -54,36 +51,39 @@ class WireGuardSupport:
     async def dump(self) -> str:
         return await self._commands.run("wg", "show", "all", "dump")
 
-    async def _find_out(self) -> str:
+    async def _detect(self) -> str:
         try:
             await self._commands.run("wg", "--version")
-            await self.make(_TRIAL)
-            await self._commands.run("ip", "link", "delete", _TRIAL)
+            await self.create(_TEST_LINK)
+            await self._commands.run("ip", "link", "delete", _TEST_LINK)
         except NetworkFailed as error:
-            if "File exists" in error.message:  # a crash between the two commands left the link
-                await self._commands.run("ip", "link", "delete", _TRIAL)
+            if "File exists" in error.message:  # left over from a crash between the two commands
+                await self._commands.run("ip", "link", "delete", _TEST_LINK)
                 return ""
             message = error.message
-            return "the kernel has no WireGuard (modprobe wireguard)" if "Unknown device type" in message else message
+            return (
+                "the kernel has no WireGuard support (modprobe wireguard)"
+                if "Unknown device type" in message
+                else message
+            )
         return ""
 
 
 class KeyChanges(msgspec.Struct, frozen=True, kw_only=True):
-    """Say which key to make, as (generation, link) or None, and which keys to drop."""
+    """The key to create, as (generation, link) or None, and the keys to drop."""
 
     make: tuple[int, str] | None = None
     drop: tuple[OwnKey, ...] = ()
 
 
 def key_changes(have: Sequence[OwnKey], wanted_generation: int, settled: int, peers: Sequence[NodeRoute]) -> KeyChanges:
-    """Return the next change of this node's keys. Everything that it sends uses keys of the generation ``settled`` or
-    newer. Pure.
+    """Return the next step of this node's key rotation. Pure.
 
-    A node makes its key of the new generation on the free link and publishes it beside the old one. It drops the old
-    key when neither the node itself nor any other node sends with that generation. Both ends of a tunnel use keys of
-    one generation, so two nodes that have one in common always reach each other. A node begins the next generation only
-    when the last rotation has ended there, and skips none. Otherwise two nodes could wait for each other without a new
-    generation in common.
+    ``settled`` is the oldest generation that the node still sends with. A node creates its new key on the spare link
+    and publishes it alongside the old one. It drops the old key once no node, including itself, sends with that
+    generation. Both ends of a tunnel use the same generation, so two nodes that share one can always communicate. A
+    node starts the next rotation only after finishing the previous one, and never skips a generation; otherwise two
+    nodes with no new generation in common could wait for each other forever.
     """
     if not have:
         return KeyChanges(make=(wanted_generation, WIREGUARD_LINKS[0]))
@@ -109,29 +109,29 @@ _NAME = re.compile(rf"({'|'.join(WIREGUARD_LINKS)})\.(\d+)\.key")
 
 
 class WireGuardKeys:
-    """Hold the node's keys in ``own``, the oldest first. The first key creates ``folder``."""
+    """The node's keys, oldest first in ``own``. The directory is created with the first key."""
 
-    def __init__(self, commands: CommandRunner, folder: Path) -> None:
+    def __init__(self, commands: CommandRunner, directory: Path) -> None:
         self._commands = commands
-        self._folder = folder
+        self._directory = directory
         self.own: tuple[OwnKey, ...] = ()
 
     async def load(self) -> None:
-        """Load the keys of earlier runs. If a crash has left two keys for one link, keep the newer one."""
+        """Load the keys of earlier runs. If a crash left two keys for one link, keep the newer."""
         by_link: dict[str, OwnKey] = {}
-        for path in await trio.to_thread.run_sync(_files, self._folder):
-            link, generation = _parsed(path.name)
-            key = OwnKey(key=await self._public(path, generation), link=link, file=str(path))
+        for path in await trio.to_thread.run_sync(_files, self._directory):
+            link, generation = _parse_name(path.name)
+            key = OwnKey(key=await self._public_key(path, generation), link=link, file=str(path))
             older = by_link.get(link)
             if older is None or older.key.generation < generation:
                 by_link[link] = key
         self._set(by_link.values())
 
-    async def make(self, generation: int, link: str) -> None:
+    async def create(self, generation: int, link: str) -> None:
         private = await self._commands.run("wg", "genkey")
-        path = self._folder / f"{link}.{generation}.key"
+        path = self._directory / f"{link}.{generation}.key"
         await trio.to_thread.run_sync(_write, path, private)
-        key = OwnKey(key=await self._public(path, generation), link=link, file=str(path))
+        key = OwnKey(key=await self._public_key(path, generation), link=link, file=str(path))
         self._set([*self.own, key])
 
     async def drop(self, keys: tuple[OwnKey, ...]) -> None:
@@ -140,7 +140,7 @@ class WireGuardKeys:
         self._set(key for key in self.own if key not in keys)
 
     def use_port(self, first: int) -> None:
-        """Let the first link of ``WIREGUARD_LINKS`` listen on this port and the second on the next one."""
+        """Assign this port to the first of ``WIREGUARD_LINKS`` and the next port to the second."""
         ports = {link: first + number for number, link in enumerate(WIREGUARD_LINKS)}
         self._set(
             msgspec.structs.replace(each, key=msgspec.structs.replace(each.key, port=ports[each.link]))
@@ -150,24 +150,24 @@ class WireGuardKeys:
     def _set(self, keys: Iterable[OwnKey]) -> None:
         self.own = tuple(sorted(keys, key=lambda each: each.key.generation))
 
-    async def _public(self, path: Path, generation: int) -> PeerKey:
+    async def _public_key(self, path: Path, generation: int) -> PeerKey:
         private = await trio.to_thread.run_sync(path.read_text)
         public = await self._commands.run("wg", "pubkey", stdin=private)
         return PeerKey(generation=generation, public_key=public.strip(), port=0)
 
 
-def _files(folder: Path) -> list[Path]:
-    return [path for path in folder.iterdir() if _NAME.fullmatch(path.name)] if folder.is_dir() else []
+def _files(directory: Path) -> list[Path]:
+    return [path for path in directory.iterdir() if _NAME.fullmatch(path.name)] if directory.is_dir() else []
 
 
-def _parsed(name: str) -> tuple[str, int]:
+def _parse_name(name: str) -> tuple[str, int]:
     match = _NAME.fullmatch(name)
     assert match is not None  # _files lists only names that match
     return match[1], int(match[2])
 
 
 def _write(path: Path, text: str) -> None:
-    """Write the file so that it is either complete or not there."""
+    """Write a key file atomically."""
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         new = path.with_suffix(".new")
@@ -179,4 +179,4 @@ def _write(path: Path, text: str) -> None:
             os.fsync(file.fileno())
         new.rename(path)
     except OSError as error:
-        raise NetworkFailed(f"the key cannot be saved: {error.strerror}: {path}") from error
+        raise NetworkFailed(f"cannot save the WireGuard key: {error.strerror}: {path}") from error

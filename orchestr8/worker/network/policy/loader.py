@@ -1,7 +1,7 @@
-"""Keep the nft table of policies in force: the first call loads it whole, later calls load only what changed.
+"""Loads the nft table for network policies: in full the first time, and incrementally afterwards.
 
-Every load is one transaction. The table of an earlier run stays until the new one replaces it, so there is no moment
-without rules. Another call with the same policies restores what somebody else has flushed.
+Every load is one transaction. The table of an earlier run stays until the new one replaces it, so there is no gap in
+enforcement. Loading the same policies again restores rules that another program has flushed.
 """
 
 from __future__ import annotations
@@ -19,30 +19,26 @@ from orchestr8.worker.network.policy.ruleset import NAME, TEMPORARY_NAME, policy
 
 
 def replacements(desired: nft_table.NftTable) -> tuple[str, str, str]:
-    """Return the steps that replace the table, to be run one after the other; run the last one even if the second has
-    failed.
+    """Return the three steps that replace the table. Run them in order, and run the last even if the second fails.
 
-    While two tables change places, a packet may meet the new table just before it is in force and the old one just
-    after it is gone. So the same rules are also in force under another name for that time.
+    During a table swap, a packet can miss both the new table and the old one. A copy of the rules under a temporary
+    name covers that window.
     """
     temporary = msgspec.structs.replace(desired, label=TEMPORARY_NAME)
     return nft_table.replacement(temporary), nft_table.replacement(desired), nft_table.removal("inet", TEMPORARY_NAME)
 
 
 class PolicyLoader:
-    """Load the rules of policies."""
+    """Loads the network policy rules."""
 
     def __init__(self, commands: CommandRunner) -> None:
         self._commands = commands
         self._lock = trio.Lock()
         self._loaded: nft_table.NftTable | None = None
-        self._foreign_changes: int | None = None  # when the rules were last known to be right
+        self._foreign_changes: int | None = None  # counter value when the rules were last verified
 
     async def load(self, policies: PodPolicies) -> None:
-        """Put the policies in force before returning.
-
-        Raise NetworkFailed if that fails; the previous ones are then still in force.
-        """
+        """Apply the policies before returning. On NetworkFailed, the previous policies are still in effect."""
         async with self._lock:
             desired = policy_table(policies)
             change = None if self._loaded is None else nft_table.difference(self._loaded, desired)
@@ -53,7 +49,9 @@ class PolicyLoader:
                 try:
                     await self._commands.nft(change)
                 except NetworkFailed as error:
-                    get_logger().warning("a change of policies was refused: all are loaded", why=error.message)
+                    get_logger().warning(
+                        "incremental update of network policy rules failed; reloading all rules", why=error.message
+                    )
                 else:
                     self._loaded = desired
                     return
@@ -65,14 +63,14 @@ class PolicyLoader:
             self._loaded = None
 
     async def _restore(self, desired: nft_table.NftTable) -> None:
-        """Put back the rules if somebody else has changed them."""
+        """Restore the rules if another program has changed them."""
         foreign_changes = self._commands.foreign_rule_changes()
         if foreign_changes is not None and foreign_changes == self._foreign_changes:
             return
         text = await self._commands.list_nft_table("inet", NAME, "-n", "-a")
         change = nft_table.difference(parse_table(text or "", desired), desired)
         if change != "":
-            get_logger().warning("somebody changed the rules of policies: they are put back")
+            get_logger().warning("network policy rules were modified externally; restoring them")
             await self._replace(desired)
         self._foreign_changes = foreign_changes
 

@@ -1,21 +1,18 @@
-"""Turn the policies of a node's pods into the nft table ``inet o8policy``. Pure.
+"""Compiles the network policies of a node's pods into the nft table ``inet o8policy``. Pure.
 
-A packet's link says which pod sends or receives it. So no source address can be forged, and the rules of a pod can be
-in force before it has an address. For each direction, a map leads from links to chains. A chain accepts the traffic
-that it allows. Its name follows from its rules, so pods under the same policies share it. Each selection of peers has
-one set of addresses per family.
+Pods are identified by their link, so source addresses cannot be spoofed and a pod's rules can take effect before it has
+an address. For each direction, a map leads from links to chains that accept the allowed traffic. A chain's name is a
+hash of its rules, so pods with the same policies share it. Each peer selection has one address set per IP family.
 
-The rest is dropped because the link is in a set of isolated ones, and not at the end of its chain. When a link gets
-another chain, a packet that is just inside the rules may find the new chain still empty, or none in the map. The set
-does not change then.
+Other traffic is dropped by a lookup in a set of isolated links, not at the end of the chain. When a link switches
+chains, a packet in flight may find the new chain empty or missing from the map, whereas the set does not change.
 
-The hook is ``forward``. There, the addresses of Services have already been translated to those of pods, and traffic
-between this node and its own pods (probes) does not pass at all. Established connections continue even if a policy no
-longer allows them; Kubernetes leaves that choice to the implementation. The priority is behind that of the Services'
-rules (``filter``), which refuse traffic to Services without endpoints. Among filters the order does not matter
-otherwise, as one drop is final.
+The hook is ``forward``, where Service addresses have already been translated to pod addresses and traffic between the
+node and its own pods (probes) does not appear. Established connections survive a policy change; Kubernetes leaves that
+to the implementation. The priority comes after the Service rules (``filter``), which reject traffic to Services without
+endpoints. Otherwise the order of filters does not matter, because any drop is final.
 
-Further chains close what no pod of this node may reach, whatever the policies say (``guard_chains``).
+``guard_chains`` blocks destinations that no pod may reach, regardless of policy.
 """
 
 from __future__ import annotations
@@ -28,20 +25,20 @@ from orchestr8.api.network.policy import PolicyPeer
 from orchestr8.worker.network.nft_table import NftChain, NftSet, NftTable
 from orchestr8.worker.network.pod_links import GATEWAY, link_name
 
-MASTERS = "masters"  # the name of the set of the masters' addresses and ports
+MASTERS = "masters"  # name of the set of master addresses and ports
 OWN_PORTS = "own_ports"
-# All link-local IPv4 addresses, and the IPv6 addresses of Amazon and Google.
+# All link-local IPv4 addresses, and the IPv6 metadata addresses of Amazon and Google.
 _METADATA = (("ip", "169.254.0.0/16"), ("ip6", "{ fd00:ec2::254, fd20:ce::254 }"))
 _FROM_PODS = 'iifname "o8*"'
 
 
 def guard_chains() -> Mapping[str, NftChain]:
-    """Return the chains that close the clouds' metadata services and the masters' RPC port to all pods of this node.
+    """Return the chains that block all pods from cloud metadata services and from the masters' RPC port.
 
-    The metadata services give the host's keys to whoever asks. They have link-local addresses, where some also answer
-    DNS queries, which pods with ``dnsPolicy: Default`` need. The RPC port is for masters and nodes alone; that of the
-    API stays open. Pods on the node's own network have no link and are not restricted. The chains refer to the sets
-    ``a_masters``, ``b_masters`` and ``own_ports``.
+    A metadata service hands out the host's credentials to any client. It has a link-local address, at which some clouds
+    also serve the DNS that pods with ``dnsPolicy: Default`` need. The RPC port is only for masters and nodes; the API
+    port stays open. Host-network pods have no link and are not restricted. The chains refer to the sets ``a_masters``,
+    ``b_masters`` and ``own_ports``.
     """
     metadata = (
         f"{_FROM_PODS} {family} daddr {addresses} th dport != 53 goto c_refuse" for family, addresses in _METADATA
@@ -70,7 +67,7 @@ def policy_table(policies: PodPolicies) -> NftTable:
     chains: dict[str, NftChain] = {}
     ingress: dict[str, str] = {}
     egress: dict[str, str] = {}
-    rules_of: dict[tuple[tuple[AllowedTraffic, ...], str], tuple[str, ...]] = {}  # pods often share their rules
+    rule_cache: dict[tuple[tuple[AllowedTraffic, ...], str], tuple[str, ...]] = {}  # pods often share their rules
     for pod in policies.pods:
         link = f'"{link_name(pod.pod_uid)}"'
         for clauses, map_, letter, address_field in (
@@ -78,9 +75,9 @@ def policy_table(policies: PodPolicies) -> NftTable:
             (pod.egress, egress, "e", "daddr"),
         ):
             if clauses is not None:
-                rules = rules_of.get((clauses, address_field))
+                rules = rule_cache.get((clauses, address_field))
                 if rules is None:
-                    rules = rules_of[clauses, address_field] = tuple(_rules(clauses, address_field))
+                    rules = rule_cache[clauses, address_field] = tuple(_rules(clauses, address_field))
                 name = f"{letter}_{hashlib.blake2b(repr(rules).encode(), digest_size=8).hexdigest()}"
                 chains[name] = NftChain(rules)
                 map_[link] = f"jump {name}"
@@ -102,10 +99,10 @@ def policy_table(policies: PodPolicies) -> NftTable:
 
 
 def _base_chains() -> dict[str, NftChain]:
-    """Return the base chains, which also restrict the cluster's DNS to this node and its pods.
+    """Return the base chains, which also restrict the cluster DNS to this node and its pods.
 
-    While the DNS server is away for a moment, the "port unreachable" message is dropped, so that clients ask again
-    instead of giving up.
+    "Port unreachable" messages from the DNS address are dropped, so that clients retry instead of failing while the
+    server restarts.
     """
     return {
         "c_egress": _direction_chain("egress", "iifname"),
@@ -122,7 +119,7 @@ def _base_chains() -> dict[str, NftChain]:
 
 
 def _direction_chain(direction: str, link_field: str) -> NftChain:
-    """Return the base chain of one direction. What it accepts must still pass that of the other."""
+    """Return the base chain for one direction. Accepted packets must still pass the other direction's chain."""
     return NftChain(
         (
             "ct state established,related accept",
@@ -159,7 +156,7 @@ def _elements(peers: Iterable[PolicyPeer], version: int, protocol: str) -> Itera
 def _rules(clauses: tuple[AllowedTraffic, ...], address_field: str) -> Iterator[str]:
     for clause in sorted(clauses, key=repr):
         for address in _addresses(clause, address_field):
-            for port in _matches(clause.ports):
+            for port in _port_matches(clause.ports):
                 yield " ".join(filter(None, (address, port, "accept")))
 
 
@@ -176,7 +173,7 @@ def _addresses(clause: AllowedTraffic, address_field: str) -> Iterator[str]:
                 yield f"{family} {address_field} {{ {', '.join(networks)} }}"
 
 
-def _matches(ports: tuple[PortRange, ...] | None) -> Iterator[str]:
+def _port_matches(ports: tuple[PortRange, ...] | None) -> Iterator[str]:
     if ports is None:
         yield ""
         return
@@ -185,11 +182,11 @@ def _matches(ports: tuple[PortRange, ...] | None) -> Iterator[str]:
         if any(not port.first for port in ranges):
             yield f"meta l4proto {protocol}"
         else:
-            yield f"{protocol} dport {{ {', '.join(_merged(ranges))} }}"
+            yield f"{protocol} dport {{ {', '.join(_merge_ranges(ranges))} }}"
 
 
-def _merged(ports: list[PortRange]) -> Iterator[str]:
-    """Merge ranges that overlap or touch, as nft accepts no overlap."""
+def _merge_ranges(ports: list[PortRange]) -> Iterator[str]:
+    """Merge overlapping and adjacent port ranges, because nft rejects overlaps."""
     merged: list[tuple[int, int]] = []
     for first, last in sorted((port.first, port.last) for port in ports):
         if merged and first <= merged[-1][1] + 1:

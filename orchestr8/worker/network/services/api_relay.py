@@ -1,8 +1,6 @@
-"""Relay connections of this node's pods to the masters' API when the masters have only IPv6 addresses, which pods
-cannot reach.
+"""Relays pod connections to the API when the masters have only IPv6 addresses, which pods cannot reach.
 
-The relay copies bytes and does not look at them: TLS is between the pod and the master. It skips a master that does not
-answer.
+The relay copies bytes without inspecting them, so TLS is end to end. Masters that do not respond are skipped.
 """
 
 from __future__ import annotations
@@ -14,21 +12,21 @@ import trio
 from orchestr8.logs import get_logger
 from orchestr8.worker.network.base import ApiRelayConfig, ExternalTraffic
 
-_CONNECTIONS = 1024  # at the same time; more connections wait
+_CONNECTIONS = 1024  # concurrent connections; further ones wait
 _CONNECT_SECONDS = 2.0
-_AGAIN_SECONDS = 1.0  # until the next try to open the port
-_PIECE_BYTES = 1 << 16
+_RETRY_SECONDS = 1.0  # delay before retrying to open the port
+_CHUNK_BYTES = 1 << 16
 
 
 class ApiRelay:
-    """Listen for this node's pods and connect them to a master."""
+    """Accepts connections from this node's pods and forwards them to a master."""
 
     def __init__(self) -> None:
         self._connections = trio.CapacityLimiter(_CONNECTIONS)
         self._masters: Sequence[tuple[str, int]] = ()
 
     async def run(self, external_traffic: ExternalTraffic) -> None:
-        """Relay until cancelled, and follow the changes of ``external_traffic``."""
+        """Relay until cancelled, applying changes to ``external_traffic``."""
         while True:
             changed, relay = external_traffic.api_relay_changed, external_traffic.api_relay
             if relay is None:
@@ -50,14 +48,17 @@ class ApiRelay:
     async def _serve(self, relay: ApiRelayConfig) -> None:
         while True:
             try:
-                await trio.serve_tcp(self._take, relay.port, host=relay.address)
+                await trio.serve_tcp(self._handle_connection, relay.port, host=relay.address)
             except OSError as error:
                 get_logger().warning(
-                    "pods have no way to the API", address=relay.address, port=relay.port, why=str(error)
+                    "cannot open the API relay port; pods cannot reach the API",
+                    address=relay.address,
+                    port=relay.port,
+                    why=str(error),
                 )
-                await trio.sleep(_AGAIN_SECONDS)
+                await trio.sleep(_RETRY_SECONDS)
 
-    async def _take(self, pod: trio.SocketStream) -> None:
+    async def _handle_connection(self, pod: trio.SocketStream) -> None:
         async with pod, self._connections:
             master = await self._connect()
             if master is None:
@@ -67,7 +68,7 @@ class ApiRelay:
                 nursery.start_soon(_pump, master, pod)
 
     async def _connect(self) -> trio.SocketStream | None:
-        """Connect to the first master that answers. Move those that do not answer to the end of the list."""
+        """Connect to the first master that responds, moving unresponsive ones to the end of the list."""
         for host, port in tuple(self._masters):
             try:
                 with trio.fail_after(_CONNECT_SECONDS):
@@ -78,10 +79,10 @@ class ApiRelay:
 
 
 async def _pump(source: trio.SocketStream, target: trio.SocketStream) -> None:
-    """Copy bytes until one side ends. The other direction goes on, as TCP allows."""
+    """Copy bytes until EOF, then half-close the target. The other direction stays open."""
     try:
-        while piece := await source.receive_some(_PIECE_BYTES):
-            await target.send_all(piece)
+        while chunk := await source.receive_some(_CHUNK_BYTES):
+            await target.send_all(chunk)
         await target.send_eof()
     except (trio.BrokenResourceError, trio.ClosedResourceError):
         await trio.aclose_forcefully(source)

@@ -1,7 +1,7 @@
-"""Find and remove the UDP conntrack entries that still lead to a backend that is gone.
+"""Removes UDP conntrack entries that point to a backend that no longer exists.
 
-The kernel translates the first packet of a flow and then remembers the result. UDP has no end of a connection that
-would make it forget. Which entries are stale is decided purely from the entries and the ports in force.
+The kernel translates the first packet of a flow and caches the result, and UDP has no connection close to clear it.
+Staleness depends only on the entries and the Service ports in effect.
 """
 
 from __future__ import annotations
@@ -18,8 +18,7 @@ _FIELD = re.compile(r"\b(src|dst|sport|dport)=(\S+)")
 
 
 class ConntrackEntry(msgspec.Struct, frozen=True, order=True):
-    """Hold the entry of a client that sends to ``address:port``. ``backend`` is the backend, or the target itself if
-    the entry is not translated."""
+    """A flow to ``address:port``. ``backend`` is its translated destination, or the original if not translated."""
 
     address: str
     port: int
@@ -27,7 +26,7 @@ class ConntrackEntry(msgspec.Struct, frozen=True, order=True):
 
 
 def parse_entries(text: str) -> set[ConntrackEntry]:
-    """Parse the lines of ``conntrack -L``, each of which has the fields of the request and then those of the reply."""
+    """Parse ``conntrack -L`` output. Each line has the fields of the original direction, then of the reply."""
     flows = set()
     for line in text.splitlines():
         fields = _FIELD.findall(line)
@@ -38,7 +37,7 @@ def parse_entries(text: str) -> set[ConntrackEntry]:
 
 
 def stale_entries(flows: Iterable[ConntrackEntry], ports: Iterable[ProxyPort], node_ip: str) -> list[ConntrackEntry]:
-    """Return the entries to a UDP Service's addresses or node port whose backend is none of its backends."""
+    """Return the flows to a UDP Service's addresses or node port whose backend is no longer valid."""
     backends = {
         target: _valid_backends(port, Backend(*target), node_ip)
         for port in ports
@@ -52,22 +51,19 @@ def stale_entries(flows: Iterable[ConntrackEntry], ports: Iterable[ProxyPort], n
 
 
 def _valid_backends(port: ProxyPort, target: Backend, node_ip: str) -> set[Backend]:
-    """Return where flows to ``target`` may lead: also to itself, if it is a pod's hostIP that may be another host's."""
+    """Return the valid destinations of flows to ``target``, including itself for a hostIP that may not be local."""
     untranslated = (target,) if port.host_addresses_only and target.ip != node_ip else ()
     return {*port.backends, *port.local_backends, *untranslated}
 
 
 async def remove_stale(commands: CommandRunner, ports: Sequence[ProxyPort], node_ip: str) -> None:
-    """Remove the stale entries.
-
-    ``ports`` are of the family of ``node_ip``. Raise NetworkFailed if conntrack is not installed.
-    """
+    """Remove stale entries. ``ports`` must be in the family of ``node_ip``. Raises NetworkFailed."""
     family = ("-f", "ipv6" if ":" in node_ip else "ipv4", "-p", "udp")
     for flow in stale_entries(parse_entries(await commands.run("conntrack", "-L", *family)), ports, node_ip):
         target = ("--orig-dst", flow.address, "--orig-port-dst", str(flow.port))
         try:
             await commands.run("conntrack", "-D", *family, *target, "--reply-src", flow.backend.ip)
         except NetworkFailed as error:
-            # The entry has expired in the meantime.
+            # The entry has already expired.
             if "0 flow entries have been deleted" not in error.message:
                 raise

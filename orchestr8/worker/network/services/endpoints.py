@@ -1,9 +1,9 @@
-"""Choose the endpoints of a Service port that get traffic from this node. Pure.
+"""Selects the endpoints of a Service port that receive traffic from this node. Pure.
 
-These are the ready ones. If none is ready, they are those that still serve while they terminate. Of all ready ones, the
-masters' hints select those for this node or its zone. If no hint names it, or one endpoint has no hint, all are used:
-traffic is never lost for a preference. Users can write these objects. So an address that is no unicast address of its
-family, or a port out of range, is left out here; otherwise the kernel would refuse it together with everything else.
+Ready endpoints are used, or, if there are none, terminating endpoints that are still serving. Topology hints narrow the
+ready endpoints to this node or its zone. If no hint matches or any endpoint lacks one, all are used, so a preference
+never drops traffic. Users can write these objects, so invalid addresses and ports are skipped; otherwise the kernel
+would reject the whole ruleset.
 
 Sources: Kubernetes' EndpointSlice page, "Topology Aware Routing", "Virtual IPs and Service Proxies".
 """
@@ -20,14 +20,11 @@ from orchestr8.api.network import service as api
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.worker.network.base import Backend
 
-_ADDRESSES_KEPT = 16_384  # each address is checked once for every port of its Service
+_ADDRESS_CACHE_SIZE = 16_384  # cache size; each address is checked once per port of its Service
 
 
 class LocalNode(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe the node that the rules are for.
-
-    ``zone`` is "" if it is not known. Nobody may claim what is in ``reserved``.
-    """
+    """The node that the rules are for. ``zone`` is "" if unknown. No Service may claim anything in ``reserved``."""
 
     node_name: str
     zone: str = ""
@@ -41,7 +38,7 @@ EndpointsByPort = dict[tuple[str, str, str], list[tuple[int, api.EndpointSlice]]
 
 
 def endpoints_by_port(slices: Iterable[api.EndpointSlice]) -> EndpointsByPort:
-    """Return the slices that serve each port, with the pods' port number, by port name, protocol and family."""
+    """Return (target port, slice) pairs, keyed by port name, protocol and IP family."""
     by_port: EndpointsByPort = {}
     for part in slices:
         for port in part.ports:
@@ -52,7 +49,7 @@ def endpoints_by_port(slices: Iterable[api.EndpointSlice]) -> EndpointsByPort:
 
 
 def port_endpoints(offered: EndpointsByPort, port: api.ServicePort, family: str) -> Endpoints:
-    """Return every endpoint of the port, in whatever state."""
+    """Return every endpoint of the port, regardless of its conditions."""
     return [
         (Backend(address, number), endpoint)
         for number, part in offered.get((port.name or "", port.protocol or "TCP", family), ())
@@ -63,24 +60,24 @@ def port_endpoints(offered: EndpointsByPort, port: api.ServicePort, family: str)
 
 
 def selected_backends(endpoints: Endpoints, node: LocalNode) -> tuple[Backend, ...]:
-    """Return the backends that get traffic of this node, wherever they are."""
+    """Return the backends, on any node, that receive this node's traffic."""
     ready = [(backend, endpoint) for backend, endpoint in endpoints if endpoint.is_ready]
     if not ready:
-        return _backends((backend, each) for backend, each in endpoints if _serves_while_ending(each))
+        return _backends((backend, each) for backend, each in endpoints if _is_serving_while_terminating(each))
     return _backends(_preferred(ready, node))
 
 
 def backends_on_node(endpoints: Endpoints, node: LocalNode) -> tuple[Backend, ...]:
     """Return the backends on this node.
 
-    Terminating ones serve while no other on this node is ready, even if others elsewhere are.
+    Terminating backends are used if no local backend is ready, even if remote ones are.
     """
     on_node = [(backend, endpoint) for backend, endpoint in endpoints if endpoint.node_name == node.node_name]
     return selected_backends([(backend, msgspec.structs.replace(each, hints=None)) for backend, each in on_node], node)
 
 
 def count_local_ready(slices: Iterable[api.EndpointSlice], node: LocalNode) -> int:
-    """Count the Service's ready pods on this node. A load balancer outside sends new clients here only for these."""
+    """Count the Service's ready pods on this node. External load balancers use it to route new connections."""
     return len(
         {
             endpoint.target_ref.uid
@@ -97,9 +94,9 @@ def is_port(number: int) -> bool:
     return 1 <= number <= 65535
 
 
-@lru_cache(_ADDRESSES_KEPT)
+@lru_cache(_ADDRESS_CACHE_SIZE)
 def is_unicast(text: str, family: str) -> bool:
-    """Tell whether ``text`` is an address that a host may have, in the notation of the kernel."""
+    """Return whether ``text`` is a unicast host address of this family, in the kernel's notation."""
     try:
         address = parse_address(text)
     except ValueError:
@@ -129,6 +126,6 @@ def _backends(pairs: Iterable[tuple[Backend, api.Endpoint]]) -> tuple[Backend, .
     return tuple(sorted({backend for backend, _ in pairs}))
 
 
-def _serves_while_ending(endpoint: api.Endpoint) -> bool:
+def _is_serving_while_terminating(endpoint: api.Endpoint) -> bool:
     conditions = endpoint.conditions
     return conditions is not None and bool(conditions.serving) and bool(conditions.terminating)

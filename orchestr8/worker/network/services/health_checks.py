@@ -1,6 +1,6 @@
-"""Answer load balancers that ask at a Service's healthCheckNodePort whether this node has endpoints of the Service.
+"""Serves each Service's healthCheckNodePort, from which load balancers learn whether this node has endpoints.
 
-The answer is 200 while it has any, else 503, with their number as JSON. Source: Kubernetes' Service page,
+The response is 200 if it has any and 503 otherwise, with the count as JSON. Source: Kubernetes' Service page,
 "healthCheckNodePort".
 """
 
@@ -16,12 +16,12 @@ from orchestr8.worker.network.base import ExternalTraffic, HealthCheck
 
 _REQUEST_BYTES = 4096
 _REQUEST_SECONDS = 5.0
-_CONNECTIONS = 64  # at the same time, over all ports; more connections wait
-_AGAIN_SECONDS = 5.0  # until the next try to open a port
+_CONNECTIONS = 64  # concurrent connections across all ports; further ones wait
+_RETRY_SECONDS = 5.0  # delay before retrying to open a port
 
 
 class HealthCheckServer:
-    """Listen on the health check port of each Service that has one."""
+    """Listens on the health check port of each Service that has one."""
 
     def __init__(self) -> None:
         self._listeners: dict[int, trio.CancelScope] = {}
@@ -43,18 +43,18 @@ class HealthCheckServer:
                 await changed.wait()
 
     async def _serve(self, port: int, scope: trio.CancelScope) -> None:
-        async def answer(stream: trio.SocketStream) -> None:
-            await self._answer(stream, port)
+        async def handle(stream: trio.SocketStream) -> None:
+            await self._respond(stream, port)
 
         with scope:
             while True:
                 try:
-                    await trio.serve_tcp(answer, port)
+                    await trio.serve_tcp(handle, port)
                 except OSError as error:
-                    get_logger().warning("a health check port cannot be opened", port=port, why=str(error))
-                    await trio.sleep(_AGAIN_SECONDS)
+                    get_logger().warning("cannot open a health check port", port=port, why=str(error))
+                    await trio.sleep(_RETRY_SECONDS)
 
-    async def _answer(self, stream: trio.SocketStream, port: int) -> None:
+    async def _respond(self, stream: trio.SocketStream, port: int) -> None:
         try:
             with trio.move_on_after(_REQUEST_SECONDS):
                 async with stream, self._connections:

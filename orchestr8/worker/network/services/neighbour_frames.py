@@ -1,4 +1,4 @@
-"""Build and parse the Ethernet frames that say who has an address: ARP for IPv4, neighbour discovery for IPv6. Pure.
+"""Builds and parses address resolution frames: ARP for IPv4, neighbour discovery for IPv6. Pure.
 
 Sources: RFC 826 and 5227 (ARP, announcements, probes), RFC 4861 sections 4.3, 4.4 and 7.2 (neighbour discovery).
 """
@@ -24,10 +24,10 @@ _OVERRIDE, _SOLICITED = 0x20000000, 0x40000000
 
 
 class NeighbourMessage(msgspec.Struct, frozen=True):
-    """Hold what a frame says about addresses.
+    """A parsed ARP or neighbour discovery message from the host at ``mac`` and ``ip``.
 
-    With ``solicited_ip``, the host at ``mac`` and ``ip`` asks who has that address; ``ip`` is empty while it only
-    probes. With ``advertised_ip``, the host at ``mac`` says that it has that address.
+    ``solicited_ip`` is the address that the host wants to resolve; ``ip`` is empty in a probe. ``advertised_ip`` is an
+    address that the host claims.
     """
 
     mac: bytes
@@ -37,9 +37,9 @@ class NeighbourMessage(msgspec.Struct, frozen=True):
 
 
 def advertisements(address: str, mac: bytes) -> tuple[bytes, ...]:
-    """Return the frames that tell everybody that ``address`` is at ``mac`` now.
+    """Return the frames that announce that ``address`` is now at ``mac``.
 
-    ARP has two forms, and some hosts heed only one.
+    Gratuitous ARP has two forms, and some hosts honour only one.
     """
     if ":" in address:
         return (_advertisement(IPv6Address(address), mac, _ALL_NODES, _multicast_mac(_ALL_NODES), _OVERRIDE),)
@@ -51,7 +51,7 @@ def advertisements(address: str, mac: bytes) -> tuple[bytes, ...]:
 
 
 def probe(address: str, mac: bytes) -> bytes:
-    """Return a frame that asks who has ``address``. It does not say who asks, so no neighbour table changes."""
+    """Return a probe for ``address``. It has no sender address, so it updates no neighbour table."""
     if ":" in address:
         target = IPv6Address(address)
         group = solicited_node(target)
@@ -62,19 +62,19 @@ def probe(address: str, mac: bytes) -> bytes:
 
 
 def reply(request: NeighbourMessage, mac: bytes) -> bytes:
-    """Return the frame that tells the asking host that the address is at ``mac``."""
+    """Return the reply stating that the solicited address is at ``mac``."""
     if ":" in request.solicited_ip:
         address = IPv6Address(request.solicited_ip)
         if not request.ip:
             return _advertisement(address, mac, _ALL_NODES, _multicast_mac(_ALL_NODES), _OVERRIDE)
         return _advertisement(address, mac, IPv6Address(request.ip), request.mac, _OVERRIDE | _SOLICITED)
-    asker = IPv4Address(request.ip or 0).packed
-    arp = _ARP.pack(*_ARP_HEAD, _REPLY, mac, IPv4Address(request.solicited_ip).packed, request.mac, asker)
+    requester = IPv4Address(request.ip or 0).packed
+    arp = _ARP.pack(*_ARP_HEAD, _REPLY, mac, IPv4Address(request.solicited_ip).packed, request.mac, requester)
     return _ethernet(request.mac, mac, ETH_ARP) + arp
 
 
 def parse(frame: bytes) -> NeighbourMessage | None:
-    """Return what the frame says about addresses, or None if it says nothing."""
+    """Parse a frame, or return None if it is not an address resolution message."""
     if len(frame) < 14:
         return None
     kind = int.from_bytes(frame[12:14], "big")
@@ -84,12 +84,12 @@ def parse(frame: bytes) -> NeighbourMessage | None:
 
 
 def solicited_node(address: IPv6Address) -> IPv6Address:
-    """Return the multicast group that is asked for the address (RFC 4291, section 2.7.1)."""
+    """Return the solicited-node multicast group of an address (RFC 4291, section 2.7.1)."""
     return IPv6Address(int(IPv6Address("ff02::1:ff00:0")) | (int(address) & 0xFFFFFF))
 
 
 def solicited_mac(address: str) -> bytes:
-    """Return the MAC of that group."""
+    """Return the MAC of an address's solicited-node multicast group."""
     return _multicast_mac(solicited_node(IPv6Address(address)))
 
 
@@ -115,10 +115,7 @@ def _parse_ndp(mac: bytes, packet: bytes) -> NeighbourMessage | None:
 
 
 def _advertisement(address: IPv6Address, mac: bytes, to: IPv6Address, to_mac: bytes, flags: int) -> bytes:
-    """Build a neighbour advertisement.
-
-    Its source is the address itself, which works although no link has the address.
-    """
+    """Build a neighbour advertisement. Its source is the address itself, even though no interface has it."""
     body = struct.pack("!BBHI16sBB6s", _ADVERTISEMENT, 0, 0, flags, address.packed, _TARGET_MAC, 1, mac)
     return _ipv6(mac, to_mac, address, to, body)
 
@@ -131,7 +128,7 @@ def _ipv6(mac: bytes, to_mac: bytes, source: IPv6Address, to: IPv6Address, body:
 
 
 def internet_checksum(data: bytes) -> int:
-    """Return the checksum of ICMP and other protocols of the internet (RFC 1071)."""
+    """Return the Internet checksum (RFC 1071)."""
     padded = data + bytes(len(data) % 2)
     total: int = sum(struct.unpack(f"!{len(padded) // 2}H", padded))
     while total >> 16:

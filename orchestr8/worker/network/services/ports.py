@@ -1,9 +1,9 @@
-"""Compute from Services, EndpointSlices and this node's pods which addresses its kernel must translate. Pure.
+"""Computes the addresses that this node must translate, from Services, EndpointSlices and its own pods. Pure.
 
-Addresses and ports that belong to the hosts and the masters (api/network/reservations.py) are left out, whatever an
-object says. What did not change is taken from the previous result, so that one change among a thousand Services costs
-little. endpoints.py chooses the backends; this module chooses the addresses that lead to them. Sources: Kubernetes'
-Service page, "Virtual IPs and Service Proxies"; hostPort in the Pod reference.
+Addresses and ports reserved for hosts and masters (api/network/reservations.py) are always excluded. Unchanged Services
+reuse the previous result, so one change among a thousand Services is cheap. This module selects the addresses, and
+endpoints.py their backends. Sources: Kubernetes' Service page, "Virtual IPs and Service Proxies"; hostPort in the Pod
+reference.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from orchestr8.worker.network.services.endpoints import (
 
 _AFFINITY_SECONDS = 10_800
 _PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}
-# Whoever gives a Service one of these labels forwards its traffic in another way.
-_LEFT_ALONE_LABELS = ("service.kubernetes.io/headless", "service.kubernetes.io/service-proxy-name")
+# Traffic for a Service with one of these labels is handled by something else.
+_SKIP_LABELS = ("service.kubernetes.io/headless", "service.kubernetes.io/service-proxy-name")
 _ANY_ADDRESS = ("", "0.0.0.0", "::")
 _OWN_DNS = Backend(GATEWAY, 53)
 
@@ -45,7 +45,7 @@ Slices = tuple[api.EndpointSlice, ...]
 
 
 class ServiceTranslation(msgspec.Struct, frozen=True):
-    """Hold one Service's ports and the objects that they were made from."""
+    """One Service's ports and the objects that they were derived from."""
 
     service: api.Service
     slices: Slices
@@ -53,7 +53,7 @@ class ServiceTranslation(msgspec.Struct, frozen=True):
 
 
 class ProxyState(msgspec.Struct, frozen=True):
-    """Hold what this node translates. ``ports`` are free of clashes and in a stable order."""
+    """Everything that this node translates. ``ports`` has no conflicts and a stable order."""
 
     node: LocalNode
     ports: tuple[ProxyPort, ...] = ()
@@ -68,9 +68,8 @@ def translate(
 ) -> ProxyState:
     """Return everything that the node ``before.node`` must translate.
 
-    Headless and ExternalName Services, those without an address yet and those labelled for another proxy have nothing
-    to translate. If two Services claim the same address or node port, the one whose name sorts first wins, and a
-    Service wins over a pod.
+    Headless and ExternalName Services are skipped, as are those with no address yet or labelled for another proxy. If
+    two Services claim the same address or node port, the first by name wins. A Service wins over a pod's hostPort.
     """
     by_service: dict[Name, list[api.EndpointSlice]] = {}
     for part in slices:
@@ -78,7 +77,7 @@ def translate(
         by_service.setdefault((part.metadata.namespace or "", owner), []).append(part)
     translated: dict[Name, ServiceTranslation] = {}
     for service in services:
-        if any(label in service.metadata.labels for label in _LEFT_ALONE_LABELS):
+        if any(label in service.metadata.labels for label in _SKIP_LABELS):
             continue
         name = (service.metadata.namespace or "", service.metadata.name or "")
         own_slices = tuple(by_service.get(name, ()))
@@ -87,11 +86,11 @@ def translate(
             entry = ServiceTranslation(service, own_slices, tuple(_service_ports(service, own_slices, before.node)))
         translated[name] = entry
     ports = [port for name in sorted(translated) for port in translated[name].ports]
-    return ProxyState(before.node, _without_clashes([*ports, *host_ports]), translated)
+    return ProxyState(before.node, _without_conflicts([*ports, *host_ports]), translated)
 
 
 def with_api_relay(relay: ApiRelayConfig, slices: Iterable[api.EndpointSlice]) -> list[api.EndpointSlice]:
-    """Replace the endpoints of the masters' Service by this node, which relays the connections."""
+    """Replace the endpoints of the API Service with this node's relay."""
     endpoints = (api.Endpoint(addresses=(relay.address,)),)
     return [
         msgspec.structs.replace(
@@ -107,7 +106,7 @@ def with_api_relay(relay: ApiRelayConfig, slices: Iterable[api.EndpointSlice]) -
 
 
 def announced_addresses(translation: ProxyState) -> tuple[str, ...]:
-    """Return the load balancers' addresses that this node must announce, except those of hosts."""
+    """Return the load balancer addresses that this node must announce, excluding host addresses."""
     return tuple(
         address
         for name in sorted(translation.services)
@@ -119,10 +118,7 @@ def announced_addresses(translation: ProxyState) -> tuple[str, ...]:
 
 
 def health_checks(translation: ProxyState) -> tuple[HealthCheck, ...]:
-    """Return the health checks of this node.
-
-    If two Services ask for the same port, the one whose name sorts first wins.
-    """
+    """Return this node's health checks. If two Services use the same port, the first by name wins."""
     checks: dict[int, HealthCheck] = {}
     for name in sorted(translation.services):
         entry = translation.services[name]
@@ -141,10 +137,9 @@ def health_checks(translation: ProxyState) -> tuple[HealthCheck, ...]:
 def host_ports(
     pods: Iterable[Pod], addresses: Mapping[str, tuple[str, ...]], reserved: HostReservations
 ) -> tuple[ProxyPort, ...]:
-    """Return the ports of this node that lead to a pod on it and keep the client's address. ``addresses`` are by pod
-    uid.
+    """Return the hostPorts of this node's pods, which preserve the client's address.
 
-    A pod that has the node's own network listens there itself.
+    ``addresses`` is keyed by pod uid. Host-network pods are skipped because they listen on the node directly.
     """
     return tuple(
         port
@@ -170,13 +165,13 @@ def _service_ports(service: api.Service, slices: Slices, node: LocalNode) -> Ite
         family = _family(address)
         if is_unicast(address, family) and not node.reserved.is_host(address):
             for port in spec.ports:
-                if _is_known(port):
+                if _is_valid_port(port):
                     translated = _service_port(service, port, address, family, offered, ranges, node)
                     yield _to_own_dns(translated) if is_own_dns else translated
 
 
 def _to_own_dns(port: ProxyPort) -> ProxyPort:
-    """Lead a port of kube-dns to this node's DNS server, if that can serve it."""
+    """Point a kube-dns port at this node's DNS server, if that can serve it."""
     if port.family != "IPv4" or port.port != _OWN_DNS.port:
         return port
     return msgspec.structs.replace(port, backends=(_OWN_DNS,), local_backends=(_OWN_DNS,))
@@ -195,7 +190,7 @@ def _service_port(
     endpoints = port_endpoints(offered, port, family)
     protocol, reserved = port.protocol or "TCP", node.reserved
     external = [ip for ip in spec.external_ips if is_unicast(ip, family) and not reserved.refuses_external(ip)]
-    balanced = [ip for ip in _balanced(service) if is_unicast(ip, family) and ip not in external]
+    balanced = [ip for ip in _load_balancer_ips(service) if is_unicast(ip, family) and ip not in external]
     external, balanced = (
         [ip for ip in ips if not reserved.refuses(ip, protocol, port.port)] for ips in (external, balanced)
     )
@@ -219,11 +214,8 @@ def _service_port(
     )
 
 
-def _balanced(service: api.Service) -> Iterator[str]:
-    """Yield the load balancer's addresses, whoever assigned them.
-
-    One that is a proxy itself must get its own traffic.
-    """
+def _load_balancer_ips(service: api.Service) -> Iterator[str]:
+    """Yield the load balancer addresses, except those in proxy mode, whose traffic must reach the balancer."""
     status = service.status.load_balancer
     if service.spec.type == "LoadBalancer" and status is not None:
         for ingress in status.ingress:
@@ -264,14 +256,14 @@ def _pod_ports(pod: Pod, address: str, reserved: HostReservations) -> Iterator[P
                 backends=backend,
                 local_backends=backend,
                 external_local_only=True,
-                host_addresses_only=not anywhere,  # or the pod would get what its neighbours send to any address
+                host_addresses_only=not anywhere,  # otherwise the pod could intercept traffic to any address
                 pod_uid=meta.uid,
                 loopback_ip=loopback,
             )
 
 
 def _loopback_ip(host_ip: str) -> str:
-    """Return the address of 127.0.0.0/8 at which a host port with this hostIP is reached, or ""."""
+    """Return the loopback address at which a host port with this hostIP is reachable, or ""."""
     if host_ip in _ANY_ADDRESS:
         return "127.0.0.1"
     try:
@@ -281,13 +273,13 @@ def _loopback_ip(host_ip: str) -> str:
     return str(address) if address.is_loopback else ""
 
 
-def _without_clashes(ports: list[ProxyPort]) -> tuple[ProxyPort, ...]:
-    """Leave out clashes, because a single duplicate key would make the kernel refuse everything.
+def _without_conflicts(ports: list[ProxyPort]) -> tuple[ProxyPort, ...]:
+    """Remove conflicts, because a single duplicate key would make the kernel reject the whole ruleset.
 
-    An address that is taken is left out of its port. A port whose cluster address or node port is taken is left out
-    whole.
+    A conflicting external address is removed from its port. A port with a conflicting cluster IP or node port is
+    dropped entirely.
     """
-    of_clusters = {(port.cluster_ip, port.protocol, port.port) for port in ports}
+    cluster_keys = {(port.cluster_ip, port.protocol, port.port) for port in ports}
     addresses: set[tuple[str, str, int]] = set()
     node_ports: set[tuple[str, str, int]] = set()
     names: set[tuple[str, str]] = set()
@@ -302,7 +294,7 @@ def _without_clashes(ports: list[ProxyPort]) -> tuple[ProxyPort, ...]:
         for field in ("external_ips", "restricted_ips"):
             claimed: tuple[str, ...] = getattr(port, field)
             keys = {ip: (ip, port.protocol, port.port) for ip in claimed}
-            free = tuple(ip for ip, key in keys.items() if key not in addresses and key not in of_clusters)
+            free = tuple(ip for ip, key in keys.items() if key not in addresses and key not in cluster_keys)
             addresses.update(keys[ip] for ip in free)
             if free != claimed:
                 port = msgspec.structs.replace(port, **{field: free})
@@ -312,7 +304,7 @@ def _without_clashes(ports: list[ProxyPort]) -> tuple[ProxyPort, ...]:
     return tuple(accepted)
 
 
-def _is_known(port: api.ServicePort) -> bool:
+def _is_valid_port(port: api.ServicePort) -> bool:
     return (port.protocol or "TCP") in _PROTOCOLS and is_port(port.port) and 0 <= (port.node_port or 0) <= 65535
 
 

@@ -1,17 +1,17 @@
-"""Turn Service ports into the nft table of one IP family, ``ip o8`` or ``ip6 o8``. Pure.
+"""Compiles Service ports into the nft table of one IP family, ``ip o8`` or ``ip6 o8``. Pure.
 
-One verdict map leads from (address, protocol, port) to a chain per Service port, and another from node ports. The chain
-translates the destination to one of the backends. Chains per backend, each with a set of clients, exist only for
-session affinity, where a client must come back to the same backend. Names begin with a letter and ``_``, because words
-such as ``fwd`` are reserved by nft. The mark's bit is set by ``or``, as other programs use other bits of it.
+One verdict map leads from (address, protocol, port) to a chain per Service port, and another does the same for node
+ports. The chain translates the destination to one of the backends. Per-backend chains, each with a set of clients,
+exist only for session affinity. Names start with a letter and ``_`` because nft reserves words such as ``fwd``. The
+mark bit is set with ``or`` because other programs use the other bits.
 
-These keep their source address: pods and nodes that talk to pods, also through a cluster address, and clients of a node
-port or an external address with externalTrafficPolicy Local. The node's address takes its place for a pod that reaches
-itself through its Service, for node ports and external addresses with policy Cluster (the answer must come back here),
-and for pods that talk to the outside world.
+The source address is preserved for traffic from pods and nodes to pods, including through a cluster IP, and for node
+ports and external addresses with externalTrafficPolicy Local. It is replaced with the node's address for hairpin
+traffic, for node ports and external addresses with policy Cluster (so that replies return through this node), and for
+pod traffic that leaves the cluster.
 
-The node reaches host ports at 127.0.0.1 too. For that the pod's link must route such addresses (loader.py), so a rule
-drops what a pod itself sends to or from them. The kernel cannot do the same for ::1.
+The node can also reach host ports at 127.0.0.1. This requires route_localnet on the pod's link (loader.py), so a rule
+drops the pod's own packets to or from loopback addresses. The kernel has no equivalent for ::1.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _NUMBERS = {"tcp": 6, "udp": 17, "sctp": 132}
 
 
 class LocalAddresses(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the node's own address of one family and its pods' range of that family, which is "" until it has one."""
+    """The node's address and pod CIDR in one IP family. The CIDR is "" until one is assigned."""
 
     node_ip: str
     pod_cidr: str
@@ -48,7 +48,7 @@ class LocalAddresses(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PortRules(msgspec.Struct, frozen=True):
-    """Hold what one Service port adds to the table. ``elements`` holds the keys and values for each set or map."""
+    """One Service port's contribution to the table. ``elements`` holds its entries for each set or map."""
 
     chains: Mapping[str, NftChain]
     sets: Mapping[str, NftSet]
@@ -59,17 +59,14 @@ RulesByPort = Mapping[ProxyPort, PortRules]
 
 
 def port_rules(ports: Iterable[ProxyPort], local: LocalAddresses, previous: RulesByPort) -> dict[ProxyPort, PortRules]:
-    """Return the rules of each port of this family.
-
-    What did not change is taken from ``previous``, the last result for this node.
-    """
+    """Return the rules of each port in this family, reusing those in ``previous`` for unchanged ports."""
     return {port: previous.get(port) or _fragment(port, local) for port in ports if local.is_family_of(port)}
 
 
 def service_table(parts: RulesByPort, local: LocalAddresses, routes: tuple[NodeRoute, ...] = ()) -> NftTable:
-    """Assemble the table. The ports must be free of clashes, as those of ports.py are."""
+    """Assemble the table. The ports must have no conflicts, which ports.py ensures."""
     kind = "ipv6_addr" if local.family == "ip6" else "ipv4_addr"
-    elements: dict[str, dict[str, str]] = {"cluster": dict.fromkeys(_inside(local, routes), "")}
+    elements: dict[str, dict[str, str]] = {"cluster": dict.fromkeys(_cluster_networks(local, routes), "")}
     chains = _base_chains(local)
     sets: dict[str, NftSet] = {}
     for fragment in parts.values():
@@ -90,8 +87,8 @@ def service_table(parts: RulesByPort, local: LocalAddresses, routes: tuple[NodeR
     return NftTable(local.family, chains, {**shared, **sets})
 
 
-def _inside(local: LocalAddresses, routes: tuple[NodeRoute, ...]) -> list[str]:
-    """Return the networks of all nodes and pods, as few as possible, because the kernel refuses ranges that overlap."""
+def _cluster_networks(local: LocalAddresses, routes: tuple[NodeRoute, ...]) -> list[str]:
+    """Return the networks of all nodes and pods, collapsed because the kernel rejects overlapping ranges."""
     texts = [local.node_ip, local.pod_cidr, *(part for route in routes for part in (*route.node_ips, *route.pod_cidrs))]
     of_family = (text for text in texts if text and (":" in text) == (local.family == "ip6"))
     return _collapsed(tuple(of_family))
@@ -99,15 +96,15 @@ def _inside(local: LocalAddresses, routes: tuple[NodeRoute, ...]) -> list[str]:
 
 @lru_cache(64)
 def _collapsed(networks: tuple[str, ...]) -> list[str]:
-    """Combine networks. The result is cached, as all ports of a Service have the same source ranges."""
+    """Collapse networks. The result is cached because all ports of a Service share the same source ranges."""
     collapsed = ipaddress.collapse_addresses(parse_network(text, strict=False) for text in networks)  # type: ignore[type-var]
     return [str(each.network_address if each.num_addresses == 1 else each) for each in collapsed]
 
 
 def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
-    # Each node serves DNS to its pods on a link-local address. A node port 53 must not take these queries.
-    ip, spared = local.family, ("::1", "fe80::/10") if local.family == "ip6" else ("127.0.0.0/8", "169.254.0.0/16")
-    to_this_node = " ".join(["fib daddr type local", *(f"{ip} daddr != {each}" for each in spared)])
+    # Each node serves DNS to its pods on a link-local address. A node port 53 must not capture those queries.
+    ip, excluded = local.family, ("::1", "fe80::/10") if local.family == "ip6" else ("127.0.0.0/8", "169.254.0.0/16")
+    to_this_node = " ".join(["fib daddr type local", *(f"{ip} daddr != {each}" for each in excluded)])
     target = f"{ip} daddr . meta l4proto . th dport"
     no_endpoints = f"ct state new {target} @noep goto c_reject"
     to_world = [f"{ip} saddr {local.pod_cidr} {ip} daddr != @cluster masquerade"] if local.pod_cidr else []
@@ -156,19 +153,19 @@ def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
             kind = "ipv6_addr" if local.family == "ip6" else "ipv4_addr"
             sets[name] = NftSet("set", f"type {kind}; flags dynamic,timeout", dynamic=True)
             remember = f"update @{name} {{ {local.family} saddr timeout {port.affinity_seconds}s }}"
-            chains[_name("e", port, backend)] = NftChain((remember, _translate(port, (backend,))))
+            chains[_name("e", port, backend)] = NftChain((remember, _dnat_rule(port, (backend,))))
     if internal:
-        chains[_name("s", port)] = NftChain(tuple(_choose(port, internal, local)))
+        chains[_name("s", port)] = NftChain(tuple(_backend_selection_rules(port, internal, local)))
     if port.cluster_ip:
         put(*(("svc", _key(port, port.cluster_ip), f"goto {_name('s', port)}") if internal
               else ("noep", _key(port, port.cluster_ip))))  # fmt: skip
     if port.backends and (port.node_port or externals):
         guard = ("fib daddr type != local return",) if port.host_addresses_only else ()
-        chains[_name("x", port)] = NftChain((*guard, *_external(port, local)))
+        chains[_name("x", port)] = NftChain((*guard, *_external_rules(port, local)))
         if port.internal_local_only:
-            chains[_name("c", port)] = NftChain(tuple(_choose(port, port.backends, local)))
+            chains[_name("c", port)] = NftChain(tuple(_backend_selection_rules(port, port.backends, local)))
         if port.restricted_ips:
-            chains[_name("f", port)] = NftChain((*_admitted(port, local), "drop"))
+            chains[_name("f", port)] = NftChain((*_source_range_rules(port, local), "drop"))
     if port.node_port:
         key = f"{_NUMBERS[port.protocol]} . {port.node_port}"
         put(*(("nodeports", key, f"goto {_name('x', port)}") if port.backends else ("noep_nodeports", key)))
@@ -184,35 +181,32 @@ def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
     return PortRules(chains, sets, elements)
 
 
-def _external(port: ProxyPort, local: LocalAddresses) -> list[str]:
-    """Return the rules for traffic from outside.
-
-    Traffic from this node and its pods goes to any backend, whatever the policy.
-    """
+def _external_rules(port: ProxyPort, local: LocalAddresses) -> list[str]:
+    """Return the rules for external traffic. This node and its pods may reach any backend, regardless of policy."""
     anywhere = _name("c" if port.internal_local_only else "s", port)
     marked = f"meta mark set meta mark or {_MARK} goto {anywhere}"
     if not port.external_local_only:
         return [marked]
     from_pods = [f"{local.family} saddr {local.pod_cidr} {marked}"] if local.pod_cidr else []
-    rest = _choose(port, port.local_backends, local) if port.local_backends else ["drop"]
+    rest = _backend_selection_rules(port, port.local_backends, local) if port.local_backends else ["drop"]
     return [f"fib saddr type local {marked}", *from_pods, *rest]
 
 
-def _admitted(port: ProxyPort, local: LocalAddresses) -> list[str]:
-    """Return the rules that let clients in the Service's source ranges of this family pass."""
+def _source_range_rules(port: ProxyPort, local: LocalAddresses) -> list[str]:
+    """Return the rules that admit clients in the Service's source ranges for this family."""
     ranges = _collapsed(tuple(each for each in port.source_ranges if (":" in each) == (local.family == "ip6")))
     return [f"{local.family} saddr {{ {', '.join(ranges)} }} goto {_name('x', port)}"] if ranges else []
 
 
-def _choose(port: ProxyPort, backends: tuple[Backend, ...], local: LocalAddresses) -> list[str]:
+def _backend_selection_rules(port: ProxyPort, backends: tuple[Backend, ...], local: LocalAddresses) -> list[str]:
     if not port.affinity_seconds:
-        return [_translate(port, backends)]
+        return [_dnat_rule(port, backends)]
     returning = [f"{local.family} saddr @{_name('a', port, b)} goto {_name('e', port, b)}" for b in backends]
     verdicts = ", ".join(f"{i} : goto {_name('e', port, b)}" for i, b in enumerate(backends))
     return [*returning, f"numgen random mod {len(backends)} vmap {{ {verdicts} }}"]
 
 
-def _translate(port: ProxyPort, backends: tuple[Backend, ...]) -> str:
+def _dnat_rule(port: ProxyPort, backends: tuple[Backend, ...]) -> str:
     if len(backends) == 1:
         (only,) = backends
         target = f"[{only.ip}]:{only.port}" if ":" in only.ip else f"{only.ip}:{only.port}"

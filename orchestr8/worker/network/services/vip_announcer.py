@@ -1,8 +1,8 @@
-"""Announce virtual IPs on the host's links and answer neighbours that ask for them.
+"""Announces virtual IPs on the host's links and responds to ARP and neighbour solicitations for them.
 
-No link has these addresses itself. So when the agent ends, nobody answers for them any more, whatever the host does.
-The rules of Services translate the traffic that arrives for them. vip_conflicts.py decides when to announce, and
-neighbour_frames.py builds the frames.
+The addresses are not assigned to any interface, so the host stops responding for them as soon as the agent exits. The
+Service rules translate the traffic that arrives. vip_conflicts.py decides when to announce, and neighbour_frames.py
+builds the frames.
 """
 
 from __future__ import annotations
@@ -39,10 +39,7 @@ _FILTER = (
 
 
 class PacketSocket:
-    """Send and receive neighbour frames of one IP family on one link, whose own address is ``mac``.
-
-    Whoever opened it closes it.
-    """
+    """A socket for the neighbour frames of one IP family on one link. The caller must close it."""
 
     def __init__(self, device: str, mac: bytes, sock: trio.socket.SocketType) -> None:
         self.device = device
@@ -51,16 +48,16 @@ class PacketSocket:
         self._groups: set[bytes] = set()
 
     async def send(self, *frames: bytes) -> None:
-        """Send the frames. Raise OSError when the link is gone or down."""
+        """Send the frames. Raises OSError if the link is gone or down."""
         for frame in frames:
             await self._socket.send(frame)
 
     async def receive(self) -> bytes:
-        """Return the next frame. Raise OSError when the link is gone or down."""
+        """Return the next frame. Raises OSError if the link is gone or down."""
         return await self._socket.recv(2048)
 
     def listen_for(self, address: str) -> None:
-        """Join the multicast group to which neighbours send questions about an IPv6 address."""
+        """Join the solicited-node multicast group of an IPv6 address."""
         if ":" not in address or (group := solicited_mac(address)) in self._groups:
             return
         member = struct.pack("=iHH8s", socket.if_nametoindex(self.device), _MULTICAST, len(group), group)
@@ -72,10 +69,10 @@ class PacketSocket:
 
 
 async def open_packet_socket(device: str, mac: bytes, version: int) -> PacketSocket:
-    """Open a packet socket on the link for one IP version. Raise OSError if that fails. This needs CAP_NET_RAW.
+    """Open a packet socket on a link for one IP version. Requires CAP_NET_RAW. Raises OSError.
 
-    A socket that is bound to the protocol receives no other frames. For IPv6, a filter lets only neighbour
-    solicitations and advertisements through. Sources: packet(7); linux/filter.h (classic BPF).
+    The socket is bound to the protocol, so it receives no other frames. For IPv6, a filter passes only neighbour
+    solicitations and advertisements. Sources: packet(7); linux/filter.h (classic BPF).
     """
     sock = trio.socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     try:
@@ -91,27 +88,26 @@ async def open_packet_socket(device: str, mac: bytes, version: int) -> PacketSoc
 
 
 _TICK_SECONDS = 0.25
-_LOOK_AGAIN_SECONDS = 10.0  # how often to look for links that came, went or changed
+_RESCAN_SECONDS = 10.0  # interval between checks for added, removed or changed links
 
 Link = tuple[str, bytes]  # device and its MAC
 SocketKey = tuple[str, int]  # device and IP version
 
 
 class VipAnnouncer:
-    """Announce the addresses that the masters assigned to this node, for as long as no other node does."""
+    """Announces the addresses that the masters assigned to this node, unless another node has taken over."""
 
     def __init__(self, commands: CommandRunner) -> None:
         self._commands = commands
         self._announcements: dict[str, VipAnnouncement] = {}
         self._announced_by_others: set[str] = set()
         self._links: dict[str, Link | None] = {}  # by address
-        self._looked_at = -float("inf")
+        self._scanned_at = -float("inf")
         self._sockets: dict[SocketKey, PacketSocket] = {}
 
     async def run(self, external_traffic: ExternalTraffic, node_ips: Callable[[], Sequence[str]]) -> None:
-        """Announce until cancelled.
-
-        An address that is on no link's own network is announced on the link that has ``node_ips``.
+        """Announce until cancelled. An address outside every link's subnet is announced on the link with
+        ``node_ips``.
         """
         async with trio.open_nursery() as nursery:
             try:
@@ -149,20 +145,20 @@ class VipAnnouncer:
                 elif send is FrameToSend.PROBE:
                     await sock.send(neighbour_frames.probe(address, sock.mac))
             except OSError as error:
-                get_logger().warning("an address cannot be announced", address=address, link=link[0], why=str(error))
-                self._drop((link[0], _version(address)))
+                get_logger().warning("failed to announce an address", address=address, link=link[0], why=str(error))
+                self._close_socket((link[0], _version(address)))
 
     async def _find_links(self, addresses: Sequence[str], node_ips: Sequence[str], now: float) -> None:
         all_found = all(self._links.get(address) for address in addresses)
-        if not addresses or (all_found and now < self._looked_at + _LOOK_AGAIN_SECONDS):
+        if not addresses or (all_found and now < self._scanned_at + _RESCAN_SECONDS):
             return
-        if not all_found and now < self._looked_at + _TICK_SECONDS:
+        if not all_found and now < self._scanned_at + _TICK_SECONDS:
             return
-        self._looked_at = now
+        self._scanned_at = now
         try:
             listed = await self._commands.ip_json("addr", "show", "up")
         except NetworkFailed as error:
-            get_logger().warning("the host's links cannot be listed", why=error.message)
+            get_logger().warning("failed to list the host's network interfaces", why=error.message)
             return
         self._links = {address: link_for(address, listed, node_ips) for address in addresses}
 
@@ -173,7 +169,7 @@ class VipAnnouncer:
         key = (device, _version(address))
         sock = self._sockets.get(key)
         if sock is not None and sock.mac != mac:
-            self._drop(key)
+            self._close_socket(key)
             sock = None
         if sock is None:
             sock = self._sockets[key] = await open_packet_socket(device, mac, key[1])
@@ -181,7 +177,7 @@ class VipAnnouncer:
         sock.listen_for(address)
         return sock
 
-    def _drop(self, key: SocketKey) -> None:
+    def _close_socket(self, key: SocketKey) -> None:
         sock = self._sockets.pop(key, None)
         if sock is not None:
             sock.close()
@@ -199,16 +195,15 @@ class VipAnnouncer:
                 if announcement is not None and announcement.answers:
                     await sock.send(neighbour_frames.reply(message, sock.mac))
         except (OSError, trio.ClosedResourceError) as error:
-            get_logger().info("a link is not listened to any more", link=key[0], why=str(error))
+            get_logger().info("stopped listening on a network interface", link=key[0], why=str(error))
             if self._sockets.get(key) is sock:
-                self._drop(key)
+                self._close_socket(key)
 
 
 def link_for(address: str, listed: Sequence[Mapping[str, Any]], node_ips: Sequence[str]) -> Link | None:
-    """Return the Ethernet link on whose own network the address is, else the link that has the node's address of that
-    family.
+    """Return the Ethernet link whose subnet contains the address, or else the link with the node's address.
 
-    ``listed`` holds the links as ``ip -j addr show`` prints them.
+    ``listed`` is the output of ``ip -j addr show``.
     """
     target, fallback = ipaddress.ip_address(address), None
     for link in listed:
@@ -231,9 +226,9 @@ def link_for(address: str, listed: Sequence[Mapping[str, Any]], node_ips: Sequen
 def _log_change(address: str, before: VipAnnouncement | None, announcement: VipAnnouncement) -> None:
     if before is None or before.state is not announcement.state:
         messages = {
-            AnnouncementState.PROBING: "asking whether another node has an address",
+            AnnouncementState.PROBING: "probing whether another node has the address",
             AnnouncementState.ANNOUNCING: "announcing an address",
-            AnnouncementState.YIELDED: "another node announces an address: gave way",
+            AnnouncementState.YIELDED: "another node is announcing the address; yielding",
         }
         get_logger().info(messages[announcement.state], address=address)
 

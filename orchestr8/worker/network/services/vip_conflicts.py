@@ -1,10 +1,10 @@
-"""Decide whether this node answers for a virtual IP that the masters told it to announce. Pure.
+"""Decides whether this node should respond for a virtual IP that the masters assigned to it. Pure.
 
-While the node can reach the masters it answers, because they tell only one node. Without them it cannot know whether
-they have told another node since. It then goes on as long as it hears no other node announce the address, so that
-addresses stay reachable while all masters are down, and it yields to the first other node that it hears. Two nodes on
-one segment hear each other, and a node that hears nobody is heard by nobody. A node that starts without the masters
-first asks whether somebody has the address.
+While it can reach the masters, the node always responds, because they assign each address to only one node. Otherwise
+it cannot know whether the address was reassigned. It then continues until it sees another node announce the address, so
+addresses stay reachable while all masters are down. This is safe because nodes on one segment see each other's frames,
+and a node that receives none is cut off itself. A node that starts without the masters first probes whether the address
+is in use.
 
 Source: RFC 5227, "IPv4 Address Conflict Detection", sections 2.1 and 2.4.
 """
@@ -15,13 +15,13 @@ from enum import Enum
 
 import msgspec
 
-PROBE_SECONDS = 1.0  # how long to probe before taking an address without the masters
+PROBE_SECONDS = 1.0  # how long to probe before claiming an address without the masters
 _PROBE_EVERY_SECONDS = 0.3
 _CHECK_EVERY_SECONDS = 2.0  # while announcing without the masters
-_FIRST_TIMES = 5  # announcements of a new address that follow each other closely, as a frame may be lost
+_FIRST_TIMES = 5  # a new address is announced this many times in quick succession, in case frames are lost
 _FIRST_EVERY_SECONDS = 1.0
 _EVERY_SECONDS = 10.0
-_DEFEND_SECONDS = 1.0  # the shortest time between two answers to another node's announcement
+_DEFEND_SECONDS = 1.0  # minimum interval between defences against another node's announcement
 
 
 class AnnouncementState(Enum):
@@ -36,8 +36,7 @@ class FrameToSend(Enum):
 
 
 class VipAnnouncement(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the state of one address. ``since``, ``next_at`` and ``announced_at`` are monotonic seconds; ``times``
-    counts the announcements."""
+    """The state of one address. Times are monotonic seconds, and ``times`` counts the announcements sent."""
 
     state: AnnouncementState
     since: float
@@ -47,17 +46,17 @@ class VipAnnouncement(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def answers(self) -> bool:
-        """Tell whether this node answers for the address."""
+        """Return whether this node responds for the address."""
         return self.state is AnnouncementState.ANNOUNCING
 
 
 def advance(
     announcement: VipAnnouncement | None, *, masters_reachable: bool, announced_by_other: bool, now: float
 ) -> tuple[VipAnnouncement, FrameToSend | None]:
-    """Return the state of the address after this moment, and the frame to send, if any.
+    """Return the next state of the address, and the frame to send, if any.
 
-    ``announcement`` is None when the node was told to announce the address just now. ``announced_by_other`` tells
-    whether another node has announced it since the last call.
+    ``announcement`` is None for a newly assigned address. ``announced_by_other`` is whether another node has announced
+    it since the last call.
     """
     if announcement is None:
         announcement = VipAnnouncement(
@@ -69,22 +68,22 @@ def advance(
         if announcement.state is not AnnouncementState.ANNOUNCING:
             announcement = VipAnnouncement(state=AnnouncementState.ANNOUNCING, since=now, next_at=now)
         defend = announced_by_other and now >= announcement.announced_at + _DEFEND_SECONDS
-        return _announced(announcement, now) if defend or now >= announcement.next_at else (announcement, None)
+        return _announce(announcement, now) if defend or now >= announcement.next_at else (announcement, None)
     if announced_by_other:
         return VipAnnouncement(state=AnnouncementState.YIELDED, since=now, next_at=now), None
     if announcement.state is AnnouncementState.YIELDED:
         return announcement, None
     if announcement.state is AnnouncementState.PROBING and now >= announcement.since + PROBE_SECONDS:
-        return _announced(VipAnnouncement(state=AnnouncementState.ANNOUNCING, since=now, next_at=now), now)
+        return _announce(VipAnnouncement(state=AnnouncementState.ANNOUNCING, since=now, next_at=now), now)
     if now < announcement.next_at:
         return announcement, None
-    every = _PROBE_EVERY_SECONDS if announcement.state is AnnouncementState.PROBING else _CHECK_EVERY_SECONDS
-    return msgspec.structs.replace(announcement, next_at=now + every), FrameToSend.PROBE
+    interval = _PROBE_EVERY_SECONDS if announcement.state is AnnouncementState.PROBING else _CHECK_EVERY_SECONDS
+    return msgspec.structs.replace(announcement, next_at=now + interval), FrameToSend.PROBE
 
 
-def _announced(announcement: VipAnnouncement, now: float) -> tuple[VipAnnouncement, FrameToSend]:
+def _announce(announcement: VipAnnouncement, now: float) -> tuple[VipAnnouncement, FrameToSend]:
     times = announcement.times + 1
-    every = _FIRST_EVERY_SECONDS if times < _FIRST_TIMES else _EVERY_SECONDS
+    interval = _FIRST_EVERY_SECONDS if times < _FIRST_TIMES else _EVERY_SECONDS
     return msgspec.structs.replace(
-        announcement, announced_at=now, times=times, next_at=now + every
+        announcement, announced_at=now, times=times, next_at=now + interval
     ), FrameToSend.ANNOUNCEMENT

@@ -27,7 +27,7 @@ from orchestr8.api.pods.pod import (
 )
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, Unavailable
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
-from orchestr8.worker.agent.node.services import MEND_SECONDS
+from orchestr8.worker.agent.node.services import RESYNC_SECONDS
 from orchestr8.worker.network.base import ProxyPort
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, RuntimeEvent, RuntimeFailed, SandboxSpec
 from tests.unit.worker.agent.world import IMAGE, Master, container, pod, world
@@ -618,7 +618,7 @@ async def test_rules_that_somebody_flushed_are_asked_for_again(autojump_clock: M
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         before = len(times)
-        await trio.sleep(3 * MEND_SECONDS)
+        await trio.sleep(3 * RESYNC_SECONDS)
         assert len(times) >= before + 2
 
 

@@ -50,8 +50,8 @@ def test_a_container_gets_the_devices_of_the_requests_that_it_names(asking: Cont
     [
         (Assignments(), "is not allocated and reserved for the pod"),
         (allocated(pod("other")), "is not allocated and reserved for the pod"),
-        (allocated(driver="gpu.example.com"), "calls no driver's plugin"),
-        (allocated(pool="elsewhere"), "has only the devices of"),
+        (allocated(driver="gpu.example.com"), "does not call driver plugins"),
+        (allocated(pool="elsewhere"), "supports only the devices of"),
     ],
 )
 def test_no_container_starts_while_a_claim_of_its_pod_cannot_be_had(assignments: Assignments, why: str) -> None:
@@ -80,5 +80,5 @@ async def test_only_users_of_the_same_claim_share_a_device_also_after_a_restart(
 
 
 async def test_a_claimed_device_that_is_gone_is_named() -> None:
-    with pytest.raises(ConfigMissing, match="unplugged is not on this node any more"):
+    with pytest.raises(ConfigMissing, match="unplugged is no longer on this node"):
         (await devices()).take_claimed("p", "main", [ClaimedDevice("unplugged", "c")])

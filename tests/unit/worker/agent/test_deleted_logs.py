@@ -9,8 +9,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.clock import Clock
-from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog, last_lines, surplus
-from orchestr8.worker.agent.host.folder import DiskFolder
+from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog, excess_logs, last_lines
+from orchestr8.worker.agent.host.folder import DiskFileStore
 from orchestr8.worker.runtime.base import ContainerPhase, LogOptions, RuntimeContainer
 from orchestr8.worker.runtime.logs import read_log
 from tests.unit.worker.agent.world import pod
@@ -38,7 +38,7 @@ def kept(name, namespace, at, size_bytes=1):
 
 @contextlib.asynccontextmanager
 async def running(folder, at_seconds=0.0):
-    logs = DeletedLogs(DiskFolder(folder), FileRuntime(), Clock(at_seconds - trio.current_time()), lambda: False)
+    logs = DeletedLogs(DiskFileStore(folder), FileRuntime(), Clock(at_seconds - trio.current_time()), lambda: False)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(logs.run)
         yield logs
@@ -57,14 +57,14 @@ async def test_the_last_megabyte_is_kept_across_rotated_files_for_a_day(tmp_path
     for name, data in {"empty": b"", "cut": whole[:-1], "zeroed": bytes(100), "noise": b"\xff" * 100}.items():
         (folder / name).write_bytes(data)
     async with running(folder, limits.DELETED_LOG_SECONDS - 60) as logs:
-        (found,) = await logs.of_namespace("ns")
+        (found,) = await logs.in_namespace("ns")
         text = b"".join([piece async for piece in logs.read(found, found.logs[0])]).decode()
     numbers = [int(line.removeprefix(f"{STAMP} ")) for line in text.splitlines()]
     assert numbers == list(range(5_000 - len(numbers), 5_000))
     assert 0.95 * limits.DELETED_LOG_BYTES < len(text) <= limits.DELETED_LOG_BYTES
     assert ([file.name for file in folder.iterdir()], stat.S_IMODE(folder.stat().st_mode)) == (["uid-web"], 0o700)
     async with running(folder, limits.DELETED_LOG_SECONDS + 60) as logs:
-        assert await logs.of_namespace("ns") == []
+        assert await logs.in_namespace("ns") == []
         with trio.fail_after(30):
             while (folder / "uid-web").exists():  # noqa: ASYNC110
                 await trio.sleep(0.01)
@@ -87,6 +87,6 @@ def test_containers_share_the_bytes_and_lines_stay_whole():
 def test_the_namespace_that_takes_most_loses_its_oldest():
     quiet = kept("quiet", "a", 0, limits.MIB)
     large = [kept(f"large-{number}", "b", 1 + number, limits.MIB) for number in range(257)]
-    assert surplus([quiet, *large], 300) == large[:2]
+    assert excess_logs([quiet, *large], 300) == large[:2]
     many = [kept(f"many-{number}", "b", 1 + number) for number in range(limits.DELETED_LOGS_PODS)]
-    assert surplus([quiet, *many], 2_000) == many[:1]
+    assert excess_logs([quiet, *many], 2_000) == many[:1]

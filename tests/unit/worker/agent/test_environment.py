@@ -166,7 +166,7 @@ def test_resources_are_told_in_units_of_the_divisor_and_an_absent_limit_is_the_n
             "couldn't find key z in ConfigMap default/conf",
         ),
         ({"secret_key_ref": SecretKeySelector(name="none", key="a")}, 'secret "none" not found'),
-        ({"field_ref": ObjectFieldSelector(field_path="spec.tolerations")}, "not a field"),
+        ({"field_ref": ObjectFieldSelector(field_path="spec.tolerations")}, "not a supported field"),
     ],
 )
 def test_what_is_missing_is_named(source: dict[str, object], message: str) -> None:
@@ -212,7 +212,7 @@ def spec(
         environment={"A": "1"},
         mounts=(),
         image_user=image_user,
-        ground=NodeSecurity(
+        node_security=NodeSecurity(
             seccomp_dir="/profiles", defaults=container_defaults(SecuritySettings(), nodes or NodeSettings())
         ),
         node_memory_bytes=8 << 30,

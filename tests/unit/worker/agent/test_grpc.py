@@ -74,7 +74,7 @@ def test_the_message_of_the_answer_decides_however_it_is_cut(answer: bytes, prob
 
 @pytest.mark.parametrize("answer", [GOAWAY, b"HTTP/1.1 400 Bad Request\r\n", b""])
 def test_what_is_no_grpc_is_a_bad_answer(answer: bytes) -> None:
-    with pytest.raises(grpc_health.BadAnswer):
+    with pytest.raises(grpc_health.BadGrpcResponse):
         grpc_health.HealthResponse().feed(answer)
 
 
@@ -99,6 +99,6 @@ async def test_a_server_is_asked_and_its_settings_are_acknowledged(status: int, 
 def test_an_answer_without_end_is_not_kept() -> None:
     answer = grpc_health.HealthResponse()
     head, rest = b"\x00\xff\xff\xff\xff", bytes(16_000)
-    with pytest.raises(grpc_health.BadAnswer):
+    with pytest.raises(grpc_health.BadGrpcResponse):
         for body in (head, rest):
             answer.feed(struct.pack(">I", len(body))[1:] + b"\x00\x00\x00\x00\x00\x01" + body)

@@ -68,7 +68,7 @@ async def test_an_image_that_goes_while_it_is_looked_for_is_looked_for_again(aut
             await trio.testing.wait_all_tasks_blocked()
             images.forget(WEB)  # the runtime says so
         del store.here[WEB]
-        assert await images.look(WEB) is None
+        assert await images.find(WEB) is None
 
 
 async def test_an_image_that_is_here_is_not_pulled_unless_the_policy_is_always(autojump_clock: MockClock) -> None:

@@ -53,13 +53,13 @@ async def test_no_depth_of_folders_keeps_a_pod_on_the_disk(host: LinuxHost) -> N
 
 
 async def test_no_depth_of_folders_keeps_a_volume_on_the_disk(host: LinuxHost) -> None:
-    dig(await host.volumes.ensure_folder("data", make=True))
+    dig(await host.volumes.ensure_directory("data", make=True))
     with pytest.raises(VolumeFailed):
         await host.volumes.apply_fs_group(
-            "uid", "data", await host.volumes.ensure_folder("data", make=False), FsGroupOwnership(gid=1000)
+            "uid", "data", await host.volumes.ensure_directory("data", make=False), FsGroupOwnership(gid=1000)
         )
     await host.volumes.remove("data")
-    assert await host.volumes.folders() == frozenset()
+    assert await host.volumes.directories() == frozenset()
 
 
 @pytest.mark.parametrize(

@@ -100,7 +100,7 @@ async def test_an_image_without_a_manifest_is_told_as_failed(autojump_clock: Moc
         w.cluster.put(msgspec.structs.replace(image, spec=msgspec.structs.replace(image.spec, blobs=(blob,))))
         await w.start_agent()
         await w.cluster.until(lambda: any(on.state == "Failed" for on in nodes.told))
-        assert "no manifest" in nodes.told[-1].message
+        assert "not a manifest" in nodes.told[-1].message
 
 
 async def test_masters_that_show_an_older_status_are_told_the_same_bytes_again(autojump_clock: MockClock) -> None:

@@ -154,6 +154,6 @@ async def test_a_node_tells_whether_the_host_of_another_one_answers(autojump_clo
                 if name.startswith("n"):
                     received[name] = await stream.receive()
                     continue
-                with pytest.raises(NotFound, match="knows no address"):
+                with pytest.raises(NotFound, match="has no address for"):
                     await stream.receive()
         assert received == {"n10": {"answers": True}, "n11": {"answers": False}}

@@ -44,7 +44,7 @@ def test_a_node_in_the_clear_says_why() -> None:
     report = OverlayReport(mode="vxlan", problem="no module", unencrypted=("w2",))
     (_, (kind, value, reason, message)) = network_report(report, "", None, settings).conditions
     assert (kind, value, reason) == ("TrafficEncrypted", False, "OverlayChosen")
-    assert message == "packets to other nodes' pods are in the clear: spec.network.overlay is vxlan"
+    assert message == "traffic to pods on other nodes is not encrypted: spec.network.overlay is vxlan"
     changing = OverlayReport(mode="wireguard", unencrypted=("w2",))
     assert rows(changing)["TrafficEncrypted"].startswith("False ChangingOver in the clear until WireGuard answers (do")
 

@@ -77,9 +77,9 @@ async def test_conditions_turn_with_the_host_and_keep_their_time_otherwise() -> 
 
 
 async def test_a_silent_runtime_makes_the_node_not_ready() -> None:
-    status = status_of(await known(), problem=RuntimeProblem("podman does not answer", is_down=True))
+    status = status_of(await known(), problem=RuntimeProblem("podman is not responding", is_down=True))
     ready = next(condition for condition in status.conditions if condition.type == "Ready")
-    assert (ready.status, ready.message) == ("False", "podman does not answer")
+    assert (ready.status, ready.message) == ("False", "podman is not responding")
 
 
 async def test_a_host_that_shuts_down_makes_the_node_not_ready() -> None:

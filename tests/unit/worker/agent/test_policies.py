@@ -38,7 +38,7 @@ async def test_no_pod_gets_its_network_before_its_policy_is_in_force(autojump_cl
         w.cluster.put(labelled("free"))
         await w.cluster.until(lambda: w.cluster.ready("uid-free"))
         await w.cluster.until(lambda: "FailedCreatePodSandBox" in [reason for reason, _ in w.cluster.events])
-        assert "not in force" in dict(w.cluster.events)["FailedCreatePodSandBox"]
+        assert "not in effect" in dict(w.cluster.events)["FailedCreatePodSandBox"]
         assert "uid-web" not in w.network.addresses
         w.network.refuses_policies = False
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))

@@ -22,7 +22,7 @@ from orchestr8.api.pods.pod import (
     Volume,
 )
 from orchestr8.worker.agent.pods import allocation
-from orchestr8.worker.agent.pods.container_spec import limits_of, oom_score
+from orchestr8.worker.agent.pods.container_spec import container_limits, oom_score
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from tests.unit.worker.agent.world import World, container, pod, world
@@ -80,8 +80,8 @@ def test_a_pods_own_resources_bound_its_containers_and_are_shared_by_those_that_
     whole = ResourceRequirements(requests={"cpu": "2", "memory": "4Gi"}, limits={"cpu": "3", "memory": "4Gi"})
     asks = container("a", resources=ResourceRequirements(requests={"cpu": "1", "memory": "1Gi"}))
     wanted = pod(containers=(asks, container("b"), container("c")), resources=whole)
-    assert limits_of(wanted, asks) == ResourceLimits(cpu_shares=1024, cpu_millis=3000, memory_bytes=4 * GIB)
-    assert limits_of(wanted, wanted.spec.containers[1]).cpu_shares == 512
+    assert container_limits(wanted, asks) == ResourceLimits(cpu_shares=1024, cpu_millis=3000, memory_bytes=4 * GIB)
+    assert container_limits(wanted, wanted.spec.containers[1]).cpu_shares == 512
     assert oom_score(wanted, asks, 8 * GIB) == 875 and oom_score(wanted, wanted.spec.containers[1], 8 * GIB) == 813
 
 
@@ -291,7 +291,7 @@ async def test_a_restarted_agent_finds_the_limits_and_changes_nothing(autojump_c
 
 def test_no_container_gets_more_than_its_pod() -> None:
     wanted = pod(containers=(container(resources=size("2", "1Gi")),), resources=size("1", "2Gi"))
-    limits = limits_of(wanted, wanted.spec.containers[0])
+    limits = container_limits(wanted, wanted.spec.containers[0])
     assert (limits.cpu_millis, limits.memory_bytes) == (1000, GIB)
 
 

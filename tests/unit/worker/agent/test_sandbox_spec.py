@@ -78,7 +78,7 @@ def test_a_host_name_may_be_replaced_and_is_the_nodes_on_its_network() -> None:
 
 
 @pytest.mark.parametrize(
-    ("policy", "on_host", "asks_cluster"),
+    ("policy", "on_host", "uses_cluster_dns"),
     [
         ("ClusterFirst", False, True),
         ("ClusterFirst", True, False),
@@ -87,10 +87,10 @@ def test_a_host_name_may_be_replaced_and_is_the_nodes_on_its_network() -> None:
         (None, False, True),
     ],
 )
-def test_the_dns_policy_decides_whom_a_pod_asks(policy: str | None, on_host: bool, asks_cluster: bool) -> None:
+def test_the_dns_policy_decides_whom_a_pod_asks(policy: str | None, on_host: bool, uses_cluster_dns: bool) -> None:
     text = resolv_conf(pod(dns_policy=policy, host_network=on_host), NODE, CLUSTER).decode()
     ours = "nameserver 10.96.0.10\nsearch default.svc.cluster.local svc.cluster.local cluster.local lan\n"
-    assert text == (f"{ours}options ndots:5\n" if asks_cluster else NODE)
+    assert text == (f"{ours}options ndots:5\n" if uses_cluster_dns else NODE)
 
 
 def test_policy_none_leaves_only_what_the_pod_says_and_dns_config_is_added() -> None:
@@ -121,9 +121,9 @@ def given(
     host_network: bool = False,
 ) -> ContainerSecurity:
     wanted = Container(name="main", image=image, security_context=security)
-    ground = security_context.NodeSecurity(seccomp_dir="/profiles", app_armor=True, defaults=defaults)
+    node_security = security_context.NodeSecurity(seccomp_dir="/profiles", app_armor=True, defaults=defaults)
     within = pod(containers=(wanted,), security_context=shared, host_network=host_network)
-    return security_context.rights(within, wanted, image_user=user, ground=ground)
+    return security_context.container_security(within, wanted, image_user=user, node_security=node_security)
 
 
 def test_what_is_not_said_is_as_in_kubernetes() -> None:

@@ -12,7 +12,7 @@ import trio
 
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.node import static_pods
-from orchestr8.worker.agent.node.static_pods import pods_of_files
+from orchestr8.worker.agent.node.static_pods import parse_static_pods
 from tests.unit.worker.agent import world
 
 
@@ -31,19 +31,19 @@ def test_a_pod_is_known_by_what_its_file_says_and_by_its_node() -> None:
     as_yaml = (
         b"# ours\nkind: Pod\napiVersion: v1\nspec: {containers: [{image: 'web:1', name: main}]}\nmetadata: {name: web}"
     )
-    ((uid, pod),) = pods_of_files({"a.json": manifest()}, "w1")[0].items()
+    ((uid, pod),) = parse_static_pods({"a.json": manifest()}, "w1")[0].items()
     assert (pod.metadata.namespace, pod.metadata.name, pod.spec.node_name) == ("default", "web-w1", "w1")
-    assert uid in pods_of_files({"b.yaml": as_yaml}, "w1")[0]
-    assert uid not in pods_of_files({"a.json": manifest()}, "w2")[0]
-    assert uid not in pods_of_files({"a.json": manifest(container={"image": "web:2"})}, "w1")[0]
+    assert uid in parse_static_pods({"b.yaml": as_yaml}, "w1")[0]
+    assert uid not in parse_static_pods({"a.json": manifest()}, "w2")[0]
+    assert uid not in parse_static_pods({"a.json": manifest(container={"image": "web:2"})}, "w1")[0]
 
 
 @pytest.mark.parametrize(
     ("data", "words"),
     [
         (b"", "one object"),
-        (b"\xff", "no YAML"),
-        (b"a: [", "no YAML"),
+        (b"\xff", "not valid YAML"),
+        (b"a: [", "not valid YAML"),
         (b"#" * 70_000, "more than"),
         (manifest("a") + b"\n---\n" + manifest("b"), "one object"),
         (manifest(""), "metadata.name"),
@@ -62,7 +62,7 @@ def test_a_pod_is_known_by_what_its_file_says_and_by_its_node() -> None:
     ids=lambda each: each if isinstance(each, str) else "",
 )
 def test_a_wrong_file_is_named_and_spoils_no_other(data: bytes, words: str) -> None:
-    pods, problems = pods_of_files({"a.yaml": manifest(), "b.yaml": data}, "w1")
+    pods, problems = parse_static_pods({"a.yaml": manifest(), "b.yaml": data}, "w1")
     assert [pod.metadata.name for pod in pods.values()] == ["web-w1"]
     assert problems.keys() == {"b.yaml"} and words in problems["b.yaml"]
 
@@ -71,9 +71,9 @@ async def test_a_static_pod_starts_and_ends_while_no_master_answers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(world, "AgentSettings", partial(AgentSettings, static_pod_dir=str(tmp_path)))
-    monkeypatch.setattr(static_pods, "_LOOK_SECONDS", 0.05)
+    monkeypatch.setattr(static_pods, "_POLL_SECONDS", 0.05)
     data = manifest(container={"image": world.IMAGE, "command": list(world.container().command)})
-    (uid,) = pods_of_files({"web.json": data}, "w1")[0]
+    (uid,) = parse_static_pods({"web.json": data}, "w1")[0]
 
     async def until_running(count: int) -> None:
         with trio.fail_after(30):

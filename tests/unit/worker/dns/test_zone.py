@@ -90,11 +90,11 @@ def test_srv_of_a_headless_service_names_each_ready_endpoint_and_its_own_port(zo
 
 
 def test_addresses_lead_back_to_services_and_endpoints(zone: Zone) -> None:
-    assert zone.names_of("10.96.0.5") == ("api.default.svc.cluster.local",)
-    assert zone.names_of("fd00::5") == ("api.default.svc.cluster.local",)
-    assert zone.names_of("10.70.1.5") == ("web-0.web.default.svc.cluster.local",)
-    assert zone.names_of("10.70.3.5") == ()
-    assert zone.names_of("10.70.9.9") == ()
+    assert zone.ptr_names("10.96.0.5") == ("api.default.svc.cluster.local",)
+    assert zone.ptr_names("fd00::5") == ("api.default.svc.cluster.local",)
+    assert zone.ptr_names("10.70.1.5") == ("web-0.web.default.svc.cluster.local",)
+    assert zone.ptr_names("10.70.3.5") == ()
+    assert zone.ptr_names("10.70.9.9") == ()
 
 
 def test_what_is_gone_or_has_changed_is_forgotten() -> None:
@@ -107,12 +107,12 @@ def test_what_is_gone_or_has_changed_is_forgotten() -> None:
     zone.update({**before, **known(slice_of("web", endpoint("10.70.1.6", "web-1")))})
     assert zone.generation == generation + 1
     assert zone.records("web-0.web.default.svc.cluster.local") is None
-    assert zone.names_of("10.70.1.5") == ()
-    assert zone.names_of("10.70.1.6") == ("web-1.web.default.svc.cluster.local",)
+    assert zone.ptr_names("10.70.1.5") == ()
+    assert zone.ptr_names("10.70.1.6") == ("web-1.web.default.svc.cluster.local",)
     zone.update({})
     assert zone.records("api.default.svc.cluster.local") is None
     assert zone.records("default.svc.cluster.local") is None
-    assert zone.names_of("10.96.0.5") == ()
+    assert zone.ptr_names("10.96.0.5") == ()
 
 
 def test_an_endpoint_that_leads_back_to_two_services_has_two_names() -> None:
@@ -120,7 +120,7 @@ def test_an_endpoint_that_leads_back_to_two_services_has_two_names() -> None:
     zone.update(
         known(*(part for name in ("a", "b") for part in (service(name), slice_of(name, endpoint("10.70.1.5")))))
     )
-    assert set(zone.names_of("10.70.1.5")) == {
+    assert set(zone.ptr_names("10.70.1.5")) == {
         "10-70-1-5.a.default.svc.cluster.local",
         "10-70-1-5.b.default.svc.cluster.local",
     }

@@ -13,7 +13,7 @@ from orchestr8.worker.network.commands import CommandRunner
 
 
 async def test_a_command_that_the_system_does_not_start_is_a_failure_of_the_network() -> None:
-    with pytest.raises(NetworkFailed, match="cannot be started"):
+    with pytest.raises(NetworkFailed, match="cannot start"):
         await CommandRunner().run("ip", "x" * 10_000_000)
 
 

@@ -95,7 +95,7 @@ async def test_a_pull_that_fails_says_so_and_an_unreachable_registry_is_no_bug(
     reports: list[PullProgress] = []
     async with open_runtime() as runtime:
         with pytest.raises(ImagePullFailed, match="not-there"):
-            await runtime.images.pull("127.0.0.1:1/not-there:1", tell=reports.append)
+            await runtime.images.pull("127.0.0.1:1/not-there:1", on_progress=reports.append)
 
 
 async def test_the_disk_is_known_and_trust_can_be_set_and_taken_back(

@@ -6,10 +6,10 @@ import datetime as dt
 from pathlib import Path
 
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
-from orchestr8.worker.runtime.log_folders import LogFolders
+from orchestr8.worker.runtime.log_folders import LogDirectories
 
 
-def written(logs: LogFolders, name: str, uid: str, container_id: str, attempt: int = 0) -> Path:
+def written(logs: LogDirectories, name: str, uid: str, container_id: str, attempt: int = 0) -> Path:
     labels = {LABEL_POD_NAMESPACE: "shop", LABEL_POD_NAME: name}
     sandbox = Sandbox(id="s", pod_uid=uid, labels=labels, network_pid=1, created_at=dt.datetime.now(dt.UTC))
     log = logs.prepare(sandbox, ContainerSpec(name="main", attempt=attempt, image="i"))
@@ -23,7 +23,7 @@ def files(root: Path) -> list[str]:
 
 
 def test_a_removed_container_takes_its_files_and_no_others(tmp_path: Path) -> None:
-    logs = LogFolders(tmp_path)
+    logs = LogDirectories(tmp_path)
     written(logs, "web", "u1", "aa", attempt=1).with_name("1.log.1").touch()
     written(logs, "web", "u1", "bb", attempt=10)
     logs.remove_container("aa")
@@ -31,7 +31,7 @@ def test_a_removed_container_takes_its_files_and_no_others(tmp_path: Path) -> No
 
 
 def test_a_removed_pod_takes_its_folder_and_links_and_those_of_a_kubelet_stay(tmp_path: Path) -> None:
-    logs = LogFolders(tmp_path)
+    logs = LogDirectories(tmp_path)
     written(logs, "web", "u1", "aa")
     written(logs, "db", "u2", "bb")
     (tmp_path / "pods/other_pod_u3").mkdir()
@@ -42,7 +42,7 @@ def test_a_removed_pod_takes_its_folder_and_links_and_those_of_a_kubelet_stay(tm
 
 
 def test_the_longest_name_of_a_pod_is_cut_to_fit(tmp_path: Path) -> None:
-    logs = LogFolders(tmp_path)
+    logs = LogDirectories(tmp_path)
     written(logs, "n" * 253, "u1", "a" * 64)
     assert logs.pod_uids() == {"u1"}
     logs.remove_container("a" * 64)

@@ -34,7 +34,7 @@ async def test_a_foreign_socket_that_does_not_answer_is_left_where_it_is_and_hol
 ) -> None:
     socket_path = tmp_path / "podman.sock"
     socket_path.touch()
-    async with open_service(str(socket_path), foreign=True, patience_seconds=2.0) as answering:
+    async with open_service(str(socket_path), foreign=True, wait_seconds=2.0) as answering:
         assert not answering and trio.current_time() == 2.0
     assert socket_path.exists()
 
@@ -44,7 +44,7 @@ async def test_a_podman_that_cannot_run_leaves_a_runtime_whose_calls_fail(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str
 ) -> None:
     monkeypatch.setattr(podman_service, "service_command", lambda _path, *, systemd: [program])
-    async with open_podman(str(tmp_path / "podman.sock"), patience_seconds=0.1) as runtime:
+    async with open_podman(str(tmp_path / "podman.sock"), wait_seconds=0.1) as runtime:
         with pytest.raises(RuntimeUnavailable):
             await runtime.ping()
 

@@ -31,7 +31,7 @@ async def test_an_end_is_told_once(process: subprocess.Popen[bytes]) -> None:
         assert watched.add("c", process.pid, 0) and watched.process_alive("c")
         process.kill()
         with trio.fail_after(20):
-            await watched.wait_ended("c")
+            await watched.wait_for_exit("c")
     assert ends == [("c", "exited")] and not watched.process_alive("c")
 
 

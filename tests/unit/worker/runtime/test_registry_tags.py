@@ -80,8 +80,8 @@ def test_a_login_is_changed_for_a_token(registry, login):
     [
         ({"login": None}, "answers 401"),
         ({"tag": "2"}, "answers 404"),
-        ({"tag": "odd"}, "names no digest"),
-        ({"insecure": False}, "cannot be asked"),
+        ({"tag": "odd"}, "has no digest"),
+        ({"insecure": False}, "cannot query"),
     ],
 )
 def test_what_goes_wrong_is_named(registry, how, words):

@@ -1,1 +1,1 @@
-"""Make, mount and remove the volumes of pods on the host."""
+"""Creating, mounting and removing pod volumes on the host."""

@@ -1,9 +1,12 @@
-"""Turns a volume's files into a stream of bytes, and back, for backups and moves.
+"""Streams a volume's files to and from an archive, for backups and moves.
 
-    tar | end       tar: as GNU tar writes it (owners by number, extended attributes, ACLs, holes, hard links)
-                    end: 512 bytes of text, the SHA-256 and the length of the tar
+    tar | trailer
 
-Any tar reads the file, since what follows the end of an archive is ignored. We accept one only whole and unchanged.
+The tar is written by GNU tar, with numeric owners, extended attributes, ACLs, sparse files and hard links. The trailer
+is 512 bytes of text with the SHA-256 and length of the tar.
+
+Any tar program can read the file, because data after the end of an archive is ignored. orchestr8 accepts an archive
+only if it is complete and unmodified.
 """
 
 from __future__ import annotations
@@ -17,58 +20,58 @@ from pathlib import Path
 import trio
 
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.folders import VolumeFolders
+from orchestr8.worker.agent.host.volumes.folders import VolumeDirectories
 
 END_BYTES = 512
 _MARK = b"orchestr8 volume 1\n"
-_PIECE_BYTES = 256 * 1024
+_CHUNK_BYTES = 256 * 1024
 _TAR = ["tar", "--numeric-owner", "--xattrs", "--xattrs-include=*", "--acls", "--sparse", "--format=posix"]
-_CHANGED_WHILE_READ = 1  # tar's exit code for files that changed, as those of a running pod may
+_CHANGED_WHILE_READ = 1  # tar's exit code when files change while being read, as a running pod's may
 
 
 def archive_end(sha256: str, length_bytes: int) -> bytes:
-    """Return the 512 bytes that end an archive."""
+    """Return the archive's 512-byte trailer."""
     text = _MARK + f"sha256 {sha256}\nbytes {length_bytes}\n".encode()
     return text.ljust(END_BYTES, b"\0")
 
 
 class ArchiveCheck:
-    """Checks an archive while its bytes pass; holds back the last 512, which may be its end."""
+    """Verifies an archive as it streams past, holding back the last 512 bytes as the potential trailer."""
 
     def __init__(self) -> None:
         self._held = b""
         self._digest = hashlib.sha256()
         self._length_bytes = 0
 
-    def feed(self, piece: bytes) -> bytes:
-        """Take a piece, and return what is known to be of the tar by now."""
-        whole = self._held + piece
-        data, self._held = whole[:-END_BYTES], whole[-END_BYTES:]
+    def feed(self, chunk: bytes) -> bytes:
+        """Consume a chunk and return the bytes that are now known to belong to the tar."""
+        buffered = self._held + chunk
+        data, self._held = buffered[:-END_BYTES], buffered[-END_BYTES:]
         self._digest.update(data)
         self._length_bytes += len(data)
         return data
 
     def problem(self) -> str:
-        """Return what is wrong with the archive, now that all has come; empty: nothing."""
+        """Return why the fully received archive is invalid, or "" if it is valid."""
         if not self._held.startswith(_MARK):
-            return "it is not a whole backup of a volume: its end is missing"
+            return "it is not a complete volume backup: the trailer is missing"
         if self._held != archive_end(self._digest.hexdigest(), self._length_bytes):
-            return "it was changed on its way: the checksum does not match"
+            return "it is corrupt: the checksum does not match"
         return ""
 
 
 @asynccontextmanager
-async def read(folder: str) -> AsyncIterator[AsyncIterator[bytes]]:
-    """Read the archive of all below ``folder``. Raises VolumeFailed, at the end also for what tar could not read."""
-    command = [*_TAR, "--create", "--file=-", f"--directory={folder}", "."]
+async def read(directory: str) -> AsyncIterator[AsyncIterator[bytes]]:
+    """Stream an archive of a directory. Raises VolumeFailed, at the end of the stream if tar could not read a file."""
+    command = [*_TAR, "--create", "--file=-", f"--directory={directory}", "."]
     process = await trio.lowlevel.open_process(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    async with _ending(process):
-        yield _pieces(process)
+    async with _kill_on_exit(process):
+        yield _read_chunks(process)
 
 
 @asynccontextmanager
-async def _ending(process: trio.Process) -> AsyncIterator[None]:
-    """End the process when the block ends, however that happens."""
+async def _kill_on_exit(process: trio.Process) -> AsyncIterator[None]:
+    """Kill the process when the block exits for any reason."""
     try:
         yield
     finally:
@@ -81,75 +84,75 @@ async def _ending(process: trio.Process) -> AsyncIterator[None]:
                     await pipe.aclose()
 
 
-async def _pieces(process: trio.Process) -> AsyncIterator[bytes]:
+async def _read_chunks(process: trio.Process) -> AsyncIterator[bytes]:
     assert process.stdout is not None and process.stderr is not None
     digest, length_bytes = hashlib.sha256(), 0
-    while piece := bytes(await process.stdout.receive_some(_PIECE_BYTES)):
-        digest.update(piece)
-        length_bytes += len(piece)
-        yield piece
-    complaints = bytes(await process.stderr.receive_some(_PIECE_BYTES))
+    while chunk := bytes(await process.stdout.receive_some(_CHUNK_BYTES)):
+        digest.update(chunk)
+        length_bytes += len(chunk)
+        yield chunk
+    stderr = bytes(await process.stderr.receive_some(_CHUNK_BYTES))
     code = await process.wait()
     if code not in (0, _CHANGED_WHILE_READ):
-        raise VolumeFailed(f"tar failed with {code}: {complaints.decode(errors='replace').strip()[:500]}")
+        raise VolumeFailed(f"tar failed with exit code {code}: {stderr.decode(errors='replace').strip()[:500]}")
     yield archive_end(digest.hexdigest(), length_bytes)
 
 
 class ArchiveWriter:
-    """Fills a volume; an ``ArchiveReceiver`` of base.py."""
+    """Extracts an archive into a volume. Implements ``ArchiveReceiver``."""
 
-    def __init__(self, folders: VolumeFolders, name: str, fresh: Path, process: trio.Process) -> None:
+    def __init__(self, directories: VolumeDirectories, name: str, staging: Path, process: trio.Process) -> None:
         self.finished = False
-        self._folders = folders
+        self._directories = directories
         self._name = name
-        self._fresh = fresh
+        self._staging = staging
         self._process = process
         self._check = ArchiveCheck()
         self._bytes = 0
 
-    async def send(self, piece: bytes) -> None:
-        data = self._check.feed(piece)
+    async def send(self, chunk: bytes) -> None:
+        data = self._check.feed(chunk)
         self._bytes += len(data)
         if data:
-            await self._put(data)
+            await self._write_to_tar(data)
 
     async def finish(self) -> int:
         if problem := self._check.problem():
-            raise VolumeFailed(f"the data cannot be taken: {problem}")
+            raise VolumeFailed(f"cannot restore the archive: {problem}")
         assert self._process.stdin is not None
         await self._process.stdin.aclose()
-        await self._ended()
-        with trio.CancelScope(shield=True):  # from here on the new files are the volume
-            await trio.to_thread.run_sync(self._folders.publish, self._name, self._fresh)
+        await self._wait_for_tar()
+        with trio.CancelScope(shield=True):  # commit point: the new files become the volume
+            await trio.to_thread.run_sync(self._directories.publish, self._name, self._staging)
             self.finished = True
         return self._bytes
 
-    async def _put(self, piece: bytes) -> None:
+    async def _write_to_tar(self, chunk: bytes) -> None:
         assert self._process.stdin is not None
         try:
-            await self._process.stdin.send_all(piece)
+            await self._process.stdin.send_all(chunk)
         except trio.BrokenResourceError:
-            await self._ended()
-            raise VolumeFailed("tar took no more of the data") from None
+            await self._wait_for_tar()
+            raise VolumeFailed("tar stopped reading the archive") from None
 
-    async def _ended(self) -> None:
+    async def _wait_for_tar(self) -> None:
         assert self._process.stderr is not None
-        complaints = bytes(await self._process.stderr.receive_some(_PIECE_BYTES))
+        stderr = bytes(await self._process.stderr.receive_some(_CHUNK_BYTES))
         if code := await self._process.wait():
-            raise VolumeFailed(f"tar failed with {code}: {complaints.decode(errors='replace').strip()[:500]}")
+            raise VolumeFailed(f"tar failed with exit code {code}: {stderr.decode(errors='replace').strip()[:500]}")
 
 
 @asynccontextmanager
-async def write(folders: VolumeFolders, name: str) -> AsyncIterator[ArchiveWriter]:
-    """Fill new files for the volume ``name``; they replace the present ones in ``finish``. Raises VolumeFailed."""
-    fresh = await trio.to_thread.run_sync(folders.new_files, name)
-    command = [*_TAR, "--extract", "--file=-", "--preserve-permissions", "--same-owner", f"--directory={fresh}"]
+async def write(directories: VolumeDirectories, name: str) -> AsyncIterator[ArchiveWriter]:
+    """Extract into a staging directory that replaces the volume's files on ``finish``. Raises VolumeFailed."""
+    staging = await trio.to_thread.run_sync(directories.new_files, name)
+    command = [*_TAR, "--extract", "--file=-", "--preserve-permissions", "--same-owner", f"--directory={staging}"]
     process = await trio.lowlevel.open_process(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE)
-    writing = ArchiveWriter(folders, name, fresh, process)
+    writer = ArchiveWriter(directories, name, staging, process)
     try:
-        async with _ending(process):
-            yield writing
+        async with _kill_on_exit(process):
+            yield writer
     finally:
-        if not writing.finished:
+        if not writer.finished:
             with trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(folders.discard, fresh)
+                await trio.to_thread.run_sync(directories.discard, staging)

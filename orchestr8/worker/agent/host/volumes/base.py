@@ -1,7 +1,8 @@
-"""Defines what the agent asks of the host for volumes that are more than files of one pod.
+"""The agent's interface to the host for persistent volumes and mounts.
 
-``linux.py`` serves the real host; tests and the simulation have one in memory. A folder is known by the name of its
-PersistentVolume. Bytes of a backup or a move are a tar of the folder with a checked end (archive.py).
+``linux.py`` implements it for the real host; tests and the simulation use an in-memory one. A volume's directory is
+named after its PersistentVolume. Backups and moves transfer a tar of the directory with a checksum trailer
+(archive.py).
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from orchestr8.errors import Orchestr8Error
 
 
 class VolumeFailed(Orchestr8Error):
-    """Raised when a volume cannot be made ready; ``message`` is fit for an event."""
+    """Raised when a volume cannot be set up. ``message`` is suitable for an event."""
 
     code = "VolumeFailed"
 
 
 @contextlib.contextmanager
 def volume_failures() -> Iterator[None]:
-    """Raise VolumeFailed for what the system refuses, and for names, numbers and depths that Python itself does."""
+    """Convert OS errors, and Python's own errors for invalid names, numbers and nesting depth, to VolumeFailed."""
     try:
         yield
     except OSError as error:
@@ -34,8 +35,7 @@ def volume_failures() -> Iterator[None]:
 
 
 class FsGroupOwnership(msgspec.Struct, frozen=True, kw_only=True):
-    """Names the group that gets a volume's files (fsGroup). With ``on_root_mismatch`` they are left alone if the root
-    folder is right already."""
+    """The fsGroup of a volume. With ``on_root_mismatch``, nothing changes if the root directory already matches."""
 
     gid: int
     read_only: bool = False
@@ -43,7 +43,7 @@ class FsGroupOwnership(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NfsShare(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes an NFS export as mount(8) takes it."""
+    """An NFS export in the form that mount(8) expects."""
 
     server: str
     path: str
@@ -52,91 +52,90 @@ class NfsShare(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ArchiveReceiver(Protocol):
-    """Takes an archive. What is written replaces the folder only in ``finish``; leaving the block before that changes
-    nothing."""
+    """Receives an archive. The volume is replaced only by ``finish``; leaving the block earlier changes nothing."""
 
-    async def send(self, piece: bytes) -> None: ...
+    async def send(self, chunk: bytes) -> None: ...
 
     async def finish(self) -> int:
-        """Return the bytes of the files. Raises VolumeFailed when what came is not whole, or not what was sent."""
+        """Commit the files and return their size. Raises VolumeFailed if the archive is incomplete or corrupt."""
         ...
 
 
 class VolumeHost(Protocol):
-    """Gives the agent access to the volumes of the host."""
+    """The agent's access to the host's volumes."""
 
     @property
     def root(self) -> str:
-        """Return the folder that the volumes' folders are in; the masters learn it."""
+        """Return the parent directory of all volume directories, which is reported to the masters."""
         ...
 
-    async def folders(self) -> frozenset[str]:
-        """Return the names of the folders that are there."""
+    async def directories(self) -> frozenset[str]:
+        """Return the names of the existing volume directories."""
         ...
 
-    async def ensure_folder(self, name: str, *, make: bool) -> str:
-        """Return the real path of a folder's files; they are made when ``make`` and they are not there. Raises
-        VolumeFailed."""
+    async def ensure_directory(self, name: str, *, make: bool) -> str:
+        """Return the real path of a volume's files, creating the directory if ``make`` is set. Raises VolumeFailed."""
         ...
 
     async def remove(self, name: str) -> None:
-        """Remove a folder; not there: success. Raises VolumeFailed."""
+        """Remove a volume directory if it exists. Raises VolumeFailed."""
         ...
 
-    async def folder_bytes(self, name: str) -> int:
-        """Return what a folder's files take on the disk; 0 when it is not there. It walks all files."""
+    async def directory_bytes(self, name: str) -> int:
+        """Return a volume's disk usage, or 0 if it does not exist. This walks every file."""
         ...
 
     async def check_local(self, path: str) -> None:
-        """Raise VolumeFailed unless the folder of a ``local`` volume is there."""
+        """Raise VolumeFailed unless the directory of a ``local`` volume exists."""
         ...
 
     async def mount(self, pod_uid: str, volume: str, share: NfsShare) -> str:
-        """Return the path where the pod's share is mounted; mounted already: success. Raises VolumeFailed."""
+        """Mount an NFS share for the pod and return the mount point. Idempotent. Raises VolumeFailed."""
         ...
 
     async def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:
-        """Return a mount of what a hostPath volume of Kubernetes' type ``kind`` asks for. No symlink leads out of the
-        folder ``prefix``, whoever makes it and when. Raises VolumeFailed."""
+        """Bind-mount a hostPath volume of type ``kind`` and return the mount point. Raises VolumeFailed.
+
+        No symlink can escape the directory ``prefix``, even one that is created concurrently.
+        """
         ...
 
     async def apply_fs_group(self, pod_uid: str, volume: str, path: str, ownership: FsGroupOwnership) -> None:
-        """Give the volume's files to the group, once for each pod. Raises VolumeFailed."""
+        """Apply fsGroup ownership to the volume's files, once per pod. Raises VolumeFailed."""
         ...
 
     async def may_fill(self, path: str) -> bool:
-        """Return whether a volume is an empty folder that this node made itself. Raises VolumeFailed."""
+        """Return whether a volume is an empty directory that this node created. Raises VolumeFailed."""
         ...
 
     async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
-        """Copy a folder of an image into a volume that ``may_fill``, unless it is no longer empty. Raises
-        VolumeFailed."""
+        """Copy an image directory into a volume that passed ``may_fill``, if it is still empty. Raises VolumeFailed."""
         ...
 
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:
-        """Return a mount of ``path`` inside the volume at ``root``. If it is not there, ``make`` makes it as a folder.
+        """Bind-mount ``path`` within the volume at ``root`` and return the mount point. Raises VolumeFailed.
 
-        ``place`` names the mount. No symlink leads out of the volume, whoever makes it and when. Raises VolumeFailed.
+        With ``make``, a missing path is created as a directory. ``place`` names the mount. No symlink can escape the
+        volume, even one that is created concurrently.
         """
         ...
 
     async def mount_read_only_copy(self, pod_uid: str, place: str, source: str) -> str:
-        """Return a mount of ``source`` that is read-only with everything that is mounted below it. Raises
-        VolumeFailed."""
+        """Bind-mount ``source`` recursively read-only and return the mount point. Raises VolumeFailed."""
         ...
 
     async def pods_with_mounts(self) -> frozenset[str]:
-        """Return the uids of the pods that something is mounted for."""
+        """Return the uids of the pods that have mounts."""
         ...
 
     async def unmount(self, pod_uid: str) -> None:
-        """Unmount everything that was mounted for the pod; nothing: success. Raises VolumeFailed."""
+        """Unmount everything that was mounted for the pod. Idempotent. Raises VolumeFailed."""
         ...
 
     def read(self, name: str) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
-        """Read the folder's files as an archive. Raises VolumeFailed, also while it is read."""
+        """Stream the volume's files as an archive. Raises VolumeFailed, possibly during iteration."""
         ...
 
     def write(self, name: str) -> AbstractAsyncContextManager[ArchiveReceiver]:
-        """Take an archive in the place of the folder. Raises VolumeFailed."""
+        """Receive an archive that replaces the volume's files. Raises VolumeFailed."""
         ...

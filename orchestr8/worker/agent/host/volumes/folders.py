@@ -1,10 +1,10 @@
-"""Keeps the folders of PersistentVolumes on this node's disk. Blocking.
+"""Manages the directories of PersistentVolumes on this node's disk. Blocking.
 
-    VOLUMES/NAME/data         -> the newest of:
-    VOLUMES/NAME/files-N      the files
-    VOLUMES/NAME/incoming-N   what a restore or a move fills; it becomes files-N, and then the link is turned at once
+    VOLUMES/NAME/data         symlink to the newest files-N
+    VOLUMES/NAME/files-N      the volume's files
+    VOLUMES/NAME/incoming-N   staging for a restore or move; renamed to files-N, then the symlink is switched
 
-A name is checked before it becomes a path. What was not filled to its end is removed at the start.
+Names are validated before they are used in paths. Incomplete staging directories are removed at startup.
 """
 
 from __future__ import annotations
@@ -23,97 +23,96 @@ _DATA = "data"
 _FILES, _INCOMING = "files-", "incoming-"
 
 
-class VolumeFolders:
+class VolumeDirectories:
     def __init__(self, root: Path) -> None:
         self.root = root
-        self._providing = threading.Lock()
+        self._creation_lock = threading.Lock()
 
     def prepare(self) -> None:
-        """Make the folder of all volumes, which nobody but root may look into: volumes are reached through mounts."""
+        """Create the parent directory of all volumes. Only root may enter it; pods reach volumes through mounts."""
         self.root.mkdir(parents=True, exist_ok=True, mode=0o700)
         self.root.chmod(0o700)
         for name in self.names():
-            self._tidy(self.root / name)
+            self._remove_stale(self.root / name)
 
     def names(self) -> frozenset[str]:
         return frozenset(entry.name for entry in self.root.iterdir() if not syntax.subdomain(entry.name))
 
     def ensure(self, name: str, make: bool) -> str:
-        folder = self._folder(name)
-        with self._providing:  # two pods may want a new volume at once, and it must be made only once
-            if not (folder / _DATA).is_symlink():
+        directory = self._directory(name)
+        with self._creation_lock:  # two pods may request a new volume concurrently, and it must be created only once
+            if not (directory / _DATA).is_symlink():
                 if not make:
                     raise VolumeFailed(
-                        f"the folder {folder} of persistentvolume {name!r} is gone from this node's disk;"
-                        " put the data back with `orchestr8 volume restore`"
+                        f"the directory {directory} of persistentvolume {name!r} is missing from this node's disk; "
+                        "restore the data with `orchestr8 volume restore`"
                     )
                 self.publish(name, self.new_files(name))
             return self.files(name)
 
     def files(self, name: str) -> str:
-        """Return where the volume's files really are. Raises VolumeFailed when there is no such folder."""
-        folder = self._folder(name)
+        """Return the real path of the volume's files. Raises VolumeFailed if the volume has no directory."""
+        directory = self._directory(name)
         try:
-            files = folder / (folder / _DATA).readlink()
+            files = directory / (directory / _DATA).readlink()
         except OSError as error:
-            raise VolumeFailed(f"persistentvolume {name!r} has no folder on this node") from error
-        if files.parent != folder or not files.name.startswith(_FILES) or not files.is_dir() or files.is_symlink():
-            raise VolumeFailed(f"{folder / _DATA} does not point at files of the volume")
+            raise VolumeFailed(f"persistentvolume {name!r} has no directory on this node") from error
+        if files.parent != directory or not files.name.startswith(_FILES) or not files.is_dir() or files.is_symlink():
+            raise VolumeFailed(f"{directory / _DATA} does not point to the volume's files")
         return str(files)
 
     def new_files(self, name: str) -> Path:
-        """Return a new, empty set of files beside the present one."""
-        folder = self._folder(name)
-        folder.mkdir(exist_ok=True, mode=0o700)
-        numbers = [_number(entry.name) for entry in folder.iterdir()]
-        fresh = folder / f"{_INCOMING}{max(numbers, default=0) + 1}"
-        fresh.mkdir()
-        fresh.chmod(0o777)
-        return fresh
+        """Create and return an empty staging directory next to the current files."""
+        directory = self._directory(name)
+        directory.mkdir(exist_ok=True, mode=0o700)
+        numbers = [_generation(entry.name) for entry in directory.iterdir()]
+        staging = directory / f"{_INCOMING}{max(numbers, default=0) + 1}"
+        staging.mkdir()
+        staging.chmod(0o777)
+        return staging
 
-    def publish(self, name: str, fresh: Path) -> None:
-        """Make ``fresh`` the volume's files. They are on the disk when this returns, and what was before is removed."""
-        folder = self._folder(name)
-        held = os.open(fresh, os.O_RDONLY | os.O_DIRECTORY)
+    def publish(self, name: str, staging: Path) -> None:
+        """Durably replace the volume's files with ``staging``, then remove the previous files."""
+        directory = self._directory(name)
+        descriptor = os.open(staging, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            kernel.sync(held)
+            kernel.sync(descriptor)
         finally:
-            os.close(held)
-        files = folder / f"{_FILES}{_number(fresh.name)}"
-        fresh.rename(files)
-        link = folder / f"{_DATA}.new"
+            os.close(descriptor)
+        files = directory / f"{_FILES}{_generation(staging.name)}"
+        staging.rename(files)
+        link = directory / f"{_DATA}.new"
         link.unlink(missing_ok=True)
         link.symlink_to(files.name)
-        link.replace(folder / _DATA)
-        _sync(folder)
+        link.replace(directory / _DATA)
+        _sync(directory)
         _sync(self.root)
-        self._tidy(folder)
+        self._remove_stale(directory)
 
-    def discard(self, fresh: Path) -> None:
+    def discard(self, staging: Path) -> None:
         with contextlib.suppress(OSError):
-            remove_tree(fresh)
-            fresh.parent.rmdir()  # only if the volume has nothing else
+            remove_tree(staging)
+            staging.parent.rmdir()  # succeeds only if the volume has nothing else
 
     def remove(self, name: str) -> None:
-        """Remove a volume, its link first: half a volume must never be taken for a whole one."""
-        folder = self._folder(name)
+        """Remove a volume, starting with its symlink so that a partly removed volume never looks intact."""
+        directory = self._directory(name)
         with contextlib.suppress(FileNotFoundError):
-            (folder / _DATA).unlink(missing_ok=True)
-            _sync(folder)
-            remove_tree(folder)
+            (directory / _DATA).unlink(missing_ok=True)
+            _sync(directory)
+            remove_tree(directory)
             _sync(self.root)
 
-    def _folder(self, name: str) -> Path:
+    def _directory(self, name: str) -> Path:
         if not name or syntax.subdomain(name):
-            raise VolumeFailed(f"{name!r} is no name of a volume")
+            raise VolumeFailed(f"{name!r} is not a valid volume name")
         return self.root / name
 
-    def _tidy(self, folder: Path) -> None:
-        """Remove files that were never finished, or that the link no longer points at. Without a link nothing is
-        known."""
-        link = folder / _DATA
+    def _remove_stale(self, directory: Path) -> None:
+        """Remove staging directories and superseded files. Without a symlink, no files count as superseded."""
+        link = directory / _DATA
         current = link.readlink().name if link.is_symlink() else ""
-        for entry in folder.iterdir():
+        for entry in directory.iterdir():
             if entry.name.startswith(_INCOMING) or (
                 current and entry.name.startswith(_FILES) and entry.name != current
             ):
@@ -121,17 +120,17 @@ class VolumeFolders:
                     remove_tree(entry)
         if not current:
             with contextlib.suppress(OSError):
-                folder.rmdir()
+                directory.rmdir()
 
 
-def _number(name: str) -> int:
+def _generation(name: str) -> int:
     digits = name.removeprefix(_FILES).removeprefix(_INCOMING)
     return int(digits) if digits.isdecimal() else 0
 
 
-def _sync(folder: Path) -> None:
-    held = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def _sync(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(held)
+        os.fsync(descriptor)
     finally:
-        os.close(held)
+        os.close(descriptor)

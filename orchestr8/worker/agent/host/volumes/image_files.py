@@ -1,7 +1,7 @@
-"""Fills an empty volume with what an image has at the place of its mount, as Docker does. Blocking.
+"""Populates an empty volume with the image's files at the mount path, as Docker does. Blocking.
 
-Another pod may be using the volume, and put symlinks into it at any time. So the files are copied beside it, where no
-container reaches, and only then renamed into it: a rename follows no symlink.
+Another pod may be using the volume and can add symlinks to it at any time. The files are therefore copied next to the
+volume, where no container can reach them, and then renamed into it, because a rename does not follow symlinks.
 """
 
 from __future__ import annotations
@@ -18,39 +18,40 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.disk import remove_tree
 
-_COPY = "incoming-image"  # folders.py removes what a crash left under such a name
+_COPY = "incoming-image"  # the "incoming-" prefix gets leftovers from a crash removed at startup
 _COPY_SECONDS = 600
-_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
-def is_empty(folder: str) -> bool:
-    with os.scandir(folder) as entries:
+def is_empty(directory: str) -> bool:
+    with os.scandir(directory) as entries:
         return next(entries, None) is None
 
 
 def fill(volume: str, image_root: str, path: str) -> None:
-    """Give an empty volume the files, owner and mode of the image's folder at ``path``, if it has one."""
+    """Copy the files, owner and mode of the image directory at ``path``, if it exists, into an empty volume."""
     with contextlib.ExitStack() as stack:
 
-        def held(descriptor: int) -> int:
+        def close_later(descriptor: int) -> int:
             stack.callback(os.close, descriptor)
             return descriptor
 
         try:
-            source = held(kernel.open_folder_in_root(held(os.open(image_root, _FOLDER)), path))
+            source = close_later(kernel.open_directory_in_root(close_later(os.open(image_root, _DIRECTORY)), path))
         except OSError as error:
             if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
                 return
             raise
         copy = Path(volume).with_name(_COPY)
-        fcntl.flock(held(os.open(copy.parent, _FOLDER)), fcntl.LOCK_EX)  # pods that share it may start at once
+        # pods that share it may start concurrently
+        fcntl.flock(close_later(os.open(copy.parent, _DIRECTORY)), fcntl.LOCK_EX)
         if not is_empty(volume):
             return
         _remove(copy)
         stack.callback(_remove, copy)
         _copy(source, copy)
-        target = held(os.open(volume, _FOLDER))
-        kernel.sync(target)  # a volume that is not empty is never filled again
+        target = close_later(os.open(volume, _DIRECTORY))
+        kernel.sync(target)  # sync first: a non-empty volume is never populated again
         if is_empty(volume):
             original = os.fstat(source)
             os.fchown(target, original.st_uid, original.st_gid)
@@ -64,12 +65,12 @@ def _copy(source: int, target: Path) -> None:
     try:
         done = subprocess.run(command, capture_output=True, check=False, timeout=_COPY_SECONDS, pass_fds=[source])
     except subprocess.TimeoutExpired as error:
-        raise VolumeFailed(f"the image's files were not copied into the volume within {_COPY_SECONDS} s") from error
+        raise VolumeFailed(f"timed out after {_COPY_SECONDS} s copying the image's files into the volume") from error
     if done.returncode:
         problem = done.stderr.decode(errors="replace").partition("\n")[0]
-        raise VolumeFailed(f"the image's files cannot be copied into the volume: {problem}")
+        raise VolumeFailed(f"cannot copy the image's files into the volume: {problem}")
 
 
-def _remove(folder: Path) -> None:
-    if folder.exists():
-        remove_tree(folder)
+def _remove(directory: Path) -> None:
+    if directory.exists():
+        remove_tree(directory)

@@ -1,10 +1,10 @@
-"""Makes the mounts of one pod: parts of volumes (subPath), read-only copies, network shares and paths of the host.
+"""Creates a pod's mounts: subPaths, read-only copies, NFS shares and host paths. Blocking.
 
-    MOUNTS/UID/PLACE      on a tmpfs: after a reboot nothing of it is left, and it is made again
+    MOUNTS/UID/PLACE      on a tmpfs, so it is re-created after a reboot
 
-A container may put symlinks into its volume, at any time. So a part is found by the kernel itself (kernel.py), held by
-its descriptor, and mounted from that; Podman gets the mount, never a path through the volume. Nothing here deletes a
-tree: what was not unmounted is refused, so that no volume is emptied by mistake. Blocking.
+A container can add symlinks to its volume at any time. A subPath is therefore resolved by the kernel (kernel.py) and
+mounted from its descriptor; Podman receives the mount, never a path through the volume. This module never deletes
+recursively. Cleanup fails if anything is still mounted, so that no volume is emptied by mistake.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from pathlib import Path
 from orchestr8.worker.agent.host.volumes import host_paths, kernel
 from orchestr8.worker.agent.host.volumes.base import NfsShare, VolumeFailed
 
-MOUNT_SECONDS = 30  # so that a server that does not answer holds no thread for ever
+MOUNT_SECONDS = 30  # keeps an unresponsive server from blocking a thread forever
 
 
 class PodMounts:
-    """Mounts parts of volumes, copies and shares below MOUNTS."""
+    """Manages the mounts of pods under MOUNTS."""
 
     def __init__(self, mounts: Path) -> None:
         self._mounts = mounts
@@ -31,77 +31,77 @@ class PodMounts:
         self._mounts.mkdir(parents=True, exist_ok=True, mode=0o700)
 
     def sub_path(self, pod_uid: str, place: str, root: str, path: str, make: bool = True) -> str:
-        folder = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        directory = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             if make:
-                descriptor = kernel.open_or_create(folder, path, stat.S_IMODE(os.fstat(folder).st_mode))
+                descriptor = kernel.open_or_create(directory, path, stat.S_IMODE(os.fstat(directory).st_mode))
             else:
-                descriptor = kernel.open_beneath(folder, path)
+                descriptor = kernel.open_beneath(directory, path)
             try:
-                target = self._fresh(pod_uid, place, _is_folder(descriptor))
+                target = self._reset_mount_point(pod_uid, place, _is_directory(descriptor))
                 kernel.bind(f"/proc/self/fd/{descriptor}", str(target))
             finally:
                 os.close(descriptor)
         except FileNotFoundError as error:
-            raise VolumeFailed(f"subPath {path!r} is not in its volume") from error
+            raise VolumeFailed(f"subPath {path!r} does not exist in its volume") from error
         except OSError as error:
             if kernel.leads_outside(error):
-                raise VolumeFailed(f"subPath {path!r} leads out of its volume") from error
+                raise VolumeFailed(f"subPath {path!r} resolves outside its volume") from error
             raise
         finally:
-            os.close(folder)
+            os.close(directory)
         return str(target)
 
     def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:
-        target = self._folder(pod_uid) / f"volume-{volume}"
-        if not kernel.mounted_below(target):  # containers may be starting from it
+        target = self._directory(pod_uid) / f"volume-{volume}"
+        if not kernel.mounted_below(target):  # keep an existing mount: containers may be starting from it
             descriptor = host_paths.open_inside(prefix, path, kind)
             try:
-                self._fresh(pod_uid, target.name, _is_folder(descriptor))
+                self._reset_mount_point(pod_uid, target.name, _is_directory(descriptor))
                 kernel.copy_tree(f"/proc/self/fd/{descriptor}", str(target))
             finally:
                 os.close(descriptor)
         return str(target)
 
     def read_only_copy(self, pod_uid: str, place: str, source: str) -> str:
-        target = self._fresh(pod_uid, place, Path(source).is_dir())
+        target = self._reset_mount_point(pod_uid, place, Path(source).is_dir())
         kernel.copy_tree(source, str(target), read_only=True)
         return str(target)
 
     def mount(self, pod_uid: str, volume: str, share: NfsShare) -> str:
-        target = self._folder(pod_uid) / f"volume-{volume}"
+        target = self._directory(pod_uid) / f"volume-{volume}"
         target.mkdir(exist_ok=True)
-        if not kernel.mounted_below(target):  # this reads the kernel's table, since a silent server would not answer
+        if not kernel.mounted_below(target):  # uses the mount table, because stat would hang on an unresponsive server
             _run(mount_command(share, str(target)))
         return str(target)
 
     def unmount(self, pod_uid: str) -> None:
-        folder = self._mounts / pod_uid
-        for mounted in reversed(kernel.mounted_below(folder)):
+        directory = self._mounts / pod_uid
+        for mounted in reversed(kernel.mounted_below(directory)):
             kernel.detach(mounted)
-        if left := kernel.mounted_below(folder):
+        if left := kernel.mounted_below(directory):
             raise VolumeFailed(f"still mounted: {left[0]}")
         with contextlib.suppress(FileNotFoundError):
-            for entry in folder.iterdir():
+            for entry in directory.iterdir():
                 _remove_empty(entry)
-            folder.rmdir()
+            directory.rmdir()
 
     def pods(self) -> frozenset[str]:
         return frozenset(entry.name for entry in self._mounts.iterdir())
 
-    def _folder(self, pod_uid: str) -> Path:
-        folder = self._mounts / pod_uid
-        folder.mkdir(exist_ok=True, mode=0o700)
-        return folder
+    def _directory(self, pod_uid: str) -> Path:
+        directory = self._mounts / pod_uid
+        directory.mkdir(exist_ok=True, mode=0o700)
+        return directory
 
-    def _fresh(self, pod_uid: str, place: str, is_folder: bool) -> Path:
-        """Return an empty place to mount at, after unmounting what an earlier attempt of the container had there."""
-        target = self._folder(pod_uid) / place
+    def _reset_mount_point(self, pod_uid: str, place: str, is_directory: bool) -> Path:
+        """Return an empty mount point, after unmounting whatever a previous container attempt left there."""
+        target = self._directory(pod_uid) / place
         for mounted in reversed(kernel.mounted_below(target)):
             kernel.detach(mounted)
         with contextlib.suppress(FileNotFoundError):
             _remove_empty(target)
-        if is_folder:
+        if is_directory:
             target.mkdir()
         else:
             target.touch()
@@ -109,7 +109,7 @@ class PodMounts:
 
 
 def mount_command(share: NfsShare, target: str) -> list[str]:
-    """Return the command that mounts NFS as Kubernetes does: mount(8) finds the version that both sides speak."""
+    """Return the NFS mount command. As in Kubernetes, mount(8) negotiates the protocol version."""
     options = [*share.options, *(["ro"] if share.read_only else [])]
     server = f"[{share.server}]" if ":" in share.server else share.server
     return [
@@ -123,24 +123,24 @@ def mount_command(share: NfsShare, target: str) -> list[str]:
     ]
 
 
-def _is_folder(descriptor: int) -> bool:
+def _is_directory(descriptor: int) -> bool:
     return stat.S_ISDIR(os.fstat(descriptor).st_mode)
 
 
 def _remove_empty(place: Path) -> None:
-    """Remove a place to mount at. It must be empty, so that no file of a volume is ever removed here."""
+    """Remove a mount point. It must be empty, so that volume data is never deleted here."""
     if place.is_dir() and not place.is_symlink():
         place.rmdir()
     elif place.lstat().st_size == 0:
         place.unlink()
     else:
-        raise VolumeFailed(f"{place} is no empty place of a mount")
+        raise VolumeFailed(f"{place} is not an empty mount point")
 
 
 def _run(command: list[str]) -> None:
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=MOUNT_SECONDS)
     except subprocess.TimeoutExpired as error:
-        raise VolumeFailed(f"`{' '.join(command)}` gave no answer within {MOUNT_SECONDS} s") from error
+        raise VolumeFailed(f"`{' '.join(command)}` timed out after {MOUNT_SECONDS} s") from error
     if done.returncode:
         raise VolumeFailed(f"`{' '.join(command)}` failed: {done.stderr.strip()}")

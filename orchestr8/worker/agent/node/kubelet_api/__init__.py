@@ -1,13 +1,13 @@
-"""Serve the kubelet's API, from which Prometheus, metrics-server and other agents read what a node and its pods use.
+"""The kubelet API, from which Prometheus, metrics-server and other agents read node and pod usage.
 
-| file | question |
+| file | contents |
 |---|---|
-| paths.py | what does each path answer: read this first |
-| server.py | how does a client reach it on the node's own port, and who may |
-| snapshot.py | what is measured for one answer |
-| series.py | which series do the three paths for Prometheus have |
-| summary.py | what does /stats/summary say |
+| paths.py | the handler for each path (start here) |
+| server.py | the HTTPS server on the node's port, and authorisation |
+| snapshot.py | the measurements for one response |
+| series.py | the series of the three Prometheus endpoints |
+| summary.py | /stats/summary |
 
-Everything is measured when somebody asks. Source: Kubernetes, "Node metrics data", "Kubernetes Metrics Reference" and
-"Kubelet authentication/authorization"; cAdvisor, "Monitoring cAdvisor with Prometheus".
+Everything is measured on request. Sources: Kubernetes, "Node metrics data", "Kubernetes Metrics Reference" and "Kubelet
+authentication/authorization"; cAdvisor, "Monitoring cAdvisor with Prometheus".
 """

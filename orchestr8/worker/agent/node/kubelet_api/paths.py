@@ -1,6 +1,6 @@
-"""Answers the paths of the kubelet's API, for the node's own port and for masters (``nodes/NAME/proxy``) alike.
+"""Request handlers of the kubelet API, for both the node's own port and the masters' ``nodes/NAME/proxy``.
 
-Whoever calls has checked the client's rights. Everything here only reads.
+The caller has already authorised the client. All handlers are read-only.
 """
 
 from __future__ import annotations
@@ -27,53 +27,53 @@ from orchestr8.worker.timings import Timings
 TEXT = "text/plain; charset=utf-8"
 _JSON = "application/json"
 _PROMETHEUS = "text/plain; version=0.0.4; charset=utf-8"
-_PIECE_BYTES = 64 * 1024
-_MEASURED_AT_ONCE = 2  # the agent's own work comes first
+_CHUNK_BYTES = 64 * 1024
+_MAX_CONCURRENT_MEASUREMENTS = 2  # limited so that the agent's own work has priority
 _MEASURE_SECONDS = 30.0
 
 
 class Reply(NamedTuple):
-    """Writes one response: ``begin`` takes its status and content type once, ``send`` the pieces of its body."""
+    """Writer for one response: call ``begin`` once with the status and content type, then ``send`` for each chunk."""
 
     begin: Callable[[int, str], Awaitable[None]]
     send: Callable[[bytes], Awaitable[None]]
 
-    async def whole(self, status: int, content_type: str, body: bytes) -> None:
+    async def respond(self, status: int, content_type: str, body: bytes) -> None:
         await self.begin(status, content_type)
-        for start in range(0, len(body), _PIECE_BYTES):
-            await self.send(body[start : start + _PIECE_BYTES])
+        for start in range(0, len(body), _CHUNK_BYTES):
+            await self.send(body[start : start + _CHUNK_BYTES])
 
 
 class KubeletParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``kubelet.get``: the decoded path, and the query as it was sent."""
+    """Parameters of ``kubelet.get``: the decoded path and the raw query string."""
 
     path: str
     query: str = ""
 
 
 class KubeletPaths:
-    """Answers requests. ``tasks`` are by the pod's uid; ``log_dir`` is the folder that /logs shows."""
+    """Handles requests. ``tasks`` is keyed by pod uid, and ``log_dir`` is the directory served at /logs."""
 
     def __init__(self, snapshots: SnapshotTaker, tasks: Mapping[str, PodTask], timings: Timings, log_dir: Path) -> None:
         self._snapshots = snapshots
         self._tasks = tasks
         self._timings = timings
         self._log_dir = log_dir
-        self._measuring = trio.CapacityLimiter(_MEASURED_AT_ONCE)
-        self.service = RpcService(streams={"kubelet.get": self._answer_master}, roles=(MASTERS,))
+        self._measuring = trio.CapacityLimiter(_MAX_CONCURRENT_MEASUREMENTS)
+        self.service = RpcService(streams={"kubelet.get": self._handle_proxied}, roles=(MASTERS,))
 
     async def answer(self, path: str, query: str, reply: Reply) -> None:
-        """Write the response to a GET. Raises what ``reply`` does, and OSError for a log that breaks off."""
+        """Write the response to a GET. Raises the errors of ``reply``, and OSError if reading a log fails midway."""
         if path == "/logs" or path.startswith("/logs/"):
-            await self._logs(path.removeprefix("/logs"), reply)
+            await self._serve_logs(path.removeprefix("/logs"), reply)
             return
         try:
             with trio.fail_after(_MEASURE_SECONDS):
                 found = await self._document(path.rstrip("/"), query)
         except (Orchestr8Error, OSError, trio.TooSlowError) as error:
-            await reply.whole(500, TEXT, f"the node cannot be measured: {str(error) or 'no answer in time'}\n".encode())
+            await reply.respond(500, TEXT, f"failed to measure the node: {str(error) or 'timed out'}\n".encode())
         else:
-            await (reply.whole(200, *found) if found else reply.whole(404, TEXT, b"404 page not found\n"))
+            await (reply.respond(200, *found) if found else reply.respond(404, TEXT, b"404 page not found\n"))
 
     async def _document(self, path: str, query: str) -> tuple[str, bytes] | None:
         if path in ("/healthz", "/healthz/ping"):
@@ -82,7 +82,7 @@ class KubeletPaths:
         async with self._measuring:
             match path:
                 case "/pods":
-                    return _JSON, self._pods()
+                    return _JSON, self._encode_pods()
                 case "/metrics":
                     measured = series.kubelet(await snapshots.node(), await snapshots.claims())
                     pods = [(task.pod, task.observed) for task in self._tasks.values() if task.holds_resources]
@@ -95,32 +95,32 @@ class KubeletPaths:
                     return _JSON, msgspec.json.encode(summary.cpu_and_memory(await snapshots.node()))
                 case "/stats/summary":
                     node = await snapshots.node()
-                    whole = summary.whole(node, await snapshots.storage(node), await snapshots.claims())
-                    return _JSON, msgspec.json.encode(whole)
+                    stats = summary.full_summary(node, await snapshots.storage(node), await snapshots.claims())
+                    return _JSON, msgspec.json.encode(stats)
         return None
 
-    def _pods(self) -> bytes:
+    def _encode_pods(self) -> bytes:
         pods = (msgspec.structs.replace(task.pod, status=task.status) for task in self._tasks.values())
         return b'{"kind":"PodList","apiVersion":"v1","metadata":{},"items":[%b]}' % b",".join(map(codec.encode, pods))
 
-    async def _logs(self, relative: str, reply: Reply) -> None:
+    async def _serve_logs(self, relative: str, reply: Reply) -> None:
         try:
             found = await trio.to_thread.run_sync(open_below, self._log_dir, relative)
         except NotFound as error:
-            await reply.whole(404, TEXT, f"{error.message}\n".encode())
+            await reply.respond(404, TEXT, f"{error.message}\n".encode())
             return
         if isinstance(found, list):
             links = "".join(f'<a href="{quote(os.fsencode(name))}">{html.escape(name)}</a>\n' for name in found)
-            await reply.whole(200, "text/html; charset=utf-8", f"<pre>\n{links}</pre>\n".encode(errors="replace"))
+            await reply.respond(200, "text/html; charset=utf-8", f"<pre>\n{links}</pre>\n".encode(errors="replace"))
             return
         with found:
-            left_bytes = os.fstat(found.fileno()).st_size  # a log that grows must not be read for ever
+            left_bytes = os.fstat(found.fileno()).st_size  # bound the read, since the log may keep growing
             await reply.begin(200, TEXT)
-            while data := await trio.to_thread.run_sync(found.read, min(left_bytes, _PIECE_BYTES)):
+            while data := await trio.to_thread.run_sync(found.read, min(left_bytes, _CHUNK_BYTES)):
                 left_bytes -= len(data)
                 await reply.send(data)
 
-    async def _answer_master(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def _handle_proxied(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, KubeletParams)
 
         async def begin(status: int, content_type: str) -> None:
@@ -129,4 +129,4 @@ class KubeletPaths:
         try:
             await self.answer(request.path, request.query, Reply(begin, stream.send))
         except OSError as error:
-            raise Orchestr8Error(f"{request.path} cannot be read: {error.strerror}") from error
+            raise Orchestr8Error(f"cannot read {request.path}: {error.strerror}") from error

@@ -1,7 +1,7 @@
-"""Writes the text for Prometheus of /metrics, /metrics/cadvisor and /metrics/resource. Pure.
+"""Renders /metrics, /metrics/cadvisor and /metrics/resource in the Prometheus text format. Pure.
 
-Names and labels are the kubelet's and cAdvisor's, because dashboards and alerts select by them. Series about the
-kubelet's own inner parts, such as PLEG or the Go runtime, have no counterpart here.
+Names and labels match those of the kubelet and cAdvisor, because dashboards and alerts select on them. Series about
+kubelet internals, such as PLEG or the Go runtime, have no counterpart here.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from orchestr8.worker.timings import Timings
 
 
 def activity(timings: Timings, pods: Sequence[tuple[Pod, ObservedPod]]) -> bytes:
-    """Return the second part of /metrics: what the worker has done since it started, and the volumes of ``pods``."""
+    """Return the second part of /metrics: the worker's operations since it started, and the volumes of ``pods``."""
     series = Exposition("the kubelet")
     series.add_histogram({}, "kubelet_pod_start_duration_seconds", timings.pod_starts)
     for operation, histogram in timings.operations.items():
@@ -32,15 +32,15 @@ def activity(timings: Timings, pods: Sequence[tuple[Pod, ObservedPod]]) -> bytes
         )
     for signal, count in timings.evictions.items():
         series.add_counter({"eviction_signal": signal}, "kubelet_evictions", count)
-    # The volume of an image is mounted by the runtime, as in Kubernetes.
-    ready = [each.name in seen.paths for pod, seen in pods for each in pod.spec.volumes if each.image is None]
+    # Image volumes are mounted by the runtime, as in Kubernetes.
+    ready = [each.name in observed.paths for pod, observed in pods for each in pod.spec.volumes if each.image is None]
     series.add({"state": "desired_state_of_world"}, volume_manager_total_volumes=len(ready))
     series.add({"state": "actual_state_of_world"}, volume_manager_total_volumes=sum(ready))
     return series.text()
 
 
 def kubelet(node: NodeSnapshot, claims: Mapping[str, Iterable[ClaimSnapshot]]) -> bytes:
-    """Return /metrics: the worker's own process, how much runs, and how full the volumes of claims are."""
+    """Return the first part of /metrics: the worker process, pod and container counts, and claim usage."""
     series = Exposition("the kubelet")
     series.add({"node": node.name}, kubelet_node_name=1)
     series.add(
@@ -96,13 +96,13 @@ def resource(node: NodeSnapshot) -> bytes:
 def cadvisor(node: NodeSnapshot) -> bytes:
     """Return /metrics/cadvisor: the machine, the whole node as ``id="/"``, each container, and each pod's network."""
     series, host = Exposition("cAdvisor", node.at), node.host
-    whole = {"container": "", "id": "/", "image": "", "name": "", "namespace": "", "pod": ""}
+    node_labels = {"container": "", "id": "/", "image": "", "name": "", "namespace": "", "pod": ""}
     series.add({}, machine_cpu_cores=node.cpu_count, machine_memory_bytes=host.memory_bytes, container_scrape_error=0)
-    series.add({**whole, "cpu": "total"}, container_cpu_usage_seconds_total=host.cpu_nanoseconds / 1e9)
-    series.add(whole, container_memory_working_set_bytes=host.memory_used_bytes)
+    series.add({**node_labels, "cpu": "total"}, container_cpu_usage_seconds_total=host.cpu_nanoseconds / 1e9)
+    series.add(node_labels, container_memory_working_set_bytes=host.memory_used_bytes)
     for pod in node.pods:
         labels = {"namespace": pod.pod.metadata.namespace, "pod": pod.pod.metadata.name}
-        # Dashboards find a pod's network at its pause container: one with an image but without a container's name.
+        # Dashboards look for a pod's network on its pause container, which has an image but no container name.
         sandbox = {**labels, "container": "", "id": f"/{pod.sandbox_id}", "image": "pause", "name": pod.sandbox_id}
         for interface in pod.interfaces:
             _add_interface(series, sandbox, interface)
@@ -129,7 +129,7 @@ def _add_container(series: Exposition, labels: Labels, container: ContainerSnaps
         container_oom_events_total=counts.oom_kills,
         container_threads=stats.processes,
     )
-    if counts.cpu_periods:  # only under a limit
+    if counts.cpu_periods:  # only with a CPU limit
         series.add(
             labels,
             container_cpu_cfs_periods_total=counts.cpu_periods,
@@ -147,11 +147,11 @@ def _add_container(series: Exposition, labels: Labels, container: ContainerSnaps
 
 
 def _add_interface(series: Exposition, labels: Labels, interface: Interface) -> None:
-    for way, counts in (("receive", interface.received), ("transmit", interface.transmitted)):
+    for direction, counts in (("receive", interface.received), ("transmit", interface.transmitted)):
         values = {
-            f"container_network_{way}_bytes_total": counts.bytes,
-            f"container_network_{way}_packets_total": counts.packets,
-            f"container_network_{way}_errors_total": counts.errors,
-            f"container_network_{way}_packets_dropped_total": counts.dropped,
+            f"container_network_{direction}_bytes_total": counts.bytes,
+            f"container_network_{direction}_packets_total": counts.packets,
+            f"container_network_{direction}_errors_total": counts.errors,
+            f"container_network_{direction}_packets_dropped_total": counts.dropped,
         }
         series.add({**labels, "interface": interface.name}, **values)

@@ -1,8 +1,8 @@
-"""Serves the kubelet's API over HTTPS on the node's own port, to the users of the cluster's API who have the right.
+"""Serves the kubelet API over HTTPS on the node's own port to authorised cluster users.
 
-A master signs the server's certificate, whose key is only in memory, and says who a client is and whether it may ask.
-So the port opens when a master was reached, and without masters nobody new is let in. A port that another program has
-is no reason to stop the worker: it is tried again.
+A master signs the server certificate, whose key stays in memory, and authenticates and authorises each client. The port
+therefore opens only after a master has been reached, and new clients are rejected while no master is available. If
+another program is using the port, the worker keeps running and retries.
 """
 
 from __future__ import annotations
@@ -32,20 +32,20 @@ from orchestr8.wakeup import Wakeup
 from orchestr8.worker.agent.node.kubelet_api.paths import TEXT, KubeletPaths, Reply
 
 _CONNECTIONS = 128
-_STRANGERS = 32  # connections whose client has not been let in yet
-_IDLE_SECONDS = 120.0  # Prometheus keeps its connection between two scrapes
+_MAX_UNAUTHENTICATED = 32  # connections whose client is not authorised yet
+_IDLE_SECONDS = 120.0  # Prometheus keeps its connection open between scrapes
 _CALL_SECONDS = 10.0
-_QUESTIONS_AT_ONCE = 4  # strangers must not use up the calls of the node's session
-_ALLOWED_SECONDS = 60.0  # a right that was taken away lasts so long; a revoked certificate is forgotten at once
-_ALLOWED_KEPT = 256
+_MAX_CONCURRENT_CALLS = 4  # unauthenticated clients must not exhaust the session's RPC capacity
+_AUTHORIZATION_CACHE_SECONDS = 60.0  # how long a revoked permission keeps working; certificate revocation is immediate
+_AUTHORIZATION_CACHE_SIZE = 256
 _RETRY_SECONDS = 30.0
-_LOOK_SECONDS = 3_600.0
+_RENEWAL_CHECK_SECONDS = 3_600.0
 _NEVER = dt.datetime.max.replace(tzinfo=dt.UTC)
 _CLIENT_ERRORS = (trio.BrokenResourceError, trio.TooSlowError, h11.ProtocolError, OSError)
 
 
-class _Question(msgspec.Struct, frozen=True):
-    """Holds the params of ``kubelet.authorize``; ``path`` has only the first part, on which rights depend."""
+class _AuthorizationRequest(msgspec.Struct, frozen=True):
+    """Parameters of ``kubelet.authorize``. ``path`` holds only the first segment, which determines the permission."""
 
     path: str
     authorization: str
@@ -53,7 +53,10 @@ class _Question(msgspec.Struct, frozen=True):
 
 
 class KubeletServer:
-    """Serves one port. ``connection()`` leads to a master, or is None; ``session_began`` must be set with each one."""
+    """The kubelet API server.
+
+    ``connection()`` returns the master connection or None. The caller sets ``session_began`` for each new session.
+    """
 
     def __init__(self, paths: KubeletPaths, connection: Callable[[], RpcConnection | None], clock: Clock) -> None:
         self.session_began = Wakeup()
@@ -65,87 +68,92 @@ class KubeletServer:
         self._ca_pem = b""
         self._certified = trio.Event()
         self._connections = trio.CapacityLimiter(_CONNECTIONS)
-        self._strangers = UnauthenticatedConnections()
-        self._asking = trio.CapacityLimiter(_QUESTIONS_AT_ONCE)
-        self._allowed_until: dict[_Question, float] = {}
+        self._unauthenticated = UnauthenticatedConnections()
+        self._call_limiter = trio.CapacityLimiter(_MAX_CONCURRENT_CALLS)
+        self._allowed_until: dict[_AuthorizationRequest, float] = {}
 
     async def run(self, port: int) -> None:
         """Serve on all addresses of the host until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._keep_certificate)
+            nursery.start_soon(self._renew_certificate)
             await self._certified.wait()
             while True:
                 try:
                     await trio.serve_tcp(self._accept, port)
                 except* OSError as errors:
                     why = str(errors.exceptions[0])
-                    get_logger().warning("the kubelet's API is not served: see worker.kubelet_port", port=port, why=why)
+                    get_logger().warning("cannot serve the kubelet API; check worker.kubelet_port", port=port, why=why)
                 await trio.sleep(_RETRY_SECONDS)
 
     def forget_clients(self) -> None:
-        """Ask a master anew about every client."""
+        """Clear the authorisation cache."""
         self._allowed_until = {}
 
     async def follow(self, ca_pem: bytes) -> bool:
-        """Get a new certificate unless the server has none or these CAs already, and tell whether it has them then."""
+        """Renew the certificate if the server has one and trusts other CAs. Return whether it is now up to date."""
         if self._ca_pem not in (b"", ca_pem):
             await self._certify()
         return self._ca_pem in (b"", ca_pem)
 
-    async def _keep_certificate(self) -> None:
-        """Get a certificate in each session, since the host's address may have changed, and before it ends."""
+    async def _renew_certificate(self) -> None:
+        """Request a certificate for each new session, since the host's address may have changed, and before expiry."""
         renew_at = _NEVER
         while True:
-            with trio.move_on_after(_RETRY_SECONDS if renew_at <= self._clock.now() else _LOOK_SECONDS) as quiet:
+            with trio.move_on_after(
+                _RETRY_SECONDS if renew_at <= self._clock.now() else _RENEWAL_CHECK_SECONDS
+            ) as timeout:
                 await self.session_began.wait()
-            if quiet.cancelled_caught and self._clock.now() < renew_at:
+            if timeout.cancelled_caught and self._clock.now() < renew_at:
                 continue
             try:
                 renew_at = await self._certify()
             except Orchestr8Error as error:
-                get_logger().info("no certificate for the kubelet's API yet", why=error.message)
-                # An older master has no such method, and its upgrade begins another session.
+                get_logger().info("failed to obtain a certificate for the kubelet API", why=error.message)
+                # An older master lacks this method. Upgrading it starts a new session, which triggers a retry.
                 renew_at = _NEVER if isinstance(error, Forbidden) else self._clock.now()
 
     async def _certify(self) -> dt.datetime:
-        """Get a certificate and the CAs of clients, and return when that is due again."""
+        """Obtain a certificate and the client CAs, and return when to renew them."""
         self.forget_clients()  # a certificate may have been revoked while there was no session
         request = certificates.signing_request(self._key, certificates.node("server"))  # the master decides the subject
-        answer = await self._call("kubelet.certificate", {"csr_pem": request})
-        identity = TlsIdentity(answer["ca_pem"], answer["certificate_pem"], ca.key_to_pem(self._key))
+        issued = await self._call("kubelet.certificate", {"csr_pem": request})
+        identity = TlsIdentity(issued["ca_pem"], issued["certificate_pem"], ca.key_to_pem(self._key))
         self._tls, self._ca_pem = tls_contexts.api_server(identity), identity.ca_pem
         self._certified.set()
         return certificates.read(identity.certificate_pem).renew_at
 
     async def _call(self, method: str, params: object) -> dict[str, bytes]:
         with trio.move_on_after(_CALL_SECONDS):
-            async with self._asking:
+            async with self._call_limiter:
                 if (connection := self._connection()) is not None:
-                    answer: dict[str, bytes] = await connection.call(method, params)
-                    return answer
-        raise Unavailable("this node reaches no master")
+                    response: dict[str, bytes] = await connection.call(method, params)
+                    return response
+        raise Unavailable("this node cannot reach a master")
 
     async def _accept(self, tcp: trio.SocketStream) -> None:
-        """Serve one connection. Never raises because of what a client does."""
+        """Serve one connection. Client errors never propagate."""
         assert self._tls is not None
         if not self._connections.available_tokens:
             return
-        with suppress(*_CLIENT_ERRORS), self._strangers.accept(tcp.socket.getpeername()[0], _STRANGERS) as let_in:
+        with (
+            suppress(*_CLIENT_ERRORS),
+            self._unauthenticated.accept(tcp.socket.getpeername()[0], _MAX_UNAUTHENTICATED) as mark_authenticated,
+        ):
             async with self._connections:
                 stream = TlsStream(tcp, self._tls, server_side=True)
                 with trio.fail_after(limits.HTTP_HEADER_SECONDS):
                     await stream.do_handshake()
                 http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.HTTP_HEADER_BYTES)
                 while isinstance(request := await _next_event(stream, http), h11.Request):
-                    await self._exchange(stream, http, request, let_in)
+                    await self._exchange(stream, http, request, mark_authenticated)
                     if not isinstance(http.next_event(), h11.EndOfMessage) or http.our_state is not h11.DONE:
-                        break  # no path takes a body
+                        break  # no endpoint accepts a request body
                     http.start_next_cycle()
                 with trio.fail_after(limits.HTTP_CLOSE_SECONDS):
                     await stream.aclose()
 
     async def _exchange(
-        self, stream: TlsStream, http: h11.Connection, request: h11.Request, let_in: Callable[[], None]
+        self, stream: TlsStream, http: h11.Connection, request: h11.Request, mark_authenticated: Callable[[], None]
     ) -> None:
         async def write(event: h11.Response | h11.Data | h11.EndOfMessage) -> None:
             with trio.fail_after(limits.HTTP_WRITE_SECONDS):
@@ -162,28 +170,28 @@ class KubeletServer:
         target, _, query = request.target.decode("latin-1").partition("?")
         path, reply = unquote(target), Reply(begin, send)
         try:
-            await self._authorize(_question(path, request, stream))
+            await self._authorize(_authorization_request(path, request, stream))
         except Orchestr8Error as error:
             status = 401 if isinstance(error, Unauthenticated) else 403 if isinstance(error, Forbidden) else 503
-            await reply.whole(status, TEXT, error.message.encode())
+            await reply.respond(status, TEXT, error.message.encode())
         else:
-            let_in()
+            mark_authenticated()
             if request.method in (b"GET", b"HEAD"):
                 await self._paths.answer(path, query, reply)
             else:
-                await reply.whole(405, TEXT, b"this API only reads: use GET")
+                await reply.respond(405, TEXT, b"this API is read-only: use GET")
         await write(h11.EndOfMessage())
 
-    async def _authorize(self, question: _Question) -> None:
-        """Raise Unauthenticated or Forbidden as a master says, or another Orchestr8Error if none says anything."""
-        if not question.authorization and question.certificate is None:
+    async def _authorize(self, request: _AuthorizationRequest) -> None:
+        """Raise Unauthenticated or Forbidden if a master rejects the client, or another error if none responds."""
+        if not request.authorization and request.certificate is None:
             raise Unauthenticated("Unauthorized")
-        allowed_until = self._allowed_until  # an answer that is under way while all is forgotten must not be kept
-        if allowed_until.get(question, float("-inf")) <= trio.current_time():
-            allowed_until.pop(question, None)
-            await self._call("kubelet.authorize", msgspec.to_builtins(question))
-            allowed_until[question] = trio.current_time() + _ALLOWED_SECONDS
-            if len(allowed_until) > _ALLOWED_KEPT:
+        allowed_until = self._allowed_until  # bind now, so that a cache reset also discards a response in flight
+        if allowed_until.get(request, float("-inf")) <= trio.current_time():
+            allowed_until.pop(request, None)
+            await self._call("kubelet.authorize", msgspec.to_builtins(request))
+            allowed_until[request] = trio.current_time() + _AUTHORIZATION_CACHE_SECONDS
+            if len(allowed_until) > _AUTHORIZATION_CACHE_SIZE:
                 del allowed_until[next(iter(allowed_until))]
 
 
@@ -194,8 +202,8 @@ async def _next_event(stream: TlsStream, http: h11.Connection) -> object:
     return event
 
 
-def _question(path: str, request: h11.Request, stream: TlsStream) -> _Question:
-    return _Question(
+def _authorization_request(path: str, request: h11.Request, stream: TlsStream) -> _AuthorizationRequest:
+    return _AuthorizationRequest(
         path="/".join(path.split("/")[:2]),
         authorization=dict(request.headers).get(b"authorization", b"").decode("latin-1"),
         certificate=stream.peer_certificate(),

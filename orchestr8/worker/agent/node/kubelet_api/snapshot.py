@@ -1,4 +1,4 @@
-"""Measures the node and its running pods for one answer of the kubelet's API."""
+"""Measures the node and its running pods for one kubelet API response."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from orchestr8.worker.agent.host.measure import file_system
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import ContainerPhase, ContainerStats, ContainerStorage, RuntimeContainer
 
-_VOLUME_SECONDS = 2.0  # a share whose server is gone never answers
-_STORAGE_SECONDS = 60.0  # how long the result of walking files is used
+_VOLUME_SECONDS = 2.0  # statvfs hangs on a share whose server is down
+_STORAGE_SECONDS = 60.0  # how long disk usage, which requires a file walk, is cached
 
 
 class ContainerSnapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds one running container. ``cpu_nanocores`` is its rate of the last seconds, None before it is known."""
+    """A running container. ``cpu_nanocores`` is its recent CPU rate, or None if that is not known yet."""
 
     state: RuntimeContainer
     stats: ContainerStats
@@ -37,7 +37,7 @@ class ContainerSnapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClaimSnapshot(msgspec.Struct, frozen=True):
-    """Holds the file system on which the pod's ``volume`` has the data of ``claim``."""
+    """The file system of a claim that the pod mounts as ``volume``."""
 
     volume: str
     claim: str
@@ -45,7 +45,7 @@ class ClaimSnapshot(msgspec.Struct, frozen=True):
 
 
 class PodSnapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds one pod with a running sandbox. ``phases`` are those of all its containers, running or not."""
+    """A pod with a running sandbox. ``phases`` covers all of its containers, running or not."""
 
     pod: Pod
     started_at: dt.datetime
@@ -56,7 +56,7 @@ class PodSnapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeSnapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the node at one moment."""
+    """The node and its pods at one point in time."""
 
     name: str
     at: dt.datetime
@@ -68,16 +68,16 @@ class NodeSnapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StorageSnapshot(msgspec.Struct, frozen=True):
-    """Holds what lies on the disk: of containers by id, and of volumes by the pod's uid and their name."""
+    """Disk usage of containers by ID, and of volumes by pod uid and volume name."""
 
     containers: Mapping[str, ContainerStorage]
     volumes: Mapping[str, Mapping[str, int]]
 
 
 class SnapshotTaker:
-    """Takes snapshots. ``usage()`` returns the last report of usage.py, which has the rates of CPU, or None.
+    """Takes snapshots. ``usage()`` returns the latest report of usage.py, which has the CPU rates, or None.
 
-    Methods raise what the runtime does, and OSError.
+    Methods raise runtime errors and OSError.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class SnapshotTaker:
         self._context = context
         self._tasks = tasks
         self._usage = usage
-        self._image_folder = ""
+        self._image_dir = ""
         self._volume_thread = trio.CapacityLimiter(1)
         self._storage_lock = trio.Lock()
         self._storage = StorageSnapshot({}, {})
@@ -94,9 +94,9 @@ class SnapshotTaker:
 
     async def node(self) -> NodeSnapshot:
         context, usage = self._context, self._usage() or {}
-        self._image_folder = self._image_folder or await context.runtime.images.folder()
+        self._image_dir = self._image_dir or await context.runtime.images.directory()
         stats = {each.id: each for each in await context.runtime.stats.containers()}
-        at, host = context.clock.now(), await context.host.measure(self._image_folder)
+        at, host = context.clock.now(), await context.host.measure(self._image_dir)
         rates = {(uid, name): rate for uid, containers in usage.get("pods", ()) for name, rate, _ in containers}
         observed = [(task.allocated_pod, task.status.start_time, task.observed) for task in self._tasks.values()]
 
@@ -106,7 +106,7 @@ class SnapshotTaker:
                 if seen.sandbox is None or not seen.sandbox.network_pid:
                     continue
                 states = [attempts[-1] for attempts in seen.containers.values() if attempts]
-                running = [_container(pod, each, stats[each.id], rates) for each in states if each.id in stats]
+                running = [_container_snapshot(pod, each, stats[each.id], rates) for each in states if each.id in stats]
                 pods.append(
                     PodSnapshot(
                         pod=pod,
@@ -130,7 +130,7 @@ class SnapshotTaker:
         return await trio.to_thread.run_sync(read)
 
     async def claims(self) -> Mapping[str, list[ClaimSnapshot]]:
-        """Return the mounted claims by the pod's uid. Those that were not reached in time are left out."""
+        """Return the mounted claims by pod uid, omitting any that could not be measured in time."""
         mounted = [
             (uid, use, path)
             for uid, task in self._tasks.items()
@@ -148,7 +148,7 @@ class SnapshotTaker:
         return found
 
     async def storage(self, node: NodeSnapshot) -> StorageSnapshot:
-        """Return what the pods have on the disk, as of the last minute."""
+        """Return the pods' disk usage, cached for up to a minute."""
         context = self._context
         async with self._storage_lock:
             if self._storage_until <= trio.current_time():
@@ -162,7 +162,7 @@ class SnapshotTaker:
         return self._storage
 
 
-def _container(
+def _container_snapshot(
     pod: Pod, state: RuntimeContainer, stats: ContainerStats, rates: Mapping[tuple[str, str], int]
 ) -> ContainerSnapshot:
     resources = next((each.resources for each in pod.spec.init_and_main_containers if each.name == state.name), None)

@@ -1,4 +1,4 @@
-"""Writes /stats/summary, which Datadog's, OpenTelemetry's and Elastic's agents and dashboards read. Pure.
+"""Builds /stats/summary, which the Datadog, OpenTelemetry and Elastic agents and dashboards read. Pure.
 
 Source: Kubernetes, the kubelet's stats API v1alpha1 (k8s.io/kubelet).
 """
@@ -42,8 +42,8 @@ def cpu_and_memory(node: NodeSnapshot) -> _Json:
     }
 
 
-def whole(node: NodeSnapshot, storage: StorageSnapshot, claims: Mapping[str, Sequence[ClaimSnapshot]]) -> _Json:
-    """Return the summary with disks, networks and processes too."""
+def full_summary(node: NodeSnapshot, storage: StorageSnapshot, claims: Mapping[str, Sequence[ClaimSnapshot]]) -> _Json:
+    """Return the full summary, including disks, networks and processes."""
     summary, host, at = cpu_and_memory(node), node.host, _time(node.at)
     disk, images = _file_system(at, host.node), _file_system(at, host.images)
     summary["node"] |= {
@@ -86,7 +86,7 @@ def _pod(pod: PodSnapshot, at: dt.datetime) -> _Json:
 
 
 def _usage(containers: Sequence[ContainerSnapshot], at: str) -> _Json:
-    """Return ``cpu`` and ``memory`` of these containers together."""
+    """Return the combined ``cpu`` and ``memory`` stats of the containers."""
     working_set_bytes = sum(each.stats.memory_bytes for each in containers)
     memory = {
         "time": at,

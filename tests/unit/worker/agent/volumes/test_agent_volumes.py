@@ -31,7 +31,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeC
 from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec, VolumeNodeAffinity
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import BadRequest, Conflict
-from orchestr8.worker.agent.volumes.persistent_folders import folder_tasks
+from orchestr8.worker.agent.volumes.persistent_folders import volume_directory_tasks
 from tests.fakes.volumes import FakeVolumes
 from tests.unit.worker.agent.world import World, container, pod, world
 
@@ -112,7 +112,7 @@ async def test_a_folder_that_is_lost_holds_the_pod_and_says_so(autojump_clock: M
     async with world() as w:
         for each in (BOUND, volume("w1", storage.MADE), user()):
             w.cluster.put(each)
-        await w.cluster.until(lambda: any("is gone from this node's disk" in words for _, words in w.cluster.events))
+        await w.cluster.until(lambda: any("is missing from this node's disk" in words for _, words in w.cluster.events))
         assert on(w).data == {}
 
 
@@ -144,7 +144,7 @@ NODE = "w1"
 def test_a_folder_is_removed_only_where_it_is_and_when_everybody_has_let_go(
     assigned_volume: PersistentVolume, remove: list[str], say: list[str]
 ) -> None:
-    tasks = folder_tasks([assigned_volume], {"pv"}, NODE, NODE)
+    tasks = volume_directory_tasks([assigned_volume], {"pv"}, NODE, NODE)
     assert [word.what for word in tasks.remove] == remove
     assert [word.what for word in tasks.report] == say
 
@@ -215,18 +215,18 @@ async def test_masters_read_and_replace_data_but_never_under_a_pod(autojump_cloc
             await stream.send({"end": True})
             assert await stream.receive() == {"bytes": 20}
         assert on(w).data["copy"] == on(w).data["pv"]
-        with pytest.raises(BadRequest, match="ended before they were complete"):
+        with pytest.raises(BadRequest, match="the upload is incomplete"):
             async with w.connection().stream("volume.write", {"name": "copy"}) as stream:
                 await stream.send(b"half")
                 await stream.send_eof()
                 await stream.receive()
-        with pytest.raises(BadRequest, match="has no folder"):
+        with pytest.raises(BadRequest, match="has no directory"):
             async with w.connection().stream("volume.read", {"name": "none"}) as stream:
                 await stream.receive()
         for each in (BOUND, volume(), user()):
             w.cluster.put(each)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        with pytest.raises(Conflict, match="pod web on this node uses the volume"):
+        with pytest.raises(Conflict, match="pod web on this node is using the volume"):
             async with w.connection().stream("volume.write", {"name": "pv"}) as stream:
                 await stream.receive()
         assert on(w).data["pv"] == b"some data of a claim"

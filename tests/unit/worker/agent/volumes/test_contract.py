@@ -27,36 +27,36 @@ async def archived(volumes: VolumeHost, name: str) -> list[bytes]:
 
 async def test_a_folder_is_made_only_when_it_may_be(volumes: VolumeHost) -> None:
     with pytest.raises(VolumeFailed):
-        await volumes.ensure_folder("pv", make=False)
-    path = await volumes.ensure_folder("pv", make=True)
-    assert await volumes.ensure_folder("pv", make=False) == path
-    assert await volumes.folders() == {"pv"}
+        await volumes.ensure_directory("pv", make=False)
+    path = await volumes.ensure_directory("pv", make=True)
+    assert await volumes.ensure_directory("pv", make=False) == path
+    assert await volumes.directories() == {"pv"}
 
 
 async def test_what_is_removed_is_gone_and_may_be_removed_again(volumes: VolumeHost) -> None:
-    await volumes.ensure_folder("pv", make=True)
+    await volumes.ensure_directory("pv", make=True)
     await volumes.remove("pv")
     await volumes.remove("pv")
-    assert await volumes.folders() == frozenset() and await volumes.folder_bytes("pv") == 0
+    assert await volumes.directories() == frozenset() and await volumes.directory_bytes("pv") == 0
 
 
 async def test_an_archive_makes_the_same_folder_elsewhere(volumes: VolumeHost) -> None:
-    await volumes.ensure_folder("pv", make=True)
+    await volumes.ensure_directory("pv", make=True)
     async with volumes.write("copy") as receiver:
         for piece in await archived(volumes, "pv"):
             await receiver.send(piece)
         await receiver.finish()
-    assert await volumes.folders() == {"pv", "copy"}
+    assert await volumes.directories() == {"pv", "copy"}
 
 
 async def test_an_archive_that_is_not_whole_changes_nothing(volumes: VolumeHost) -> None:
-    await volumes.ensure_folder("pv", make=True)
+    await volumes.ensure_directory("pv", make=True)
     whole = b"".join(await archived(volumes, "pv"))
     with pytest.raises(VolumeFailed):
         async with volumes.write("copy") as receiver:
             await receiver.send(whole[:-1])
             await receiver.finish()
-    assert await volumes.folders() == {"pv"}
+    assert await volumes.directories() == {"pv"}
 
 
 async def test_a_folder_that_is_not_there_cannot_be_read(volumes: VolumeHost) -> None:

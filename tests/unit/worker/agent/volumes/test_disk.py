@@ -17,7 +17,7 @@ import trio
 
 from orchestr8.worker.agent.host.volumes import archive
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, NfsShare, VolumeFailed
-from orchestr8.worker.agent.host.volumes.folders import VolumeFolders
+from orchestr8.worker.agent.host.volumes.folders import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.host.volumes.pod_mounts import mount_command
 
@@ -31,30 +31,30 @@ def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
 
 
 async def test_a_folder_is_made_once_and_only_root_can_reach_it(volumes: LinuxVolumes) -> None:
-    path = Path(await volumes.ensure_folder("pv", make=True))
+    path = Path(await volumes.ensure_directory("pv", make=True))
     (path / "a").write_text("kept")
-    assert await volumes.ensure_folder("pv", make=False) == str(path)
-    assert await volumes.folders() == {"pv"} and await volumes.folder_bytes("pv") > 0
+    assert await volumes.ensure_directory("pv", make=False) == str(path)
+    assert await volumes.directories() == {"pv"} and await volumes.directory_bytes("pv") > 0
     assert Path(volumes.root).stat().st_mode & 0o777 == 0o700
     await volumes.remove("pv")
     await volumes.remove("pv")
-    assert await volumes.folders() == frozenset()
+    assert await volumes.directories() == frozenset()
 
 
 async def test_a_folder_that_was_there_is_never_silently_replaced_by_an_empty_one(volumes: LinuxVolumes) -> None:
     with pytest.raises(VolumeFailed, match="orchestr8 volume restore"):
-        await volumes.ensure_folder("pv", make=False)
+        await volumes.ensure_directory("pv", make=False)
 
 
 @pytest.mark.parametrize("name", ["", "..", "../x", "a/b", "/etc", "A", "x" * 300])
 async def test_no_name_leads_out_of_the_folder_of_volumes(name: str, volumes: LinuxVolumes) -> None:
-    for verb in (volumes.ensure_folder(name, make=True), volumes.remove(name)):
-        with pytest.raises(VolumeFailed, match="no name of a volume"):
+    for verb in (volumes.ensure_directory(name, make=True), volumes.remove(name)):
+        with pytest.raises(VolumeFailed, match="not a valid volume name"):
             await verb
 
 
 async def test_a_part_is_a_mount_of_what_lies_in_the_volume(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     part = Path(await volumes.mount_sub_path("uid", "part-main-0", str(root), "a/b"))
     (part / "file").write_text("x")
     assert (root / "a/b/file").read_text() == "x"
@@ -69,23 +69,23 @@ async def test_a_part_is_a_mount_of_what_lies_in_the_volume(volumes: LinuxVolume
 @pytest.mark.parametrize("target", ["/etc", "../../..", "..", "loop"])
 @pytest.mark.parametrize("path", ["evil", "evil/deeper", "ok/../evil"])
 async def test_no_symlink_leads_out_of_a_volume(target: str, path: str, volumes: LinuxVolumes, tmp_path: Path) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "ok").mkdir()
     (root / "evil").symlink_to("evil" if target == "loop" else target)
-    with pytest.raises(VolumeFailed, match="leads out"):
+    with pytest.raises(VolumeFailed, match="resolves outside"):
         await volumes.mount_sub_path("uid", "part-main-0", str(root), path)
     assert not (tmp_path / "state" / "deeper").exists()
 
 
 async def test_what_is_not_in_a_volume_that_cannot_change_is_told(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
-    with pytest.raises(VolumeFailed, match="subPath 'a/b' is not in its volume"):
+    root = Path(await volumes.ensure_directory("pv", make=True))
+    with pytest.raises(VolumeFailed, match="subPath 'a/b' does not exist in its volume"):
         await volumes.mount_sub_path("uid", "part-main-0", str(root), "a/b", make=False)
     assert not list(root.iterdir())
 
 
 async def test_a_symlink_inside_a_volume_is_followed(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "real").mkdir()
     (root / "real/file").write_text("x")
     (root / "link").symlink_to("real")
@@ -93,7 +93,7 @@ async def test_a_symlink_inside_a_volume_is_followed(volumes: LinuxVolumes) -> N
 
 
 async def test_a_frozen_tree_is_read_only_with_what_is_mounted_below(volumes: LinuxVolumes, tmp_path: Path) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "below").mkdir()
     below = Path(await volumes.mount_sub_path("uid", "below", str(root), "below"))
     subprocess.run(["mount", "--bind", str(below), str(root / "below")], check=True)
@@ -111,7 +111,7 @@ async def test_fs_group_gets_every_file_and_follows_no_symlink(volumes: LinuxVol
     outside = tmp_path / "outside"
     outside.write_text("x")
     outside.chmod(0o600)
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "folder").mkdir(mode=0o700)
     (root / "folder/file").write_text("x")
     (root / "folder/file").chmod(0o400)
@@ -124,7 +124,7 @@ async def test_fs_group_gets_every_file_and_follows_no_symlink(volumes: LinuxVol
 
 
 async def test_fs_group_is_applied_once_a_pod_and_not_at_all_where_the_root_is_right(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     await volumes.apply_fs_group("uid", "v", str(root), FsGroupOwnership(gid=2000))
     (root / "later").touch()
     os.chown(root / "later", 0, 0)
@@ -136,7 +136,7 @@ async def test_fs_group_is_applied_once_a_pod_and_not_at_all_where_the_root_is_r
 
 
 async def test_a_folder_of_the_pods_own_gets_its_group_again_after_a_reboot_took_it(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     wanted = FsGroupOwnership(gid=2000, on_root_mismatch=True)
     await volumes.apply_fs_group("uid", "v", str(root), wanted)
     os.chown(root, 0, 0)
@@ -158,7 +158,7 @@ async def restore(volumes: LinuxVolumes, name: str, data: bytes) -> None:
 
 
 async def test_what_is_read_and_written_back_is_the_same_to_the_last_attribute(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "folder").mkdir(mode=0o2750)
     (root / "folder/file").write_bytes(b"x" * 10_000)
     os.chown(root / "folder/file", 1000, 2000)
@@ -169,7 +169,7 @@ async def test_what_is_read_and_written_back_is_the_same_to_the_last_attribute(v
         file.truncate(50 << 20)
     data = await archived(volumes, "pv")
     await restore(volumes, "copy", data)
-    copy = Path(await volumes.ensure_folder("copy", make=False))
+    copy = Path(await volumes.ensure_directory("copy", make=False))
     file_stat = (copy / "folder/file").stat()
     assert (file_stat.st_uid, file_stat.st_gid, stat.S_IMODE(file_stat.st_mode)) == (1000, 2000, 0o4640)
     assert file_stat.st_ino == (copy / "hard").stat().st_ino and str((copy / "soft").readlink()) == "/etc/passwd"
@@ -178,7 +178,7 @@ async def test_what_is_read_and_written_back_is_the_same_to_the_last_attribute(v
 
 
 async def test_a_restore_replaces_all_files_at_once_or_nothing(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "old").write_text("old")
     data = await archived(volumes, "pv")
     (root / "new").write_text("new")
@@ -189,12 +189,12 @@ async def test_a_restore_replaces_all_files_at_once_or_nothing(volumes: LinuxVol
             await restore(volumes, "pv", broken)
         assert (root / "new").read_text() == "new", "a restore that failed changed the volume"
     await restore(volumes, "pv", data)
-    now = Path(await volumes.ensure_folder("pv", make=False))
+    now = Path(await volumes.ensure_directory("pv", make=False))
     assert sorted(each.name for each in now.iterdir()) == ["old"] and not root.exists()
 
 
 async def test_a_restore_that_is_cut_short_leaves_nothing_behind(volumes: LinuxVolumes) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     data = await archived(volumes, "pv")
     with trio.move_on_after(0.2):
         async with volumes.write("pv") as receiver:
@@ -204,13 +204,13 @@ async def test_a_restore_that_is_cut_short_leaves_nothing_behind(volumes: LinuxV
 
 
 async def test_after_a_crash_in_the_middle_the_volume_is_what_it_was(volumes: LinuxVolumes, tmp_path: Path) -> None:
-    root = Path(await volumes.ensure_folder("pv", make=True))
+    root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "a").write_text("kept")
-    fresh = volumes._folders.new_files("pv")
+    fresh = volumes._directories.new_files("pv")
     (fresh / "half").write_text("half")
     again = LinuxVolumes(tmp_path / "state", tmp_path / "run")
     again.prepare()
-    assert Path(await again.ensure_folder("pv", make=False)) == root and not fresh.exists()
+    assert Path(await again.ensure_directory("pv", make=False)) == root and not fresh.exists()
 
 
 def test_the_end_of_an_archive_is_found_however_it_is_cut() -> None:
@@ -236,7 +236,7 @@ def test_a_share_is_mounted_by_this_command(share: NfsShare, command: str) -> No
 
 
 async def test_a_part_with_a_name_that_is_no_text_is_unmounted(volumes: LinuxVolumes) -> None:
-    root = await volumes.ensure_folder("pv", make=True)
+    root = await volumes.ensure_directory("pv", make=True)
     os.mkdir(os.fsencode(root) + b"/\xff\r")
     os.symlink(b"\xff\r", f"{root}/link")  # the kernel's table of mounts shows where it leads
     await volumes.mount_sub_path("uid", "part", root, "link")
@@ -245,7 +245,7 @@ async def test_a_part_with_a_name_that_is_no_text_is_unmounted(volumes: LinuxVol
 
 
 def test_a_new_volume_is_begun_once_however_many_pods_want_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    folders, begun = VolumeFolders(tmp_path), list[str]()
+    folders, begun = VolumeDirectories(tmp_path), list[str]()
     both, make = threading.Barrier(2), folders.new_files
 
     def next_beside_another(name: str) -> Path:

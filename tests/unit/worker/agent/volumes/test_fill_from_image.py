@@ -37,7 +37,7 @@ def volumes(tmp_path: Path) -> LinuxVolumes:
 
 @pytest.mark.parametrize("place", ["/srv/data", "/absolute"])
 async def test_pods_that_start_at_once_fill_it_once_with_owners_and_links(volumes, image, place: str) -> None:
-    volume = Path(await volumes.ensure_folder("data", make=True))
+    volume = Path(await volumes.ensure_directory("data", make=True))
     assert await volumes.may_fill(str(volume))
     async with trio.open_nursery() as nursery:
         for _ in range(3):
@@ -53,7 +53,7 @@ async def test_pods_that_start_at_once_fill_it_once_with_owners_and_links(volume
 
 @pytest.mark.parametrize("place", ["/missing", "/srv/data/sub/.file", "/outside", "/../image/srv"])
 async def test_what_is_no_folder_inside_the_image_leaves_it_as_it_is(volumes, image, place: str) -> None:
-    volume = await volumes.ensure_folder("data", make=True)
+    volume = await volumes.ensure_directory("data", make=True)
     await volumes.fill(volume, str(image), place)
     assert os.listdir(volume) == [] and stat.S_IMODE(os.stat(volume).st_mode) == 0o777
 

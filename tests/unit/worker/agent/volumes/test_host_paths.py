@@ -83,7 +83,7 @@ async def test_no_symlink_leads_out_and_nothing_is_made_there(
     outside = srv.parent / "outside"
     (srv / "evil").symlink_to(outside)
     (srv / "up").symlink_to("..")
-    with pytest.raises(VolumeFailed, match="leads out of"):
+    with pytest.raises(VolumeFailed, match="resolves outside the allowed directory"):
         await volumes.host_path("uid", "v", str(srv), str(srv / path), kind)
     assert not list(outside.iterdir())
 

@@ -219,15 +219,15 @@ def mine(volume: PersistentVolume, *marks: str) -> PersistentVolume:
             of(host_path=HostPathVolumeSource(path="/srv", type="Directory")),
             plan.HostPath(name="v", path="/srv", kind="Directory"),
         ),
-        (of(local=LocalVolumeSource(path="/disk")), plan.LocalFolder(name="v", path="/disk", read_only=False)),
-        (of(local=LocalVolumeSource(path="disk")), plan.LocalFolder(name="v", path="/disk", read_only=False)),
+        (of(local=LocalVolumeSource(path="/disk")), plan.LocalVolumeDirectory(name="v", path="/disk", read_only=False)),
+        (of(local=LocalVolumeSource(path="disk")), plan.LocalVolumeDirectory(name="v", path="/disk", read_only=False)),
         (
             mine(of(local=LocalVolumeSource(path="/x"))),
-            plan.ProvisionedFolder(name="v", volume="pv", uid="", made=False, read_only=False),
+            plan.ProvisionedDirectory(name="v", volume="pv", uid="", made=False, read_only=False),
         ),
         (
             mine(of(local=LocalVolumeSource(path="/x")), storage.MADE),
-            plan.ProvisionedFolder(name="v", volume="pv", uid="", made=True, read_only=False),
+            plan.ProvisionedDirectory(name="v", volume="pv", uid="", made=True, read_only=False),
         ),
         (
             of(nfs=NFSVolumeSource(server="files", path="/srv"), mount_options=("hard", "nfsvers=4.1")),
@@ -238,7 +238,7 @@ def mine(volume: PersistentVolume, *marks: str) -> PersistentVolume:
 def test_a_claim_leads_to_what_its_volume_is(volume: PersistentVolume, need: plan.VolumeNeed) -> None:
     assert plan.plan(pod(volumes=(USE,)), knowing(CLAIM, volume), {}) == [need]
     relabelled = plan.created_volumes(pod(volumes=(USE,)), knowing(CLAIM, volume))
-    assert relabelled == ({"v"} if isinstance(need, plan.ProvisionedFolder) else set())
+    assert relabelled == ({"v"} if isinstance(need, plan.ProvisionedDirectory) else set())
 
 
 def test_only_volumes_that_the_node_creates_are_relabelled_for_selinux() -> None:
@@ -259,7 +259,7 @@ LOCAL = of(local=LocalVolumeSource(path="/disk"))
     [
         ([], 'persistentvolumeclaim "data" not found'),
         ([msgspec.structs.replace(CLAIM, status=PersistentVolumeClaimStatus(phase="Pending"))], "not bound"),
-        ([CLAIM], 'persistentvolume "pv" is not known here yet'),
+        ([CLAIM], 'persistentvolume "pv" is not known to this node yet'),
         ([with_metadata(CLAIM, uid="another"), LOCAL], "is not bound to claim"),
         ([CLAIM, with_metadata(LOCAL, annotations={storage.BUSY: "2030"})], "is being moved or restored"),
     ],
@@ -287,7 +287,7 @@ def test_a_variable_in_a_sub_path_must_be_known() -> None:
     mount = VolumeMount(name="v", mount_path="/v", sub_path_expr="$(POD)/logs")
     (resolved,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {"POD": "web-0"})
     assert resolved.sub_path == "web-0/logs"
-    with pytest.raises(VolumeFailed, match="unknown variable"):
+    with pytest.raises(VolumeFailed, match="undefined variable"):
         resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {})
     with pytest.raises(VolumeFailed, match="relative path"):
         resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {"POD": ".."})

@@ -19,7 +19,7 @@ HOST = HostNetworkFacts(
     addresses=("10.0.0.1",),
 )
 CLOSED = "-P INPUT DROP\n-A INPUT -p tcp --dport 22 -j ACCEPT\n"
-VXLAN = RequiredPort(protocol="udp", port=4789, purpose="packets from the pods of other nodes")
+VXLAN = RequiredPort(protocol="udp", port=4789, purpose="traffic from pods on other nodes")
 
 
 def test_an_ordinary_host_has_none() -> None:

@@ -14,7 +14,7 @@ from orchestr8.worker.network.overlay.desired import (
     desired_overlay,
     node_routes,
 )
-from orchestr8.worker.network.overlay.model import DesiredOverlay, Route, WireGuardPeer, mac_of
+from orchestr8.worker.network.overlay.model import DesiredOverlay, Route, WireGuardPeer, vxlan_mac
 from tests.unit.worker.network.overlay.simulated_nodes import LONG_AGO, after, me, own_key, peer, seen
 
 DIRECT, VXLAN, ROUTES, WIREGUARD = (OverlaySpec(mode=mode) for mode in ("direct", "vxlan", "routes", "wireguard"))
@@ -33,7 +33,7 @@ def test_nodes_of_one_segment_are_reached_by_routes_and_others_by_vxlan() -> Non
     overlay = desired_overlay(DIRECT, me(), (peer(2), peer(3, far=True)), seen(), LONG_AGO)
     assert ways(overlay) == {TO_W2: ("", "10.1.0.2"), "10.70.3.0/24": ("o8vx", "10.70.3.0")}
     assert overlay.vxlan is not None
-    assert dict(overlay.vxlan.forwarding) == {mac_of("10.70.3.0/24"): "10.9.0.3"}
+    assert dict(overlay.vxlan.forwarding) == {vxlan_mac("10.70.3.0/24"): "10.9.0.3"}
     assert overlay.unencrypted == ("w2", "w3")
     assert overlay.mtu == 1450
 
@@ -60,7 +60,7 @@ def test_ipv6_goes_by_the_tunnel_where_a_node_has_no_ipv6_address_of_its_own() -
 def test_routes_alone_say_which_node_they_cannot_lead_to() -> None:
     overlay = desired_overlay(ROUTES, me(), (peer(2), peer(3, far=True)), seen(), LONG_AGO)
     assert ways(overlay) == {TO_W2: ("", "10.1.0.2")}
-    assert "not on this node's segment" in overlay.unreachable["w3"]
+    assert "not on this node's network segment" in overlay.unreachable["w3"]
 
 
 def test_wireguard_takes_pods_and_the_nodes_own_addresses_and_nothing_else_from_a_peer() -> None:
@@ -82,7 +82,7 @@ def test_a_node_without_wireguard_sends_nothing_rather_than_in_the_clear() -> No
 def test_a_peer_without_a_key_is_named_and_not_reached_in_the_clear() -> None:
     overlay = desired_overlay(WIREGUARD, me(keys=[MINE]), (peer(2),), seen(), LONG_AGO)
     assert overlay.routes == frozenset()
-    assert overlay.unreachable == {"w2": "w2 has published no WireGuard key"}
+    assert overlay.unreachable == {"w2": "w2 has not published a WireGuard key"}
 
 
 def test_an_unencrypted_way_is_kept_and_told_of_until_wireguard_answers_however_long_that_takes() -> None:
