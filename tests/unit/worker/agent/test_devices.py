@@ -98,7 +98,7 @@ async def test_a_unit_belongs_to_one_container_and_stays_its_own_when_it_is_star
     first = known.take("p", "main", {"a.b/tty": 1}, instead_of=())
     assert known.take("q", "main", {"a.b/tty": 1}, instead_of=()) != first
     assert known.take("p", "main", {"a.b/tty": 1}, instead_of=()) == first
-    with pytest.raises(ConfigMissing, match=r"1 a\.b/tty are asked for and 0 of 2 are free"):
+    with pytest.raises(ConfigMissing, match=r"requested 1 a\.b/tty, but only 0 of 2 are free"):
         known.take("r", "main", {"a.b/tty": 1}, instead_of=())
     known.release("q")
     assert known.take("r", "main", {"a.b/tty": 1}, instead_of=())

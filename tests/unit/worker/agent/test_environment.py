@@ -63,11 +63,11 @@ def env(
 def test_variables_that_name_each_other_do_not_grow_without_bound() -> None:
     """Thirty short lines would be more text than any host can hold."""
     grown = [EnvVar(name=f"K{n}", value=f"$(K{n - 1})" * 4) for n in range(1, 30)]
-    with pytest.raises(ConfigMissing, match="more than 131072 characters"):
+    with pytest.raises(ConfigMissing, match="would exceed 131072 characters"):
         env(EnvVar(name="K0", value="lol"), *grown)
-    with pytest.raises(ConfigMissing, match="its variables would have more than"):
+    with pytest.raises(ConfigMissing, match="the environment would exceed"):
         env(EnvVar(name="L", value="x" * 100_000), *(EnvVar(name=f"K{n}", value="$(L)") for n in range(30_000)))
-    with pytest.raises(ConfigMissing, match="its command would have more than"):
+    with pytest.raises(ConfigMissing, match="the command would exceed"):
         expand_all(("$(L)",) * 30_000, {"L": "x" * 100_000})
     assert env(EnvVar(name="L", value="x" * 1000), EnvVar(name="K", value="$(L)" * 100))["K"] == "x" * 100_000
 

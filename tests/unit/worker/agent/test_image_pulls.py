@@ -64,7 +64,7 @@ async def test_an_image_that_goes_while_it_is_looked_for_is_looked_for_again(aut
         store.add(WEB)
         images = ImageManager(store, Assignments, w.clock, w.host.own_image)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(images.look, WEB)
+            nursery.start_soon(images.find, WEB)
             await trio.testing.wait_all_tasks_blocked()
             images.forget(WEB)  # the runtime says so
         del store.here[WEB]
@@ -189,7 +189,7 @@ async def test_a_pull_that_stands_still_is_ended_while_others_go_on(autojump_clo
         await w.cluster.until(lambda: w.cluster.ready("uid-other"))
         assert w.cluster.waiting("uid-stalled") == "ContainerCreating"
         await w.cluster.until(lambda: w.cluster.waiting("uid-stalled") == "ErrImagePull")
-        assert "sent nothing for 30 s, got 1/3 layers" in message(w, "uid-stalled")
+        assert "sent nothing for 30 s after 1/3 layers" in message(w, "uid-stalled")
 
 
 async def test_a_pull_that_takes_long_tells_in_ever_rarer_events_how_far_it_is(
@@ -197,9 +197,9 @@ async def test_a_pull_that_takes_long_tells_in_ever_rarer_events_how_far_it_is(
 ) -> None:
     async with world() as w:
 
-        async def slow(reference: str, *, login: PullCredentials | None = None, tell: OnPullProgress) -> Image:
+        async def slow(reference: str, *, login: PullCredentials | None = None, on_progress: OnPullProgress) -> Image:
             for seconds in range(60):
-                tell(PullProgress(layers=1, bytes_done=1_000_000 * seconds, bytes_total=60_000_000))
+                on_progress(PullProgress(layers=1, bytes_done=1_000_000 * seconds, bytes_total=60_000_000))
                 await trio.sleep(1)
             w.runtime.images.add(reference)
             return w.runtime.images.here[reference]

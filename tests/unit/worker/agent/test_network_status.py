@@ -46,12 +46,16 @@ def test_a_node_in_the_clear_says_why() -> None:
     assert (kind, value, reason) == ("TrafficEncrypted", False, "OverlayChosen")
     assert message == "traffic to pods on other nodes is not encrypted: spec.network.overlay is vxlan"
     changing = OverlayReport(mode="wireguard", unencrypted=("w2",))
-    assert rows(changing)["TrafficEncrypted"].startswith("False ChangingOver in the clear until WireGuard answers (do")
+    assert rows(changing)["TrafficEncrypted"].startswith(
+        "False ChangingOver traffic to w2 is unencrypted until WireGuard responds;"
+    )
 
 
 def test_a_node_that_must_not_send_in_the_clear_is_unavailable_and_says_what_to_do() -> None:
     said = rows(OverlayReport(mode="wireguard", problem="no module", refused="no WireGuard: no module"))
-    assert said["NetworkUnavailable"].startswith("True EncryptionImpossible no WireGuard: no module; no pod is started")
+    assert said["NetworkUnavailable"].startswith(
+        "True EncryptionImpossible no WireGuard: no module; this node will not start pods"
+    )
     assert "spec.network.encrypt: none" in said["NetworkUnavailable"]
 
 

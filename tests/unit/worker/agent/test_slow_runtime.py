@@ -81,4 +81,4 @@ async def test_a_command_that_exceeds_its_timeout_fails_the_probe_on_a_slow_runt
         w.runtime.delay_seconds = lambda verb: 30 if verb == "exec" else 0
         await run_pod(w, "sleep", "2")
         await w.cluster.until(lambda: w.cluster.restarts("uid-web") == 1)
-        assert ("Unhealthy", "Liveness probe failed: no answer within 1 s") in w.cluster.events
+        assert ("Unhealthy", "Liveness probe failed: timed out after 1 s") in w.cluster.events

@@ -44,7 +44,7 @@ def test_a_pod_is_known_by_what_its_file_says_and_by_its_node() -> None:
         (b"", "one object"),
         (b"\xff", "not valid YAML"),
         (b"a: [", "not valid YAML"),
-        (b"#" * 70_000, "more than"),
+        (b"#" * 70_000, "larger than"),
         (manifest("a") + b"\n---\n" + manifest("b"), "one object"),
         (manifest(""), "metadata.name"),
         (manifest("web", hostNetwork=True), "an earlier file"),

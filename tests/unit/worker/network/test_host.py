@@ -26,5 +26,5 @@ async def test_links_that_end_while_a_host_begins_to_forward_are_passed_over(
         (conf / name / file).write_text("1\n")
     (conf / "gone").mkdir()
     monkeypatch.setattr(host_routes, "_SETTINGS", trio.Path(tmp_path))
-    await host_routes._forward_v6()
+    await host_routes._enable_ipv6_forwarding()
     assert (conf / "eth0/accept_ra").read_text() == "2"

@@ -46,7 +46,7 @@ def test_the_same_line_again_is_no_news() -> None:
     [
         (b'{"errorDetail":{"message":"manifest unknown"},"error":"manifest unknown"}', "manifest unknown"),
         (b'{"cause":"x","message":"normalizing image","response":500}\n', "normalizing image"),
-        (b"<html>", "podman answered b'<html>'"),
+        (b"<html>", "unexpected response from podman: b'<html>'"),
     ],
 )
 def test_what_went_wrong_is_told_in_podmans_words(answer: bytes, error: str) -> None:

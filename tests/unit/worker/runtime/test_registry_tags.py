@@ -78,8 +78,8 @@ def test_a_login_is_changed_for_a_token(registry, login):
 @pytest.mark.parametrize(
     ("how", "words"),
     [
-        ({"login": None}, "answers 401"),
-        ({"tag": "2"}, "answers 404"),
+        ({"login": None}, "returned status 401"),
+        ({"tag": "2"}, "returned status 404"),
         ({"tag": "odd"}, "has no digest"),
         ({"insecure": False}, "cannot query"),
     ],

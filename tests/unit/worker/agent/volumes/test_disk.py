@@ -27,7 +27,7 @@ def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
     made = LinuxVolumes(tmp_path / "state", tmp_path / "run")
     made.prepare()
     yield made
-    made._parts.unmount("uid")
+    made._mounts.unmount("uid")
 
 
 async def test_a_folder_is_made_once_and_only_root_can_reach_it(volumes: LinuxVolumes) -> None:
@@ -185,7 +185,7 @@ async def test_a_restore_replaces_all_files_at_once_or_nothing(volumes: LinuxVol
     flipped = bytearray(data)
     flipped[600] ^= 1
     for broken in (data[:-1], data[:-600], b"", b"not a backup", bytes(flipped)):
-        with pytest.raises(VolumeFailed, match=r"cannot be taken|tar"):
+        with pytest.raises(VolumeFailed, match=r"cannot restore the archive|tar"):
             await restore(volumes, "pv", broken)
         assert (root / "new").read_text() == "new", "a restore that failed changed the volume"
     await restore(volumes, "pv", data)

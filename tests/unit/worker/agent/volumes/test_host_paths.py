@@ -46,7 +46,7 @@ def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
     made = LinuxVolumes(tmp_path / "state", tmp_path / "run")
     made.prepare()
     yield made
-    made._parts.unmount("uid")
+    made._mounts.unmount("uid")
 
 
 @pytest.fixture
