@@ -57,7 +57,7 @@ from orchestr8.worker.agent.node.fitness import HostFitness, peer_service
 from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
 from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
 from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
-from orchestr8.worker.agent.node.network import NodeNetwork
+from orchestr8.worker.agent.node.network import NodeNetwork, NodeNetworkReport
 from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
 from orchestr8.worker.agent.node.runtime_health import RuntimeHealth
 from orchestr8.worker.agent.node.services import NodeServices
@@ -106,209 +106,36 @@ async def run_on(
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on any ``Host``. ``task_status`` receives the object that stops the pods on host shutdown."""
-    store, outbox = await AssignmentStore.open(host), Outbox()
-    assignments, facts = store.assignments, await host.facts()
-    timings = Timings()
-    runtime = timed(runtime, timings, clock)
-    context = AgentContext(
-        settings=settings,
-        facts=facts,
-        host=host,
-        runtime=runtime,
-        outbox=outbox,
-        clock=clock,
-        assignments=assignments,
-        timings=timings,
-    )
-    link = MasterLink(settings.masters, load_addresses(await host.load(MASTERS_FILE)), clock, random)
-    tasks: dict[str, PodTask] = {}  # by pod uid
-    status_due, services_due, limit_due = Wakeup(), Wakeup(), Wakeup()
-
-    def connection() -> RpcConnection | None:
-        return link.connection
-
-    def offered() -> Mapping[str, str]:
-        """Return the node's allocatable resources. They are computed here because masters do not send them."""
-        return allocatable(facts, settings, assignments().settings().spec.nodes)
-
-    def moved() -> None:
-        """Handle a change of the node IP: replace the connection, which would hang, and update the pods' status."""
-        link.reconnect()
-        for task in tasks.values():
-            task.update(task.pod)
-
-    static_pods = StaticPods(context, connection)
-    store.use_static(await static_pods.read() or {})  # load first, or running static pods would look like orphans
-    addresses, gate, devices = (
-        Addresses(on_change=services_due.set),
-        PolicyGate(),
-        DeviceManager(device_patterns(settings.devices)),
-    )
+    core = await _open_core(host, settings, runtime, clock, random)
+    context, assignments = core.context, core.context.assignments
+    addresses, gate = Addresses(on_change=core.services_due.set), PolicyGate()
+    devices = DeviceManager(device_patterns(settings.devices))
     await adopt_links(pod_network, addresses, assignments())
-    network = NodeNetwork(settings, pod_network, addresses, assignments, on_change=status_due.set, on_move=moved)
-    fitness = HostFitness(
-        pod_network, network.ready, assignments, network.node_ips, link.addresses, on_change=status_due.set
-    )
-    services = NodeServices(
-        settings,
-        host,
-        pod_network,
-        addresses,
-        assignments,
-        masters=link.addresses,
-        in_touch=link.in_touch,
-        ready=network.ready,
-        woken=services_due,
-    )
-    policies = NodeNetworkPolicies(pod_network, gate, assignments, addresses, network.node_ips, link.addresses)
-    images = ImageManager(runtime.images, assignments, clock, host.own_image)
-    image_keeper, loader = ImageGarbageCollector(context, images), LoadedImages(context, images, connection)
-    deleted_logs = DeletedLogs(host.deleted_logs, runtime, clock, lambda: DISK in pressure.conditions)
-
-    async def free_disk(missing_bytes: int) -> int:
-        return await deleted_logs.free() or await image_keeper.free(missing_bytes)
-
-    pressure: EvictionManager = EvictionManager(context, offered, collect=free_disk, on_change=status_due.set)
-    newest = NewestImages(runtime.images, assignments, on_change=status_due.set)
-    runtime_health = RuntimeHealth(runtime, clock, on_change=status_due.set)
-    status = NodeStatusManager(
-        context,
-        devices,
-        runtime_health,
-        node_ips=network.node_ips,
-        pressures=lambda: pressure.conditions,
-        network=lambda: fitness.with_findings(network.report()),
-        newest=newest.report,
-        woken=status_due,
-    )
-    tokens, directories = PodCredentials(host, clock, connection), VolumeDirectoryCleanup(context)
-    node = NodeResources(
-        images=images,
-        volumes=PodVolumes(host, runtime, outbox, assignments, offered, tokens),
-        devices=devices,
-        deleted_logs=deleted_logs,
-        network=pod_network,
-        addresses=addresses,
-        policy_gate=gate,
-        node_ips=network.node_ips,
-        allocatable=offered,
-    )
-    history = UsageHistory(host, clock, assignments)
-    usage = UsageReporter(host, runtime, outbox, clock, lambda uid: assignments().api_uid(uid), history)
-    kubelet_paths = KubeletPaths(SnapshotTaker(context, tasks, lambda: usage.latest), tasks, timings, _LOG_DIR)
-    kubelet_server = KubeletServer(kubelet_paths, connection, clock)
-    await image_keeper.load_records()
-    await history.load()
-    await pressure.measure()  # before the first pod is admitted
-    with trio.move_on_after(_STARTUP_WAIT_SECONDS):
-        await status.list_images()
-    await status.refresh()
+    networking = _Networking(core, pod_network, addresses, gate)
+    node = _Node(core, networking, devices)
+    await node.initialize()
     async with trio.open_nursery() as nursery:
-        await nursery.start(image_keeper.run)
-        pods = PodManager(
-            context,
-            node,
-            tasks,
-            nursery,
-            refusal=pressure.refusal,
-            interrupted=shutdown.interrupted_containers(await host.load(shutdown.FILE)),
-            remember=store.save_final_status,
-        )
-
-        def set_changed(before: Assignments, confirmed: bool) -> None:
-            own = assignments().node(settings.node_name)
-            if own is not None:
-                network.use(pod_cidrs=own.spec.pod_ranges)
-                status.compare(own)
-            network.changed()
-            image_keeper.settings_changed()
-            newest.changed.set()
-            loader.changed()
-            services_due.set()
-            limit_due.set()
-            policies.changed()
-            names.update(dns_data(assignments(), settings.node_name, network.node_ips(), network.service_cidr))
-            pods.reconcile(before=before, confirmed=confirmed)
-            directories.changed()
-            static_pods.changed.set()
-
-        def use_static(static: Mapping[str, Pod]) -> None:
-            before = assignments()
-            store.use_static(static)
-            set_changed(before, confirmed=False)
-
-        def deliver(message: Mapping[str, Any]) -> None:
-            before = assignments()
-            if store.accept(message):
-                set_changed(before, confirmed=True)
-
-        def registered(answer: Mapping[str, Any]) -> None:
-            network.use(service_cidr=str(answer.get("service_cidr") or ""))
-            status.resend()
-
-        def session_began() -> None:
-            loader.changed()
-            kubelet_server.session_began.set()
-
-        set_changed(assignments(), confirmed=False)
-        service = pod_stream_service(runtime, pod_network, TasksByApiUid(tasks, assignments), clock)
-        service.include(VolumeTransferService(host.volumes, assignments).service)
-        service.include(log_search_service(context, tasks, deleted_logs))
-        service.include(peer_service(host, assignments))
-        service.include(blob_service(host.blobs, loader.received))
-        if instruments is not None:
-            service.include(examination_service(context, instruments, pod_network, link.addresses))
-        service.include(NodeTrust(host, identity, kubelet_server, tokens.tokens, tasks, connection).service)
-        for each in (kubelet_paths.service, history.service, *host_services):
-            service.include(each)
+        await nursery.start(node.image_collector.run)
+        pods = await _create_pod_manager(core, node, nursery)
+        agent = _Agent(core, networking, node, pods, names)
+        agent.reconcile(assignments(), confirmed=False)
         session = Session(
             context,
-            link,
+            core.link,
             rpc_network,
-            service,
+            agent.build_rpc_service(identity, host_services, instruments),
             random,
-            node=status.node,
-            on_registered=registered,
-            deliver=deliver,
-            on_session=session_began,
+            node=node.status.node,
+            on_registered=agent.on_registered,
+            deliver=agent.on_assignments,
+            on_session=agent.on_session,
             on_heartbeat=on_heartbeat,
         )
-        nursery.start_soon(network.run)
-        nursery.start_soon(network.follow_addresses)
-        nursery.start_soon(network.probe)
-        nursery.start_soon(fitness.run)
-        nursery.start_soon(services.run)
-        nursery.start_soon(policies.run)
-        nursery.start_soon(names.run, host.resolv_conf)
-        nursery.start_soon(runtime_health.run)
-        nursery.start_soon(status.run)
-        nursery.start_soon(status.list_images_periodically)
-        nursery.start_soon(pressure.run, tasks)
-        nursery.start_soon(enforce_allocatable, context, limit_due)
-        nursery.start_soon(pods.admit_periodically)
-        nursery.start_soon(LocalStorageEviction(host, runtime).run, tasks)
-        nursery.start_soon(usage.run)
-        nursery.start_soon(history.save_periodically)
-        nursery.start_soon(deleted_logs.run)
-        if settings.kubelet_port:
-            nursery.start_soon(kubelet_server.run, settings.kubelet_port)
-        nursery.start_soon(rotate_logs_periodically, runtime, assignments)
-        nursery.start_soon(store.save_changes)
-        nursery.start_soon(directories.run)
-        nursery.start_soon(static_pods.follow, use_static)
-        nursery.start_soon(static_pods.keep_mirrors)
-        nursery.start_soon(tokens.run, tasks)
-        nursery.start_soon(runtime_events.follow_events, runtime, tasks)
-        nursery.start_soon(runtime_events.list_periodically, runtime, clock, tasks, pods.handle_unknown_sandbox)
-        nursery.start_soon(loader.run)
-        nursery.start_soon(newest.run)
-        nursery.start_soon(session.run)
-        nursery.start_soon(pods.adopt_running_pods, runtime_health.record_listing)
+        agent.start_tasks(nursery, session)
         with trio.move_on_after(_STARTUP_WAIT_SECONDS):
             await pods.adopted.wait()
-        task_status.started(
-            Shutdown(host, outbox, assignments, tasks, pods.stop_starting_pods, status.announce_stop, session.leave)
-        )
+        hold, announce = pods.stop_starting_pods, node.status.announce_stop
+        task_status.started(Shutdown(host, context.outbox, assignments, core.tasks, hold, announce, session.leave))
 
 
 async def run_agent(
@@ -351,3 +178,256 @@ async def run_agent(
             instruments=instruments,
             task_status=task_status,
         )
+
+
+class _Core:
+    """The state that all other components share, and the wakeups through which they notify each other."""
+
+    def __init__(self, context: AgentContext, store: AssignmentStore, link: MasterLink) -> None:
+        self.context = context
+        self.store = store
+        self.link = link
+        self.tasks: dict[str, PodTask] = {}  # by pod uid
+        self.status_due, self.services_due, self.limit_due = Wakeup(), Wakeup(), Wakeup()
+        self.static_pods = StaticPods(context, self.connection)
+
+    def connection(self) -> RpcConnection | None:
+        return self.link.connection
+
+    def allocatable(self) -> Mapping[str, str]:
+        """Return the node's allocatable resources. They are computed here because masters do not send them."""
+        context = self.context
+        return allocatable(context.facts, context.settings, context.assignments().settings().spec.nodes)
+
+    def on_node_ip_change(self) -> None:
+        """Replace the connection to the master, which would hang, and update the pods' status."""
+        self.link.reconnect()
+        for task in self.tasks.values():
+            task.update(task.pod)
+
+
+async def _open_core(host: Host, settings: AgentSettings, runtime: Runtime, clock: Clock, random: Random) -> _Core:
+    """Load the saved assignments, the master addresses and the static pods."""
+    store, outbox = await AssignmentStore.open(host), Outbox()
+    facts, timings = await host.facts(), Timings()
+    context = AgentContext(
+        settings=settings,
+        facts=facts,
+        host=host,
+        runtime=timed(runtime, timings, clock),
+        outbox=outbox,
+        clock=clock,
+        assignments=store.assignments,
+        timings=timings,
+    )
+    link = MasterLink(settings.masters, load_addresses(await host.load(MASTERS_FILE)), clock, random)
+    core = _Core(context, store, link)
+    # Load the static pods before any pod is adopted, or running ones would look like orphans.
+    store.use_static(await core.static_pods.read() or {})
+    return core
+
+
+class _Networking:
+    """The components that manage the node's routes, Services and network policies."""
+
+    def __init__(self, core: _Core, pod_network: PodNetwork, addresses: Addresses, gate: PolicyGate) -> None:
+        settings, assignments, masters = core.context.settings, core.context.assignments, core.link.addresses
+        self.pod_network = pod_network
+        self.addresses = addresses
+        self.gate = gate
+        self.network = network = NodeNetwork(
+            settings, pod_network, addresses, assignments, on_change=core.status_due.set, on_move=core.on_node_ip_change
+        )
+        self.fitness = HostFitness(
+            pod_network, network.ready, assignments, network.node_ips, masters, on_change=core.status_due.set
+        )
+        self.services = NodeServices(
+            settings,
+            core.context.host,
+            pod_network,
+            addresses,
+            assignments,
+            masters=masters,
+            in_touch=core.link.in_touch,
+            ready=network.ready,
+            woken=core.services_due,
+        )
+        self.policies = NodeNetworkPolicies(pod_network, gate, assignments, addresses, network.node_ips, masters)
+
+    def report(self) -> NodeNetworkReport:
+        return self.fitness.with_findings(self.network.report())
+
+
+class _Node:
+    """The components that manage the node's images, volumes, eviction, status and metrics."""
+
+    def __init__(self, core: _Core, networking: _Networking, devices: DeviceManager) -> None:
+        context, node_ips, on_change = core.context, networking.network.node_ips, core.status_due.set
+        host, runtime, clock, assignments = context.host, context.runtime, context.clock, context.assignments
+        images = ImageManager(runtime.images, assignments, clock, host.own_image)
+        self.image_collector = ImageGarbageCollector(context, images)
+        self.loaded_images = LoadedImages(context, images, core.connection)
+        self.deleted_logs = DeletedLogs(host.deleted_logs, runtime, clock, lambda: DISK in self.eviction.conditions)
+        self.eviction: EvictionManager = EvictionManager(
+            context, core.allocatable, collect=self._free_disk, on_change=on_change
+        )
+        self.newest_images = NewestImages(runtime.images, assignments, on_change=on_change)
+        self.runtime_health = RuntimeHealth(runtime, clock, on_change=on_change)
+        self.status = NodeStatusManager(
+            context,
+            devices,
+            self.runtime_health,
+            node_ips=node_ips,
+            pressures=lambda: self.eviction.conditions,
+            network=networking.report,
+            newest=self.newest_images.report,
+            woken=core.status_due,
+        )
+        self.credentials = PodCredentials(host, clock, core.connection)
+        self.volume_cleanup = VolumeDirectoryCleanup(context)
+        self.resources = NodeResources(
+            images=images,
+            volumes=PodVolumes(host, runtime, context.outbox, assignments, core.allocatable, self.credentials),
+            devices=devices,
+            deleted_logs=self.deleted_logs,
+            network=networking.pod_network,
+            addresses=networking.addresses,
+            policy_gate=networking.gate,
+            node_ips=node_ips,
+            allocatable=core.allocatable,
+        )
+        self.history = UsageHistory(host, clock, assignments)
+        self.usage = UsageReporter(
+            host, runtime, context.outbox, clock, lambda uid: assignments().api_uid(uid), self.history
+        )
+        snapshots = SnapshotTaker(context, core.tasks, lambda: self.usage.latest)
+        self.kubelet_paths = KubeletPaths(snapshots, core.tasks, context.timings, _LOG_DIR)
+        self.kubelet_server = KubeletServer(self.kubelet_paths, core.connection, clock)
+
+    async def initialize(self) -> None:
+        """Load the saved records and build the first node status."""
+        await self.image_collector.load_records()
+        await self.history.load()
+        await self.eviction.measure()  # before the first pod is admitted
+        with trio.move_on_after(_STARTUP_WAIT_SECONDS):
+            await self.status.list_images()
+        await self.status.refresh()
+
+    async def _free_disk(self, missing_bytes: int) -> int:
+        return await self.deleted_logs.free() or await self.image_collector.free(missing_bytes)
+
+
+async def _create_pod_manager(core: _Core, node: _Node, nursery: trio.Nursery) -> PodManager:
+    return PodManager(
+        core.context,
+        node.resources,
+        core.tasks,
+        nursery,
+        refusal=node.eviction.refusal,
+        interrupted=shutdown.interrupted_containers(await core.context.host.load(shutdown.FILE)),
+        remember=core.store.save_final_status,
+    )
+
+
+class _Agent:
+    """Connects the components to each other and to the session with the masters."""
+
+    def __init__(self, core: _Core, networking: _Networking, node: _Node, pods: PodManager, names: NodeDns) -> None:
+        self._core = core
+        self._networking = networking
+        self._node = node
+        self._pods = pods
+        self._names = names
+
+    def reconcile(self, before: Assignments, *, confirmed: bool) -> None:
+        """Notify every component that the assignments have changed. ``confirmed`` means that a master sent them."""
+        core, node, network = self._core, self._node, self._networking.network
+        assignments, node_name = core.context.assignments, core.context.settings.node_name
+        own = assignments().node(node_name)
+        if own is not None:
+            network.use(pod_cidrs=own.spec.pod_ranges)
+            node.status.compare(own)
+        network.changed()
+        node.image_collector.settings_changed()
+        node.newest_images.changed.set()
+        node.loaded_images.changed()
+        core.services_due.set()
+        core.limit_due.set()
+        self._networking.policies.changed()
+        self._names.update(dns_data(assignments(), node_name, network.node_ips(), network.service_cidr))
+        self._pods.reconcile(before=before, confirmed=confirmed)
+        node.volume_cleanup.changed()
+        core.static_pods.changed.set()
+
+    def on_static_pods(self, pods: Mapping[str, Pod]) -> None:
+        before = self._core.store.assignments()
+        self._core.store.use_static(pods)
+        self.reconcile(before, confirmed=False)
+
+    def on_assignments(self, message: Mapping[str, Any]) -> None:
+        before = self._core.store.assignments()
+        if self._core.store.accept(message):
+            self.reconcile(before, confirmed=True)
+
+    def on_registered(self, response: Mapping[str, Any]) -> None:
+        self._networking.network.use(service_cidr=str(response.get("service_cidr") or ""))
+        self._node.status.resend()
+
+    def on_session(self) -> None:
+        self._node.loaded_images.changed()
+        self._node.kubelet_server.session_began.set()
+
+    def build_rpc_service(
+        self, identity: NodeIdentity | None, host_services: Sequence[RpcService], instruments: Instruments | None
+    ) -> RpcService:
+        """Return the RPC service that masters call on this node."""
+        core, node, pod_network = self._core, self._node, self._networking.pod_network
+        context, tasks = core.context, core.tasks
+        host, assignments = context.host, context.assignments
+        service = pod_stream_service(context.runtime, pod_network, TasksByApiUid(tasks, assignments), context.clock)
+        service.include(VolumeTransferService(host.volumes, assignments).service)
+        service.include(log_search_service(context, tasks, node.deleted_logs))
+        service.include(peer_service(host, assignments))
+        service.include(blob_service(host.blobs, node.loaded_images.received))
+        if instruments is not None:
+            service.include(examination_service(context, instruments, pod_network, core.link.addresses))
+        trust = NodeTrust(host, identity, node.kubelet_server, node.credentials.tokens, tasks, core.connection)
+        for each in (trust.service, node.kubelet_paths.service, node.history.service, *host_services):
+            service.include(each)
+        return service
+
+    def start_tasks(self, nursery: trio.Nursery, session: Session) -> None:
+        """Start the background task of every component."""
+        core, networking, node, pods = self._core, self._networking, self._node, self._pods
+        context, tasks, runtime = core.context, core.tasks, core.context.runtime
+        nursery.start_soon(networking.network.run)
+        nursery.start_soon(networking.network.follow_addresses)
+        nursery.start_soon(networking.network.probe)
+        nursery.start_soon(networking.fitness.run)
+        nursery.start_soon(networking.services.run)
+        nursery.start_soon(networking.policies.run)
+        nursery.start_soon(self._names.run, context.host.resolv_conf)
+        nursery.start_soon(node.runtime_health.run)
+        nursery.start_soon(node.status.run)
+        nursery.start_soon(node.status.list_images_periodically)
+        nursery.start_soon(node.eviction.run, tasks)
+        nursery.start_soon(enforce_allocatable, context, core.limit_due)
+        nursery.start_soon(pods.admit_periodically)
+        nursery.start_soon(LocalStorageEviction(context.host, runtime).run, tasks)
+        nursery.start_soon(node.usage.run)
+        nursery.start_soon(node.history.save_periodically)
+        nursery.start_soon(node.deleted_logs.run)
+        if context.settings.kubelet_port:
+            nursery.start_soon(node.kubelet_server.run, context.settings.kubelet_port)
+        nursery.start_soon(rotate_logs_periodically, runtime, context.assignments)
+        nursery.start_soon(core.store.save_changes)
+        nursery.start_soon(node.volume_cleanup.run)
+        nursery.start_soon(core.static_pods.follow, self.on_static_pods)
+        nursery.start_soon(core.static_pods.keep_mirrors)
+        nursery.start_soon(node.credentials.run, tasks)
+        nursery.start_soon(runtime_events.follow_events, runtime, tasks)
+        nursery.start_soon(runtime_events.list_periodically, runtime, context.clock, tasks, pods.handle_unknown_sandbox)
+        nursery.start_soon(node.loaded_images.run)
+        nursery.start_soon(node.newest_images.run)
+        nursery.start_soon(session.run)
+        nursery.start_soon(pods.adopt_running_pods, node.runtime_health.record_listing)
