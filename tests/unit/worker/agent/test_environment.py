@@ -63,11 +63,11 @@ def env(
 def test_variables_that_name_each_other_do_not_grow_without_bound() -> None:
     """Thirty short lines would be more text than any host can hold."""
     grown = [EnvVar(name=f"K{n}", value=f"$(K{n - 1})" * 4) for n in range(1, 30)]
-    with pytest.raises(ConfigMissing, match="more than 131072 characters"):
+    with pytest.raises(ConfigMissing, match="would exceed 131072 characters"):
         env(EnvVar(name="K0", value="lol"), *grown)
-    with pytest.raises(ConfigMissing, match="its variables would have more than"):
+    with pytest.raises(ConfigMissing, match="the environment would exceed"):
         env(EnvVar(name="L", value="x" * 100_000), *(EnvVar(name=f"K{n}", value="$(L)") for n in range(30_000)))
-    with pytest.raises(ConfigMissing, match="its command would have more than"):
+    with pytest.raises(ConfigMissing, match="the command would exceed"):
         expand_all(("$(L)",) * 30_000, {"L": "x" * 100_000})
     assert env(EnvVar(name="L", value="x" * 1000), EnvVar(name="K", value="$(L)" * 100))["K"] == "x" * 100_000
 
@@ -166,7 +166,7 @@ def test_resources_are_told_in_units_of_the_divisor_and_an_absent_limit_is_the_n
             "couldn't find key z in ConfigMap default/conf",
         ),
         ({"secret_key_ref": SecretKeySelector(name="none", key="a")}, 'secret "none" not found'),
-        ({"field_ref": ObjectFieldSelector(field_path="spec.tolerations")}, "not a field"),
+        ({"field_ref": ObjectFieldSelector(field_path="spec.tolerations")}, "not a supported field"),
     ],
 )
 def test_what_is_missing_is_named(source: dict[str, object], message: str) -> None:
@@ -212,7 +212,7 @@ def spec(
         environment={"A": "1"},
         mounts=(),
         image_user=image_user,
-        ground=NodeSecurity(
+        node_security=NodeSecurity(
             seccomp_dir="/profiles", defaults=container_defaults(SecuritySettings(), nodes or NodeSettings())
         ),
         node_memory_bytes=8 << 30,

@@ -46,7 +46,7 @@ def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
     made = LinuxVolumes(tmp_path / "state", tmp_path / "run")
     made.prepare()
     yield made
-    made._parts.unmount("uid")
+    made._mounts.unmount("uid")
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ async def test_no_symlink_leads_out_and_nothing_is_made_there(
     outside = srv.parent / "outside"
     (srv / "evil").symlink_to(outside)
     (srv / "up").symlink_to("..")
-    with pytest.raises(VolumeFailed, match="leads out of"):
+    with pytest.raises(VolumeFailed, match="resolves outside the allowed directory"):
         await volumes.host_path("uid", "v", str(srv), str(srv / path), kind)
     assert not list(outside.iterdir())
 
