@@ -1,4 +1,4 @@
-"""Say at which address the dashboard shows what. Pure; lib/addresses.js does the same in the browser."""
+"""Build the URLs of dashboard pages. lib/addresses.js does the same in the browser. Pure."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ _WORKLOADS = frozenset(
 
 
 def page_address(server: str, *parts: str, login_code: str = "") -> str:
-    """Return the address of a page. A browser sends nothing behind ``#``, so the code gets into no server's log."""
+    """Return the URL of a page. Browsers do not send the fragment, so the login code stays out of server logs."""
     page = "/".join(quote(part, safe="") for part in parts)
     login = f"?login={login_code}" if login_code else ""
     return f"{server.rstrip('/')}{DASHBOARD_PATH}/#/{page}{login}"
 
 
 def object_page(kind: str, namespace: str, name: str) -> tuple[str, ...]:
-    """Return the parts of the address of the page that says most about an object."""
+    """Return the URL path segments of the most informative page for an object."""
     match kind := kind.lower():
         case "pod":
             return "pod", namespace, name

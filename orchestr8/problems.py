@@ -1,7 +1,7 @@
-"""Describe one thing that is wrong: its cause, since when, whom it hurts, and the command that mends it. Pure.
+"""The Problem type: what is wrong, since when, what it affects, and the command that fixes it. Pure.
 
-`orchestr8 status`, `doctor`, `why`, `apply --wait`, /metrics, notifications and the dashboard all show this one shape,
-in the words of ``text``.
+`orchestr8 status`, `doctor`, `why`, `apply --wait`, /metrics, notifications and the dashboard all show this type, in
+the format of ``Problem.text``.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from typing import Any, Final, Literal
 import msgspec
 
 Severity = Literal["warning", "failure"]
-WARNING: Final = "warning"  # all works, but worse than it should, or not for long
+WARNING: Final = "warning"  # everything works, but is degraded or at risk
 FAILURE: Final = "failure"  # a part of the cluster itself does not work
-CLUSTER = "cluster"  # what a problem hurts that is no single host's or object's
-PROBLEMS_SHOWN = 20  # of one reason; the rest is only counted
+CLUSTER = "cluster"  # the subject of a problem that concerns no single host or object
+PROBLEMS_SHOWN = 20  # per reason; the rest are only counted
 _NEXT = ". Next: "
-# A pod that fails goes back and forth between these reasons, and it is the same problem all the while.
+# A failing pod alternates between these reasons, but it is the same problem throughout.
 _SAME_AS = {"ErrImagePull": "ImagePullBackOff", "Error": "CrashLoopBackOff", "OOMKilled": "CrashLoopBackOff"}
 
 
 class ProblemSubject(msgspec.Struct, frozen=True):
-    """Names what a problem hurts. ``kind`` is in lower case; ``namespace`` is "" for hosts and the cluster."""
+    """The object that a problem affects. ``kind`` is lower case. ``namespace`` is "" for hosts and the cluster."""
 
     kind: str
     namespace: str
@@ -33,12 +33,15 @@ class ProblemSubject(msgspec.Struct, frozen=True):
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Describes one problem.
+    """One problem.
 
-    ``reason``: one word, as in Kubernetes. ``cause``: a sentence. ``hurts``: what it affects, such as ``deployment
-    default/web`` or ``node w1``. ``remedy``: what to type or do; a remark stands behind ``#``, so that a command can be
-    pasted. ``hosts``: where to type it, if that matters. ``pods``: how many it affects. ``lasting``: it does not pass
-    by itself, however long one waits.
+    - ``reason``: a single word, as in Kubernetes.
+    - ``cause``: a sentence that describes the problem.
+    - ``hurts``: the affected object, such as ``deployment default/web`` or ``node w1``.
+    - ``remedy``: the command or action that fixes it. Remarks follow a ``#``, so that the command can be pasted.
+    - ``hosts``: where to run the command, if that matters.
+    - ``pods``: the number of affected pods.
+    - ``lasting``: the problem will not resolve by itself.
     """
 
     reason: str
@@ -57,12 +60,12 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def id(self) -> str:
-        """Return a name that is the same on every master, however the words and counts of the cause change."""
+        """Return an ID that is the same on every master, and does not depend on the wording of the cause."""
         key = f"{_SAME_AS.get(self.reason, self.reason)} {self.hurts}"
         return hashlib.blake2b(key.encode(errors="replace"), digest_size=6).hexdigest()
 
     def text(self, now: dt.datetime | None = None) -> str:
-        """Return the problem in one line; without ``now`` it does not say for how long."""
+        """Return the problem as one line. Its age is included only if ``now`` is given."""
         several = f" ({self.pods} pods)" if self.pods > 1 else ""
         is_named = self.hurts == CLUSTER or self.cause.startswith(f"{self.hurts} ")
         subject = "" if is_named else f"{self.hurts}{several}: "
@@ -70,7 +73,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return f"{subject}{self.cause}{self.age(now) if now else ''}. Next{where}: {self.remedy}"
 
     def age(self, now: dt.datetime) -> str:
-        """Return ``, for 5 m``, or "" when it has just begun."""
+        """Return a suffix such as ``, for 5 m``, or "" if the problem has just started."""
         seconds = int((now - self.since).total_seconds()) if self.since is not None else 0
         if seconds < 10:
             return ""
@@ -81,7 +84,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class RecentStatus(msgspec.Struct, frozen=True):
-    """Holds a master's status as it was ``at`` a moment ago, and its problems by their ids. Many readers share it."""
+    """A cached status of a master, taken ``at`` a recent time, with its problems by ID. Many readers share it."""
 
     at: dt.datetime
     status: Mapping[str, Any]
@@ -89,19 +92,19 @@ class RecentStatus(msgspec.Struct, frozen=True):
 
 
 def subject_of(hurts: str) -> ProblemSubject:
-    """Return ``Problem.hurts`` in its parts. Hosts of older versions send nothing else, so it is the one source."""
+    """Parse ``Problem.hurts``. Older hosts send only this string, so it is the single source of the subject."""
     kind, _, rest = hurts.partition(" ")
     namespace, _, name = rest.partition("/")
     return ProblemSubject(kind, namespace, name) if name and kind != "image" else ProblemSubject(kind, "", rest)
 
 
 def hurts_of(kind: str, namespace: str, name: str) -> str:
-    """Return ``Problem.hurts`` for an object. An owner's kind is any text of a user's, and must name no namespace."""
+    """Return ``Problem.hurts`` for an object. Spaces are stripped so that a user-set kind cannot fake a namespace."""
     return f"{''.join(kind.lower().split())} {namespace}/{name}"
 
 
 def by_id(problems: Iterable[Problem]) -> dict[str, Problem]:
-    """Return the problems in their order. Further ones with the same reason and subject get a number behind the id."""
+    """Return the problems by ID, in order. Duplicates of a reason and subject get a numeric suffix."""
     counts = Counter[str]()
     found = {}
     for each in problems:
@@ -115,12 +118,12 @@ def problem_json(id_: str, problem: Problem) -> dict[str, Any]:
 
 
 def as_message(cause: str, remedy: str) -> str:
-    """Return the line in which a node reports a problem of its own in a condition."""
+    """Return the line with which a node reports one of its problems in a condition."""
     return f"{cause}{_NEXT}{remedy}"
 
 
 def from_message(line: str) -> tuple[str, str]:
-    """Return cause and remedy of such a line. The remedy is "" if it has none apart, as with older nodes."""
+    """Split a line from ``as_message`` into cause and remedy. The remedy is "" for lines from older nodes."""
     cause, _, remedy = line.partition(_NEXT)
     return cause, remedy
 
@@ -131,14 +134,14 @@ def worst_first(problems: Iterable[Problem]) -> list[Problem]:
 
 
 def merged(measured: Sequence[Problem], known: Iterable[Problem]) -> list[Problem]:
-    """Return both as one list. What was just measured takes the place of what was known of the same thing."""
-    fresh = {(each.hurts, words) for each in measured for words in (each.reason, each.cause)}
+    """Merge two lists. A freshly measured problem replaces a known problem about the same thing."""
+    fresh = {(each.hurts, text) for each in measured for text in (each.reason, each.cause)}
     rest = (each for each in known if not fresh & {(each.hurts, each.reason), (each.hurts, each.cause)})
     return worst_first(dict.fromkeys((*measured, *rest)))
 
 
 def shown(problems: Iterable[Problem]) -> list[Problem]:
-    """Return at most ``PROBLEMS_SHOWN`` of each reason, and for the rest one that counts them."""
+    """Return at most ``PROBLEMS_SHOWN`` problems per reason, plus a summary problem that counts the rest."""
     counts = Counter[str]()
     kept = []
     for each in problems:

@@ -1,4 +1,4 @@
 """Read Compose files as Docker Compose does, and convert them to Kubernetes objects (docs/reference/compose.md).
 
-``project.py`` reads, and is the only part that touches files. ``convert.py`` converts, and is pure.
+``project.py`` loads a project, and is the only part that accesses files. ``convert.py`` converts it, and is pure.
 """

@@ -1,4 +1,4 @@
-"""Convert what a service says of its process: image, command, variables, health, resources and rights. Pure."""
+"""Convert a service's process settings: image, command, environment, health check, resources and security. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from orchestr8.compose.project import Service
 
 _HEALTH_SECONDS, _START_INTERVAL_SECONDS, _RETRIES = 30, 5, 3  # Docker's defaults
 _STOP_SECONDS = 10
-_NEVER = 2**31 - 1  # as a failureThreshold: Compose does not restart what is unhealthy
+_NEVER = 2**31 - 1  # used as failureThreshold, because Compose does not restart unhealthy containers
 _PULL_POLICIES = {"": "IfNotPresent", "missing": "IfNotPresent", "if_not_present": "IfNotPresent"} | {
     "always": "Always",
     "never": "Never",
@@ -38,56 +38,59 @@ def container(project: str, name: str, service: Service, notes: Notes) -> Object
         **probes(service),
         lifecycle=_lifecycle(service, notes),
         resources=_resources(service, notes),
-        securityContext=_rights(service, notes),
+        securityContext=_security_context(service, notes),
     )
 
 
 def pod_fields(service: Service, notes: Notes) -> Object:
-    """Return what of the process is set for the pod as a whole."""
+    """Return the process settings that apply to the whole pod."""
     for key, possible in (("pid", ("host",)), ("ipc", ("host", "private", "shareable", "none"))):
         if service.get(key) and service[key] not in possible:
-            notes.refuse(key, "services are pods of their own, which share no namespace but the host's")
-    groups = [_id("group_add", each, notes) for each in service.get("group_add", ())]
+            notes.refuse(key, "each service runs in its own pod, which can share a namespace only with the host")
+    groups = [_numeric_id("group_add", each, notes) for each in service.get("group_add", ())]
     sysctls = [{"name": key, "value": value or ""} for key, value in service.get("sysctls", {}).items()]
     for each in sysctls:
         if not is_safe_sysctl(each["name"]):
             notes.refuse(f"sysctls.{each['name']}", "a pod may set only Kubernetes' safe sysctls")
     return filled(
-        # Variables such as DB_PORT=tcp://... would take the place of those that images read.
+        # Service link variables such as DB_PORT=tcp://... would override the variables that images read.
         enableServiceLinks=False,
         automountServiceAccountToken=False,
         terminationGracePeriodSeconds=service.get("stop_grace_period", _STOP_SECONDS),
         hostPID=service.get("pid") == "host" or None,
         hostIPC=service.get("ipc") == "host" or None,
-        # The sandbox's own process is then the first one, and reaps.
+        # The sandbox process then becomes PID 1 and reaps zombies.
         shareProcessNamespace=(service.get("init") and service.get("pid") != "host") or None,
         securityContext=filled(supplementalGroups=groups, sysctls=sysctls),
-        os={"name": "linux"} if service.get("stop_signal") else None,  # stopSignal needs it
+        os={"name": "linux"} if service.get("stop_signal") else None,  # required by stopSignal
     )
 
 
 def as_text(text: str) -> str:
-    """Return a word or value so that it arrives as it is: a node replaces ``$(NAME)`` and ``$$`` in them."""
+    """Escape an argument or value so that it arrives unchanged. Nodes expand ``$(NAME)`` and ``$$``."""
     return re.sub(r"\$(?=[$(])", "$$", text)
 
 
 def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
     policy = service.get("pull_policy", "")
     if policy not in _PULL_POLICIES:
-        notes.ignore("pull_policy", "an image is pulled when it is missing, or with `always`")
+        notes.ignore("pull_policy", "an image is pulled only if it is missing, or on every start with `always`")
     image = service.get("image")
     if "build" in service:
         if not image:
             image, policy = f"localhost/{object_name(project, name)}:latest", "never"
         notes.warn(
             "build",
-            f"nothing is built: `podman build -t {image} FOLDER`, `podman save -o image.tar {image}` and"
-            " `orchestr8 image load image.tar` bring the image to the nodes",
+            f"images are not built: run `podman build -t {image} DIRECTORY`, `podman save -o image.tar {image}` and "
+            "`orchestr8 image load image.tar` to get the image onto the nodes",
         )
     try:
         image_names.complete(image or "")
     except image_names.InvalidImageName:
-        notes.refuse("image", f"{image!r} is no image's name; is a variable in it empty?" if image else "it is missing")
+        notes.refuse(
+            "image",
+            f"{image!r} is not a valid image name; check for an empty variable" if image else "an image is required",
+        )
     return {"image": image, "imagePullPolicy": _PULL_POLICIES.get(policy, "IfNotPresent")}
 
 
@@ -96,7 +99,9 @@ def command_words(key: str, command: str | list[str] | None, notes: Notes) -> li
         return command
     words, rest = values.words(command)
     if rest:
-        notes.warn(key, f"it ends before {rest[:30]!r}, as under Docker: no shell reads it; write sh -c '...'")
+        notes.warn(
+            key, f"the command is cut off before {rest[:30]!r}, as in Docker, because no shell runs it; use sh -c '...'"
+        )
     return words
 
 
@@ -105,9 +110,9 @@ def _command(service: Service, notes: Notes) -> Object:
     if entrypoint in ([], [""]):
         entrypoint, command = command, None
         if not entrypoint:
-            notes.refuse("entrypoint", "an empty one needs a command")
+            notes.refuse("entrypoint", "an empty entrypoint requires a command")
     elif command == [] and entrypoint is None:
-        notes.ignore("command", "an empty one leaves the image's in place; give the entrypoint too")
+        notes.ignore("command", "an empty command does not clear the image's command; set the entrypoint too")
     return {"command": [as_text(word) for word in entrypoint or ()], "args": [as_text(word) for word in command or ()]}
 
 
@@ -117,12 +122,12 @@ def _environment(service: Service, notes: Notes) -> dict[str, str]:
         if problem := syntax.env_name(key):
             notes.refuse(f"environment.{key}", problem)
         if "{{." in value:
-            notes.warn(f"environment.{key}", "it stays as it is written: Swarm's templates are not filled in")
+            notes.warn(f"environment.{key}", "the value is used literally: Swarm templates are not expanded")
     return dict(sorted(environment.items()))
 
 
 def probes(service: Service) -> Object:
-    """Return the health check as probes that decide whether the pod is ready, and never restart it."""
+    """Convert the health check to probes that control readiness but never restart the container."""
     check = service.get("healthcheck", {})
     kind, *words = check.get("test") or ["NONE"]
     if check.get("disable") or kind == "NONE":
@@ -143,16 +148,16 @@ def _lifecycle(service: Service, notes: Notes) -> Object:
     lifecycle: Object = {}
     for key, field in (("post_start", "postStart"), ("pre_stop", "preStop")):
         if len(hooks := service.get(key, ())) > 1:
-            notes.refuse(key, "a container has one such hook: join them with sh -c")
+            notes.refuse(key, "a container can have only one such hook: combine them with sh -c")
         elif hooks:
             lifecycle[field] = {"exec": {"command": command_words(key, hooks[0]["command"], notes)}}
     if written := service.get("stop_signal"):
         known = {key: each.name for each in signal.Signals for key in (each.name, each.name[3:], str(each.value))}
         if written.upper() not in known:
-            notes.refuse("stop_signal", f"{written!r} is none of the signals such as SIGINT or SIGQUIT")
+            notes.refuse("stop_signal", f"{written!r} is not a signal name such as SIGINT or SIGQUIT")
         lifecycle["stopSignal"] = known.get(written.upper())
     if service.get("healthcheck") and not {"test", "disable"} & set(service["healthcheck"]):
-        notes.ignore("healthcheck", "the image's own check is not run: write its `test` here")
+        notes.ignore("healthcheck", "the image's own health check is not run: set `test` here")
     return lifecycle
 
 
@@ -162,14 +167,17 @@ def _resources(service: Service, notes: Notes) -> Object:
     reserved = {"memory": service.get("mem_reservation"), **written.get("reservations", {})}
     for key in ("cpus", "memory"):
         if limited[key] and (reserved.get(key) or 0) > limited[key]:
-            notes.refuse(f"deploy.resources.reservations.{key}", "it is more than the limit")
+            notes.refuse(f"deploy.resources.reservations.{key}", "the reservation exceeds the limit")
     limits = _amounts(limited)
-    # Kubernetes takes a limit for the request too, which would keep pods off a node that has room for them.
+    # Kubernetes defaults the request to the limit, which would keep pods off nodes that could run them.
     requests = dict.fromkeys(limits, "0") | _amounts(reserved)
     for each in reserved.get("generic_resources", ()):
         kind, count = each["discrete_resource_spec"]["kind"], each["discrete_resource_spec"]["value"]
         if "/" not in kind:
-            notes.refuse("deploy.resources.reservations.generic_resources", f"name {kind!r} as in nvidia.com/gpu")
+            notes.refuse(
+                "deploy.resources.reservations.generic_resources",
+                f"{kind!r} must be a qualified name, such as nvidia.com/gpu",
+            )
         limits[kind] = str(count)
     for key, requested in (
         ("gpus", service.get("gpus")),
@@ -191,48 +199,56 @@ def _amounts(written: dict[str, Any]) -> dict[str, str]:
 def _gpus(key: str, request: Object, notes: Notes) -> dict[str, str]:
     driver, count = request.get("driver", ""), request.get("count", "all")
     if driver not in _GPU_RESOURCES or (not driver and "gpu" not in request.get("capabilities", ["gpu"])):
-        notes.refuse(key, "only GPUs of nvidia and amd are known by name: ask for others in generic_resources")
+        notes.refuse(
+            key, "only the nvidia and amd GPU drivers are recognised: request other devices in generic_resources"
+        )
         return {}
     if not count.isdecimal() or "device_ids" in request:
         count = str(len(request.get("device_ids", ())) or 1)
-        notes.warn(key, f"the container gets {count} of a node's GPUs, which the node chooses: `count` says how many")
+        notes.warn(
+            key, f"the container gets {count} of a node's GPUs, chosen by the node: set `count` to change the number"
+        )
     return {_GPU_RESOURCES[driver]: count}
 
 
-def _id(key: str, written: str, notes: Notes) -> int | None:
+def _numeric_id(key: str, written: str, notes: Notes) -> int | None:
     if written and written != "root" and not re.fullmatch(r"[0-9]{1,9}", written):
-        notes.refuse(key, f"write the number of {written!r}, which `podman run IMAGE cat /etc/passwd /etc/group` shows")
+        notes.refuse(
+            key, f"use the numeric ID of {written!r}, which `podman run IMAGE cat /etc/passwd /etc/group` shows"
+        )
         return None
     return int(written.replace("root", "0")) if written else None
 
 
-def _rights(service: Service, notes: Notes) -> Object:
+def _security_context(service: Service, notes: Notes) -> Object:
     user, _, group = service.get("user", "").partition(":")
     added, dropped = (
         [each.upper().removeprefix("CAP_") for each in service.get(key, ())] for key in ("cap_add", "cap_drop")
     )
-    rights = filled(
-        runAsUser=_id("user", user, notes),
-        runAsGroup=_id("user", group, notes),
+    context = filled(
+        runAsUser=_numeric_id("user", user, notes),
+        runAsGroup=_numeric_id("user", group, notes),
         privileged=service.get("privileged") or None,
         readOnlyRootFilesystem=service.get("read_only") or None,
         capabilities=filled(add=added, drop=[each for each in dropped if each not in added]),
-        # Docker filters system calls unless it is told not to; Kubernetes only if it is told to.
+        # Docker applies a seccomp profile by default, but Kubernetes does so only on request.
         seccompProfile=None if service.get("privileged") else {"type": "RuntimeDefault"},
     )
     for option in service.get("security_opt", ()):
         key, _, value = option.replace("=", ":", 1).partition(":")
         if key == "no-new-privileges" and (service.get("privileged") or {"SYS_ADMIN", "ALL"} & set(added)):
-            notes.refuse("security_opt", "no-new-privileges excludes privileged and the capability SYS_ADMIN")
+            notes.refuse(
+                "security_opt", "no-new-privileges cannot be combined with privileged or the SYS_ADMIN capability"
+            )
         elif key == "no-new-privileges":
-            rights["allowPrivilegeEscalation"] = value == "false"
+            context["allowPrivilegeEscalation"] = value == "false"
         elif key in _UNCONFINED and value == "unconfined":
-            rights[_UNCONFINED[key]] = {"type": "Unconfined"}
+            context[_UNCONFINED[key]] = {"type": "Unconfined"}
         elif key == "apparmor" and value:
             own = {"type": "Localhost", "localhostProfile": value}
-            rights[_UNCONFINED[key]] = {"type": "RuntimeDefault"} if value == "docker-default" else own
+            context[_UNCONFINED[key]] = {"type": "RuntimeDefault"} if value == "docker-default" else own
         elif key == "label":
             notes.ignore("security_opt", f"{option}: SELinux labels are not set")
         else:
-            notes.refuse("security_opt", f"{option}: only no-new-privileges, apparmor and seccomp:unconfined are")
-    return rights
+            notes.refuse("security_opt", f"{option}: use only no-new-privileges, apparmor and seccomp:unconfined")
+    return context

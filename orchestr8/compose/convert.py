@@ -1,4 +1,4 @@
-"""Convert a Compose project to Kubernetes objects. Pure: the same project gives the same objects."""
+"""Convert a Compose project to Kubernetes objects. Pure: the same project always produces the same objects."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from orchestr8.compose.objects import Notes, Object, digest, filled, label_value
 from orchestr8.compose.project import Project
 from orchestr8.compose.storage import BindSources, Storage, claim_name, external_name
 
-BIND_NODE = "compose.orchestr8.io/bind-node"  # of a workload with bind mounts: their node, or NO_NODE
+BIND_NODE = "compose.orchestr8.io/bind-node"  # on a workload with bind mounts: their node, or NO_NODE
 NO_NODE = "none"
-_INPUTS_DIGEST = "compose.orchestr8.io/inputs-digest"  # of a pod, which is replaced when its files change
+_INPUTS_DIGEST = "compose.orchestr8.io/inputs-digest"  # on a pod, so that it is replaced when its files change
 _VOLUME_GROUP = "compose.orchestr8.io/volume-group"
 
 
 @dataclass(frozen=True, slots=True)
 class ExternalObject:
-    """Name an object that must exist because ``key`` says ``external``. ``item`` is the key that its data must have."""
+    """An object that must already exist because ``key`` is ``external``. Its data must contain the key ``item``."""
 
     key: str
     kind: str
@@ -31,7 +31,7 @@ class ExternalObject:
 
 @dataclass(frozen=True, slots=True)
 class ConvertedProject:
-    """Hold the objects of a project, without a namespace. ``services`` has those of each, with its workload last."""
+    """The objects of a project, without a namespace. In ``services``, each service's workload comes last."""
 
     claims: list[Object]
     services: dict[str, list[Object]]
@@ -44,15 +44,17 @@ class ConvertedProject:
 
 
 def convert(project: Project, sources: BindSources) -> ConvertedProject:
-    """Return the objects of a project. Raises ManifestError, which names every key that keeps it from running."""
+    """Return the objects of a project. Raises ManifestError, which lists every unsupported key."""
     notes = Notes()
-    notes.warnings.extend(f"the variable {name} is not set, and stands for nothing" for name in project.unset_variables)
-    _name_what_is_not_done(project, notes)
+    notes.warnings.extend(
+        f"the variable {name} is not set, and defaults to an empty string" for name in project.unset_variables
+    )
+    _report_unsupported(project, notes)
     storages = {name: Storage(project, name, sources, notes.below(f"services.{name}")) for name in project.services}
     groups = _volume_groups(storages)
     services: dict[str, list[Object]] = {}
     for name in project.services:
-        services[name] = _objects(project, name, storages, groups[name], sources.node, services, notes)
+        services[name] = _service_objects(project, name, storages, groups[name], sources.node, services, notes)
     claims = {key: claim for storage in storages.values() for key, claim in storage.claims.items()}
     _check_distinct({key: [claim] for key, claim in claims.items()}, notes)
     _check_distinct({f"services.{name}": objects for name, objects in services.items()}, notes)
@@ -63,23 +65,29 @@ def convert(project: Project, sources: BindSources) -> ConvertedProject:
     )
 
 
-def _name_what_is_not_done(project: Project, notes: Notes) -> None:
+def _report_unsupported(project: Project, notes: Notes) -> None:
     used = {key: getattr(project, key) for key in ("services", "networks", "volumes", "secrets", "configs")}
     for path, rule in shapes.not_done(used, keys.FILE):
         (notes.refuse if rule.is_refused else notes.ignore)(path, rule.why)
     for name, network in project.networks.items():
         if network.get("external"):
-            notes.warn(f"networks.{name}.external", "services of other projects on it are named SERVICE.PROJECT")
+            notes.warn(
+                f"networks.{name}.external",
+                "services of other projects on this network are reachable as SERVICE.PROJECT",
+            )
     for name, service in project.services.items():
         for other, dependency in service["depends_on"].items():
             is_checked = other not in project.services or container.probes(project.services[other])
             if dependency["condition"] == "service_healthy" and not is_checked:
-                why = f"{other} counts as healthy once it runs: an image's own check is not run, write a healthcheck"
+                why = (
+                    f"{other} counts as healthy once it is running, because an image's own health check is not "
+                    "run: add a healthcheck"
+                )
                 notes.warn(f"services.{name}.depends_on.{other}", why)
 
 
 def _volume_groups(storages: Mapping[str, Storage]) -> dict[str, set[str]]:
-    """Return for each service those that must be on its node, itself included, because claims link them."""
+    """Return for each service the services that must share its node because of shared claims, including itself."""
     groups = {name: {name} for name in storages}
     for name, storage in storages.items():
         for other, others in storages.items():
@@ -89,7 +97,7 @@ def _volume_groups(storages: Mapping[str, Storage]) -> dict[str, set[str]]:
     return groups
 
 
-def _objects(
+def _service_objects(
     project: Project,
     name: str,
     storages: Mapping[str, Storage],
@@ -100,12 +108,12 @@ def _objects(
 ) -> list[Object]:
     service, storage, notes = project.services[name], storages[name], all_notes.below(f"services.{name}")
     networking, own_labels = Networking(project, name, notes), labels(project.name, name)
-    # A claim keeps its pods on its node. Only several of them could end up on different nodes.
-    is_scattering = len(group) > 1 and len({claim for each in group for claim in storages[each].claim_names}) > 1
-    together = {_VOLUME_GROUP: label_value(f"{project.name}.{min(group)}")} if is_scattering else {}
+    # One claim already pins its pods to one node. Only a group with several claims could be split across nodes.
+    needs_affinity = len(group) > 1 and len({claim for each in group for claim in storages[each].claim_names}) > 1
+    together = {_VOLUME_GROUP: label_value(f"{project.name}.{min(group)}")} if needs_affinity else {}
     is_bound = any(storages[each].host_paths and not _chooses_nodes(project.services[each]) for each in group)
     if storage.host_paths and not node and not _chooses_nodes(service):
-        where = "is that of whichever node runs the pod: name one with --bind-node"
+        where = "is mounted from whichever node runs the pod: choose one with --bind-node"
         notes.warn("volumes", f"{', '.join(storage.host_paths)} {where}")
     main = container.container(project.name, name, service, notes)
     main |= filled(envFrom=storage.env_from, ports=networking.container_ports, volumeMounts=storage.mounts)
@@ -139,11 +147,13 @@ def _chooses_nodes(service: Object) -> bool:
 
 def _check_distinct(objects: Mapping[str, list[Object]], notes: Notes) -> None:
     owners: dict[tuple[str, str], str] = {}
-    for key, made in objects.items():
-        for each in made:
+    for key, generated in objects.items():
+        for each in generated:
             kind, name = each["kind"], each["metadata"]["name"]
             if (kind, name) in owners:
-                notes.refuse(key, f"its {kind} would be named {name}, as that of {owners[kind, name]}: rename one")
+                notes.refuse(
+                    key, f"its {kind} would be named {name}, like that of {owners[kind, name]}: rename one of them"
+                )
                 break
             owners[kind, name] = key
 

@@ -1,7 +1,7 @@
-"""Find and read the files of a Compose project: variables, several files, ``extends`` and ``include``.
+"""Find and read the files of a Compose project, handling variables, overrides, ``extends`` and ``include``.
 
-The result is one model in the long syntax, with absolute paths. Keys of our own in it begin with ``x-``, which no key
-of the user's does any more.
+The result is one model in the long syntax, with absolute paths. The user's ``x-`` keys are removed, so any ``x-`` key
+in the model is our own.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from orchestr8.compose.variables import interpolate, parse_env_file
 from orchestr8.compose.yaml_file import Document
 
 Model = dict[str, Any]
-VARIABLES = "x-variables"  # of a service, secret or config: those of the project that defines it
-IS_RELATIVE = "x-is-relative"  # of a bind mount: its source was written relative to the project or the home folder
+VARIABLES = "x-variables"  # on a service, secret or config: the variables of the project that defines it
+IS_RELATIVE = "x-is-relative"  # on a bind mount: the source was relative to the project or the home directory
 STANDARD_INPUT = Path("-")
 _NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
 _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]*")
-_NESTING = 32
-_READS = 1000
+_MAX_NESTING = 32
+_MAX_READS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Hold what the command line says of the project, and the variables of the environment."""
+    """The project's command-line options and the environment variables."""
 
     files: Sequence[str] = ()
     name: str | None = None
@@ -47,7 +47,7 @@ class Options:
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """Hold what the texts of a file mean: relative paths begin in ``folder``."""
+    """The context for interpreting a file: its variables, and the base directory (``folder``) of relative paths."""
 
     folder: Path
     variables: Mapping[str, str]
@@ -59,9 +59,9 @@ class Scope:
 
 
 class ProjectFiles:
-    """Find the files and the name of a project, and read its model on demand. Raises ManifestError.
+    """Finds a project's files and name, and reads its model on demand. Raises ManifestError.
 
-    ``unset`` collects the variables that were used and have no value.
+    ``unset`` collects the variables that were used but have no value.
     """
 
     def __init__(self, options: Options) -> None:
@@ -71,8 +71,10 @@ class ProjectFiles:
         here = Scope(Path.cwd(), options.environ)
         start = here.path(options.folder or ".")
         env_files = [here.path(each) for each in options.env_files]
-        named = options.files or self._named_by_variable(self._scope(start, env_files, here.variables))
-        self._paths = [STANDARD_INPUT if each == "-" else here.path(each) for each in named] or _found_from(start)
+        named = options.files or self._files_from_environment(self._scope(start, env_files, here.variables))
+        self._paths = [STANDARD_INPUT if each == "-" else here.path(each) for each in named] or _find_compose_files(
+            start
+        )
         is_given = options.folder or self._paths[:1] in ([], [STANDARD_INPUT])
         scope = self._scope(start if is_given else self._paths[0].parent, env_files, here.variables)
         self.name = self._name(options.name or scope.variables.get("COMPOSE_PROJECT_NAME"), scope)
@@ -83,38 +85,41 @@ class ProjectFiles:
         return ", ".join(map(shown, self._paths))
 
     def model(self) -> Model:
-        self._need_files()
+        self._require_files()
         return self._project(self._paths, self.scope, ())
 
     def env_file(self, path: Path, variables: Mapping[str, str], *, raw: bool = False) -> dict[str, str]:
         try:
-            return parse_env_file(_text(path), variables, self.unset, raw=raw)
+            return parse_env_file(_read_text(path), variables, self.unset, raw=raw)
         except ValueError as error:
             raise ManifestError(shown(path), str(error)) from error
 
-    def _need_files(self) -> None:
+    def _require_files(self) -> None:
         if not self._paths:
-            problem = f"no {_NAMES[0]} or {_NAMES[2]} is in this folder or above it: name the file with -f"
+            problem = f"no {_NAMES[0]} or {_NAMES[2]} found in this directory or its parents: specify the file with -f"
             raise ManifestError(str(Path.cwd()), problem)
 
     @staticmethod
-    def _named_by_variable(scope: Scope) -> list[str]:
+    def _files_from_environment(scope: Scope) -> list[str]:
         separator = scope.variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
         return [str(scope.path(each)) for each in scope.variables.get("COMPOSE_FILE", "").split(separator) if each]
 
-    def _scope(self, folder: Path, env_files: Sequence[Path], outer: Mapping[str, str]) -> Scope:
-        """Return the scope of a project. The variables of ``outer`` win over those of its env files."""
+    def _scope(self, directory: Path, env_files: Sequence[Path], outer: Mapping[str, str]) -> Scope:
+        """Return a project's scope. The variables in ``outer`` take precedence over those in the env files."""
         variables: dict[str, str] = {}
-        for path in env_files or filter(Path.is_file, [folder / ".env"]):
+        for path in env_files or filter(Path.is_file, [directory / ".env"]):
             variables |= self.env_file(path, {**variables, **outer})
-        return Scope(folder, {**variables, **outer})
+        return Scope(directory, {**variables, **outer})
 
     def _name(self, given: str | None, scope: Scope) -> str:
         if given:
             if not _PROJECT_NAME.fullmatch(given):
-                raise ManifestError(f"project name {given!r}", "use small letters and digits, and - or _ between them")
+                raise ManifestError(
+                    f"project name {given!r}",
+                    "use only lower-case letters, digits, - and _, and start with a letter or digit",
+                )
             return given
-        self._need_files()
+        self._require_files()
         written = ""
         for path in self._paths:
             for document in self._documents(path):
@@ -122,30 +127,30 @@ class ProjectFiles:
                 written = self._long_form(named, path, scope).get("name") or written
         name = re.sub(r"[^a-z0-9_-]", "", (written or scope.folder.name).lower()).lstrip("_-")
         if not name:
-            raise ManifestError(self.where, "the project has no name: give one with -p or `name:`")
+            raise ManifestError(self.where, "the project has no name: set one with -p or `name:`")
         return name
 
     def _documents(self, path: Path) -> list[Document]:
         if path not in self._documents_of:
-            text = _text(path)
+            text = _read_text(path)
             try:
                 documents = list(yaml_file.documents(text))
             except YamlError as error:
                 line, problem = text_files.likely_mistake(text) or (error.line, str(error))
                 raise ManifestError(f"{shown(path)}:{line}", problem) from error
             if not all(isinstance(each.value, dict) for each in documents):
-                raise ManifestError(shown(path), "this is no Compose file, which begins with `services:`")
+                raise ManifestError(shown(path), "not a Compose file: expected a map with `services:`")
             self._documents_of[path] = documents
         return self._documents_of[path]
 
     def _long_form(self, document: Document, path: Path, scope: Scope) -> Model:
         self._reads += 1
         try:
-            if self._reads > _READS:
-                raise KeyProblem("", f"with include and extends more than {_READS} files are read")
+            if self._reads > _MAX_READS:
+                raise KeyProblem("", f"include and extends refer to more than {_MAX_READS} files")
             model: Model = shapes.long_form(self._interpolated(document.value, scope, ""), keys.FILE)
         except KeyProblem as error:
-            mistake = None if path == STANDARD_INPUT else text_files.likely_mistake(_text(path))
+            mistake = None if path == STANDARD_INPUT else text_files.likely_mistake(_read_text(path))
             hint = f" (line {mistake[0]}: {mistake[1]})" if mistake else ""
             raise ManifestError(shown(path), f"{error}{hint}") from error
         _make_absolute(model, scope)
@@ -164,7 +169,7 @@ class ProjectFiles:
     def _project(self, paths: Sequence[Path], scope: Scope, including: tuple[Path, ...]) -> Model:
         model: Model = {}
         for path in paths:
-            if path in including or len(including) > _NESTING:
+            if path in including or len(including) > _MAX_NESTING:
                 raise ManifestError(shown(path), "include: the file includes itself")
             for document in self._documents(path):
                 own = self._long_form(document, path, scope)
@@ -184,19 +189,19 @@ class ProjectFiles:
         paths = [scope.path(each) for each in include["path"]]
         if not paths:
             return {}
-        folder = scope.path(include["project_directory"]) if "project_directory" in include else paths[0].parent
+        directory = scope.path(include["project_directory"]) if "project_directory" in include else paths[0].parent
         env_files = [scope.path(each) for each in include.get("env_file", ())]
-        return self._project(paths, self._scope(folder, env_files, scope.variables), including)
+        return self._project(paths, self._scope(directory, env_files, scope.variables), including)
 
     def _extended(
         self, name: str, services: Model, document: Document, path: Path, scope: Scope, nesting: int = 0
     ) -> Model:
-        """Return a service of a document together with the one that it extends."""
+        """Return a service merged with the service that it extends."""
         service = dict(services[name])
         if (extends := service.pop("extends", None)) is None:
             return service
         where, replaced = f"{shown(path)}: services.{name}.extends", document.replaced
-        if nesting > _NESTING:
+        if nesting > _MAX_NESTING:
             raise ManifestError(where, "the service extends itself")
         if "file" in extends:
             path = scope.path(extends["file"])
@@ -212,11 +217,11 @@ class ProjectFiles:
         return extended
 
 
-def _found_from(start: Path) -> list[Path]:
-    """Return the Compose file of a folder or of the nearest one above it, and its override file."""
-    for folder in (start, *start.parents):
+def _find_compose_files(start: Path) -> list[Path]:
+    """Return the Compose file in a directory or its nearest parent, and its override file."""
+    for directory in (start, *start.parents):
         found, overrides = (
-            [folder / name for name in each if (folder / name).is_file()] for each in (_NAMES, _OVERRIDES)
+            [directory / name for name in each if (directory / name).is_file()] for each in (_NAMES, _OVERRIDES)
         )
         if found:
             return found[:1] + overrides[:1]
@@ -243,13 +248,13 @@ def _make_absolute(model: Model, scope: Scope) -> None:
 
 
 def shown(path: Path) -> str:
-    """Return a path as the user would write it here."""
+    """Return a path for display, relative to the working directory if possible."""
     if path == STANDARD_INPUT:
         return "standard input"
     return str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         if path == STANDARD_INPUT:
             data = sys.stdin.buffer.read(FILE_BYTES + 1)
@@ -257,7 +262,7 @@ def _text(path: Path) -> str:
             with path.open("rb") as file:
                 data = file.read(FILE_BYTES + 1)
         if len(data) > FILE_BYTES:
-            raise ValueError(f"more than {FILE_BYTES >> 20} MiB in one file")
+            raise ValueError(f"the file is larger than {FILE_BYTES >> 20} MiB")
         return text_files.decode(data)
     except (OSError, ValueError) as error:
         raise ManifestError(shown(path), getattr(error, "strerror", None) or str(error)) from error

@@ -1,7 +1,7 @@
-"""List every key of Compose files: how it is read, or why it is not carried out. THE table to change for a new key.
+"""The table of all Compose keys: how each is parsed, or why it is unsupported. Add new keys here.
 
-A key that is read here is carried out by the converter, which itself names the values that it cannot carry out.
-docs/reference/compose.md says what becomes of each.
+The converter implements every key that is parsed here, and reports unsupported values itself. docs/reference/compose.md
+documents each key.
 """
 
 from __future__ import annotations
@@ -13,41 +13,41 @@ from orchestr8.compose import values
 from orchestr8.compose.shapes import ListOf, MapOf, NotDone, Required, Shape, Short
 from orchestr8.compose.values import count, flag, number, one_of, seconds, size_bytes, text
 
-SECRETS_FOLDER, CONFIGS_FOLDER = "/run/secrets", "/"
+SECRETS_DIR, CONFIGS_DIR = "/run/secrets", "/"
 
 
 def _ignored(why: str, *harmless: Any) -> NotDone:
     return NotDone(why, harmless=harmless)
 
 
-def _refused(why: str, *harmless: Any) -> NotDone:
+def _rejected(why: str, *harmless: Any) -> NotDone:
     return NotDone(why, is_refused=True, harmless=harmless)
 
 
-def _granted(folder: str) -> ListOf:
+def _file_references(directory: str) -> ListOf:
     fields = {"source": Required(text), "target": text, "uid": text, "gid": text, "mode": values.file_mode}
-    return ListOf(fields, values.granted, lambda each: target_of(each, folder))
+    return ListOf(fields, values.granted, lambda each: target_of(each, directory))
 
 
-def target_of(granted: dict[str, Any], folder: str) -> str:
+def target_of(granted: dict[str, Any], directory: str) -> str:
     """Return the path of a secret or config in the container."""
-    return values.container_path(posixpath.join(folder, granted.get("target") or granted["source"]))
+    return values.container_path(posixpath.join(directory, granted.get("target") or granted["source"]))
 
 
 _TEXTS = ListOf(text)
 _PAIRS = Short(values.pairs, MapOf(values.optional_text))
-_CPU = _ignored("processor time is set by cpus and deploy.resources")
-_MEMORY = _ignored("memory is set by mem_limit and deploy.resources", False)
-_PIDS = _ignored("the cluster's podPidsLimit holds for every pod")
-_ADDRESS = _ignored("a pod has one link, whose address the cluster chooses: reach it by name")
+_CPU = _ignored("set CPU with cpus or deploy.resources")
+_MEMORY = _ignored("set memory with mem_limit or deploy.resources", False)
+_PIDS = _ignored("the cluster's podPidsLimit applies to every pod")
+_ADDRESS = _ignored("a pod has one interface, and the cluster assigns its address: reach it by name")
 _NETWORK = _ignored("all pods are on the cluster's network")
-_LABELS = _ignored("only services have labels")
-_MODELS = _refused("there is no model runner: run the model's server as a service")
-_DEVICES = _refused("nodes offer devices as resources (worker.devices): ask for one in generic_resources")
-_TEMPLATE = _refused("files are not templates: write the values into them")
-_ROLLBACK = _ignored("an update that fails stops; `orchestr8 rollout undo` goes back", "pause", 0)
-_RESTARTS = _ignored("a container is restarted after 10 s, then ever later, up to 5 min")
-_HOOK_CONTEXT = _refused("a hook runs as its container does", False)
+_LABELS = _ignored("labels are supported only on services")
+_MODELS = _rejected("there is no model runner: run the model's server as a service")
+_DEVICES = _rejected("nodes offer devices as resources (worker.devices): request one in generic_resources")
+_TEMPLATE = _rejected("templates are not expanded: put the values in the file")
+_ROLLBACK = _ignored("a failed update stops; roll it back with `orchestr8 rollout undo`", "pause", 0)
+_RESTARTS = _ignored("containers restart with a backoff from 10 s to 5 min")
+_HOOK_CONTEXT = _rejected("a hook always runs with its container's settings", False)
 
 _PORT: Shape = {
     "target": Required(values.target_port),
@@ -67,11 +67,11 @@ _MOUNT: Shape = {
     "bind": {
         "propagation": text,
         "create_host_path": flag,
-        "recursive": _ignored("mounts below a folder come along", "enabled"),
+        "recursive": _ignored("submounts are always included", "enabled"),
         "selinux": _ignored("SELinux labels are not set"),
     },
     "volume": {"nocopy": flag, "subpath": text, "labels": _LABELS},
-    "tmpfs": {"size": size_bytes, "mode": _ignored("a tmpfs is open to every user of the container", 0o1777)},
+    "tmpfs": {"size": size_bytes, "mode": _ignored("a tmpfs is writable by every user in the container", 0o1777)},
     "image": {"subpath": text},
 }
 _GPUS = ListOf(
@@ -80,7 +80,7 @@ _GPUS = ListOf(
         "count": text,
         "device_ids": _TEXTS,
         "driver": text,
-        "options": _ignored("drivers take no options"),
+        "options": _ignored("driver options are not supported"),
     }
 )
 _HOOKS = ListOf(
@@ -91,7 +91,7 @@ _DEPLOY: Shape = {
     "mode": one_of("replicated", "global", "replicated-job", "global-job"),
     "replicas": count,
     "labels": _PAIRS,
-    "endpoint_mode": _ignored("a service's name stands for the addresses of its pods", "dnsrr"),
+    "endpoint_mode": _ignored("a service's name resolves to the IP addresses of its pods", "dnsrr"),
     "resources": {
         "limits": {"cpus": number, "memory": size_bytes, "pids": _PIDS},
         "reservations": {
@@ -123,7 +123,7 @@ _DEPLOY: Shape = {
     "rollback_config": _ROLLBACK,
 }
 SERVICE: Shape = {
-    # what runs
+    # process
     "image": text,
     "build": Short(lambda value: value or ".", lambda value: value),
     "pull_policy": text,
@@ -145,7 +145,7 @@ SERVICE: Shape = {
     "annotations": _PAIRS,
     "extends": Short(values.extends, {"service": Required(text), "file": text}),
     "profiles": _TEXTS,
-    # its life
+    # lifecycle
     "depends_on": Short(
         values.dependencies,
         MapOf(
@@ -169,7 +169,7 @@ SERVICE: Shape = {
     "pre_stop": _HOOKS,
     "scale": count,
     "deploy": _DEPLOY,
-    # resources and rights
+    # resources and security
     "cpus": number,
     "mem_limit": size_bytes,
     "mem_reservation": size_bytes,
@@ -211,38 +211,40 @@ SERVICE: Shape = {
     "volumes_from": _TEXTS,
     "tmpfs": _TEXTS,
     "shm_size": size_bytes,
-    "secrets": _granted(SECRETS_FOLDER),
-    "configs": _granted(CONFIGS_FOLDER),
-    # without effect
-    "attach": _ignored("`up` never shows logs: `orchestr8 compose logs -f` does", False),
+    "secrets": _file_references(SECRETS_DIR),
+    "configs": _file_references(CONFIGS_DIR),
+    # ignored
+    "attach": _ignored("`up` never shows logs: use `orchestr8 compose logs -f`", False),
     "blkio_config": _ignored("disks are not throttled"),
-    "cgroup": _ignored("a container has a cgroup namespace of its own", "private"),
-    "cgroup_parent": _ignored("the node chooses the control group"),
+    "cgroup": _ignored("each container has its own cgroup namespace", "private"),
+    "cgroup_parent": _ignored("the node chooses the cgroup"),
     **dict.fromkeys(("cpu_count", "cpu_percent", "cpu_shares", "cpu_quota", "cpu_period"), _CPU),
     **dict.fromkeys(("cpu_rt_period", "cpu_rt_runtime", "cpuset"), _CPU),
     **dict.fromkeys(("mem_swappiness", "memswap_limit", "oom_kill_disable", "oom_score_adj"), _MEMORY),
     "develop": _ignored("files are not watched"),
-    "dns": _ignored("pods ask the cluster's DNS, which knows the services and asks the node's servers for the rest"),
-    "domainname": _ignored("a pod's domain is the cluster's"),
-    "external_links": _ignored("a service of another project is reached as SERVICE.PROJECT"),
-    "isolation": _ignored("only Linux nodes exist", "default"),
-    "logging": _ignored("the node keeps and rotates logs, and collectors find them there"),
+    "dns": _ignored(
+        "pods use the cluster DNS, which resolves services and forwards other names to the node's DNS servers"
+    ),
+    "domainname": _ignored("pods use the cluster's domain"),
+    "external_links": _ignored("reach a service of another project as SERVICE.PROJECT"),
+    "isolation": _ignored("only Linux nodes are supported", "default"),
+    "logging": _ignored("the node stores and rotates logs, and log collectors read them there"),
     "mac_address": _ADDRESS,
     "pids_limit": _PIDS,
-    "pull_refresh_after": _ignored("an image is pulled when it is missing, or always"),
-    "storage_opt": _ignored("a container's file system has no options"),
-    "ulimits": _ignored("a container may open 1,048,576 files, and has the node's other limits"),
-    "userns_mode": _ignored("a container has the node's user ids", "host"),
-    "uts": _ignored("a pod has the node's host name only with network_mode: host"),
-    # refused
-    "credential_spec": _refused("only Linux nodes exist"),
+    "pull_refresh_after": _ignored("an image is pulled only if it is missing, or on every start"),
+    "storage_opt": _ignored("a container's file system cannot be configured"),
+    "ulimits": _ignored("a container may open 1,048,576 files, and inherits the node's other limits"),
+    "userns_mode": _ignored("containers use the node's user IDs", "host"),
+    "uts": _ignored("a pod uses the node's hostname only with network_mode: host"),
+    # rejected
+    "credential_spec": _rejected("only Linux nodes are supported"),
     "device_cgroup_rules": _DEVICES,
     "devices": _DEVICES,
     "models": _MODELS,
-    "pre_start": _refused("make it a service, and depend on it with service_completed_successfully"),
-    "provider": _refused("plug-ins of Docker do not run here"),
-    "runtime": _refused("containers run with crun; ask for a GPU with `gpus`", "runc", "crun"),
-    "use_api_socket": _refused("nodes have no Docker", False),
+    "pre_start": _rejected("make it a service, and depend on it with service_completed_successfully"),
+    "provider": _rejected("Docker plugins cannot run here"),
+    "runtime": _rejected("containers run with crun; request a GPU with `gpus`", "runc", "crun"),
+    "use_api_socket": _rejected("nodes do not run Docker", False),
 }
 _DEFINITION: Shape = {"name": text, "external": flag, "labels": _LABELS}
 _NETWORK_DEFINITION: Shape = _DEFINITION | {
@@ -255,11 +257,13 @@ _NETWORK_DEFINITION: Shape = _DEFINITION | {
     "ipam": _NETWORK,
 }
 _VOLUME_DEFINITION: Shape = _DEFINITION | {
-    "driver": _refused("make a claim of that storage, and mark the volume `external: true`", "local"),
+    "driver": _rejected(
+        "create a PersistentVolumeClaim for that storage, and mark the volume `external: true`", "local"
+    ),
     "driver_opts": MapOf(text),
 }
 _FILE_DEFINITION: Shape = _DEFINITION | {"file": text, "environment": text, "template_driver": _TEMPLATE}
-_SECRET_DRIVER = _refused("make a Secret, and mark this one `external: true`")
+_SECRET_DRIVER = _rejected("create a Secret, and mark this secret `external: true`")
 FILE: Shape = {
     "version": text,
     "name": text,

@@ -1,7 +1,7 @@
-"""Convert a service's names, published ports and networks. Pure.
+"""Convert a service's DNS names, published ports and networks. Pure.
 
-A headless Service gives the name, so that every port is reached without being listed. Networks are labels of pods,
-and a NetworkPolicy admits only the pods that share one.
+A headless Service provides the name, so every port is reachable without being listed. Networks become pod labels, and a
+NetworkPolicy admits only pods that share a network.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from orchestr8.compose.project import Project, Service
 _NETWORK_LABEL = "network.compose.orchestr8.io/"
 _DNS_NAME = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*")
 _MODES = ("", "host", "none", "bridge", "default")
-_PORTS = 1000
+_MAX_PORTS = 1000
 
 
 class Networking:
-    """Hold a service's Services and NetworkPolicy in ``objects``, and what its pod needs for them."""
+    """A service's Services and NetworkPolicy (``objects``), and the pod fields that they require."""
 
     def __init__(self, project: Project, name: str, notes: Notes) -> None:
         self._project, self._name, self._notes = project, name, notes
@@ -30,9 +30,11 @@ class Networking:
         self._labels = labels(project.name, name)
         self._mode = self._service.get("network_mode", "")
         if self._mode not in _MODES:
-            notes.refuse("network_mode", "services are pods of their own, which share no network but the host's")
+            notes.refuse(
+                "network_mode", "each service runs in its own pod, which can share a network only with the host"
+            )
         if self._mode and self._service["networks"]:
-            notes.refuse("network_mode", "it excludes `networks`")
+            notes.refuse("network_mode", "it cannot be combined with `networks`")
         self._networks = {each: project.networks[each] for each in self._service["networks"]}
         if self._mode in ("bridge", "default"):
             self._networks = {"default": project.networks.get("default", {})}
@@ -63,7 +65,9 @@ class Networking:
         service, on_host = self._service, self._mode == "host"
         hostname = service.get("hostname", "").lower()
         if hostname and (on_host or syntax.subdomain(hostname) or len(hostname) > 64):
-            self._notes.ignore("hostname", "it is the node's" if on_host else f"{hostname!r} is no host name")
+            self._notes.ignore(
+                "hostname", "the pod uses the node's hostname" if on_host else f"{hostname!r} is not a valid hostname"
+            )
             hostname = ""
         options = [each.partition(":") for each in service.get("dns_opt", ())]
         return filled(
@@ -81,7 +85,7 @@ class Networking:
         names: dict[str, list[str]] = {}
         for name, _, address in (each.lower().partition("=") for each in self._service.get("extra_hosts", ())):
             if address == "host-gateway":
-                self._notes.ignore("extra_hosts", f"{name}: a pod's node is not known beforehand; write an address")
+                self._notes.ignore("extra_hosts", f"{name}: a pod's node is not known in advance; use an IP address")
             elif problem := syntax.address(address) or syntax.subdomain(name):
                 self._notes.refuse("extra_hosts", f"{name}={address}: {problem}")
             else:
@@ -98,7 +102,7 @@ class Networking:
         return made
 
     def _aliases(self) -> list[str]:
-        """Return the other names under which Docker's containers find this service."""
+        """Return the other names by which containers would find this service in Docker."""
         service = self._service
         links = (
             link.partition(":") for other in self._project.all_services.values() for link in other.get("links", ())
@@ -107,23 +111,27 @@ class Networking:
         aliases += [alias for target, _, alias in links if target == self._name and alias]
         for alias in aliases:
             if not _DNS_NAME.fullmatch(alias.lower()):
-                self._notes.ignore("networks", f"the alias {alias!r} is no name of DNS")
+                self._notes.ignore("networks", f"the alias {alias!r} is not a valid DNS name")
         names = [self._name, service.get("container_name", ""), service.get("hostname", ""), *aliases]
         if "deploy" in service:
-            names += [f"tasks.{self._name}", f"{self._project.name}_{self._name}"]  # Swarm's
+            names += [f"tasks.{self._name}", f"{self._project.name}_{self._name}"]  # Swarm's names
         return sorted({each.lower() for each in names if _DNS_NAME.fullmatch(each.lower())} - {object_name(self._name)})
 
     # -- ports ----------------------------------------------------------------------------------------------
 
     def _published_ports(self) -> list[Object]:
-        """Return the ports that can be published. ``published`` is a number, or None where any will do."""
+        """Return the ports that can be published. ``published`` is a number, or None for any free port."""
         written = self._service.get("ports", ())
         if written and (self._mode == "host" or self._is_internal):
-            why = "its ports are the host's already" if self._mode == "host" else "it has no network that leads outside"
+            why = (
+                "the service already uses the host's ports"
+                if self._mode == "host"
+                else ("all of the service's networks are internal")
+            )
             self._notes.ignore("ports", why)
             return []
-        if len(written) > _PORTS:
-            self._notes.refuse("ports", f"more than {_PORTS} of them: take network_mode: host")
+        if len(written) > _MAX_PORTS:
+            self._notes.refuse("ports", f"more than {_MAX_PORTS} ports: use network_mode: host")
             return []
         found: dict[object, Object] = {}
         for port in written:
@@ -131,11 +139,13 @@ class Networking:
             number = values.port_range(port.get("published") or 0)[0] or None
             if address.startswith("127.") or address == "::1":
                 forward = f"deploy/{object_name(self._name)} {number or ''}:{port['target']}"
-                self._notes.ignore("ports", f"{address} leads to no pod; `orchestr8 port-forward {forward}` does")
+                self._notes.ignore(
+                    "ports", f"pods cannot be published on {address}; use `orchestr8 port-forward {forward}`"
+                )
             elif why := HostReservations().refuses_port(port["protocol"].upper(), number or 0):
-                self._notes.refuse("ports", f"{why}: publish another")
+                self._notes.refuse("ports", f"{why}: publish a different port")
             elif address and not number:
-                self._notes.refuse("ports", f"a port of {address} needs its number")
+                self._notes.refuse("ports", f"publishing on {address} requires a port number")
             else:
                 key = address, number or -port["target"], port["protocol"]
                 if found.get(key, port)["target"] != port["target"]:
@@ -145,7 +155,7 @@ class Networking:
 
     def _port_services(self) -> list[Object]:
         fixed = [port for port in self._published if port["published"] and not _is_host_port(port)]
-        drawn = [port for port in self._published if not port["published"]]
+        ephemeral = [port for port in self._published if not port["published"]]
         return [
             new_object(
                 "Service",
@@ -155,7 +165,7 @@ class Networking:
             )
             for suffix, kind, ports in (
                 ("published", {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}, fixed),
-                ("node-ports", {"type": "NodePort"}, drawn),
+                ("node-ports", {"type": "NodePort"}, ephemeral),
             )
             if ports
         ]
@@ -163,7 +173,7 @@ class Networking:
     # -- networks -------------------------------------------------------------------------------------------
 
     def _label(self, network: str) -> str:
-        """Return the label of a network's pods, which has the name that Docker gives the network."""
+        """Return the label for a network's pods, based on the name that Docker would give the network."""
         definition = self._networks[network]
         unnamed = network if definition.get("external") else f"{self._project.name}_{network}"
         return _NETWORK_LABEL + label_value(definition.get("name") or unnamed)

@@ -1,4 +1,4 @@
-"""Name and label the objects of a project, and collect what a conversion has to say. Pure."""
+"""Name and label a project's objects, and collect the warnings and errors of a conversion. Pure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def digest(value: Any) -> str:
 
 
 def object_name(*parts: str) -> str:
-    """Return a name that every kind takes: ``My_DB`` becomes ``my-db``. A long one is cut and ends in its digest."""
+    """Return a name valid for every kind: ``My_DB`` becomes ``my-db``. Long names are truncated and hashed."""
     name = re.sub(r"[^a-z0-9]+", "-", "-".join(parts).lower()).strip("-")
     if not name[:1].isalpha():
         name = f"x-{name or digest(parts)}"
@@ -37,7 +37,7 @@ def object_name(*parts: str) -> str:
 
 
 def label_value(name: str) -> str:
-    """Return a name as it is, unless a label cannot hold it."""
+    """Return the name unchanged if it is a valid label value, or else a valid substitute."""
     return object_name(name, digest(name)) if syntax.label_value(name) else name
 
 
@@ -51,13 +51,13 @@ def new_object(kind: str, name: str, own_labels: dict[str, str], **fields: Any) 
 
 
 def filled(**fields: Any) -> Object:
-    """Return the fields that say something; 0 and False do."""
+    """Return the fields that are not empty. 0 and False are kept."""
     return {name: value for name, value in fields.items() if value not in (None, "", [], {})}
 
 
 @dataclass(frozen=True, slots=True)
 class Notes:
-    """Collect what is not carried out below the key at ``path``, each as a line that begins with its key."""
+    """Collects warnings and errors for the keys under ``path``. Each message starts with its key."""
 
     path: str = ""
     warnings: list[str] = field(default_factory=list)

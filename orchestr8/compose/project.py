@@ -1,4 +1,4 @@
-"""Load a Compose project: choose its services, check what they refer to, and read the files that they name."""
+"""Load a Compose project: select its services, check their references, and read the files that they use."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from orchestr8.compose.files import VARIABLES, Model, Options, ProjectFiles
 from orchestr8.compose.shapes import KeyProblem
 
 Service = dict[str, Any]
-FROM_ENV_FILES = "x-from-env-files"  # of a service: the variables of its env files that `environment` does not set
+FROM_ENV_FILES = "x-from-env-files"  # on a service: env file variables that `environment` does not override
 COPY_BYTES = 1000 * 1024  # a ConfigMap or Secret holds 1 MiB
 _COPY_FILES = 500
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
@@ -24,10 +24,10 @@ _SECTIONS = ("networks", "volumes", "secrets", "configs")
 
 @dataclass(frozen=True, slots=True)
 class Project:
-    """Hold a project in the long syntax. ``where`` names its files.
+    """A project in the long syntax. ``where`` lists its files for error messages.
 
-    ``services`` are those that are to run, each after those that it depends on; ``all_services`` also has the others.
-    Networks, volumes, secrets and configs are those that ``services`` use.
+    ``services`` are the services to run, in dependency order. ``all_services`` also includes the inactive ones.
+    Networks, volumes, secrets and configs are limited to those that ``services`` use.
     """
 
     name: str
@@ -44,14 +44,14 @@ class Project:
 
 @dataclass(frozen=True, slots=True)
 class LocalFile:
-    """Hold a file of this machine."""
+    """A file on the local machine."""
 
     content: bytes
     mode: int
 
 
 def load(options: Options, chosen: Sequence[str] = ()) -> Project:
-    """Load the services of the active profiles, or else the ``chosen`` ones with those that they depend on.
+    """Load the services of the active profiles, or the ``chosen`` services and their dependencies.
 
     Raises ManifestError.
     """
@@ -60,7 +60,7 @@ def load(options: Options, chosen: Sequence[str] = ()) -> Project:
     profiles = options.profiles or files.scope.variables.get("COMPOSE_PROFILES", "").split(",")
     everything = {name: _with_implied(service) for name, service in model.get("services", {}).items()}
     try:
-        order = _in_order(everything, {each.strip() for each in profiles}, chosen)
+        order = _dependency_order(everything, {each.strip() for each in profiles}, chosen)
         services = {name: _with_files_read(everything[name], files) for name in order}
         used = {section: _used(section, model, services) for section in _SECTIONS}
     except KeyProblem as error:
@@ -74,18 +74,20 @@ def _with_implied(service: Service) -> Service:
     modes = (service.get(key, "") for key in ("network_mode", "ipc", "pid"))
     restarting = [link.partition(":")[0] for link in service.get("links", ())]
     restarting += [mode.removeprefix("service:") for mode in modes if mode.startswith("service:")]
-    lenders = [each.partition(":")[0] for each in service.get("volumes_from", ()) if not each.startswith("container:")]
-    written: Model = {name: {} for name in lenders} | {name: {"restart": True} for name in restarting}
+    volume_sources = [
+        each.partition(":")[0] for each in service.get("volumes_from", ()) if not each.startswith("container:")
+    ]
+    written: Model = {name: {} for name in volume_sources} | {name: {"restart": True} for name in restarting}
     written |= service.get("depends_on", {})
     depends_on = {name: {"condition": "service_started", "required": True, **each} for name, each in written.items()}
     networks = service.get("networks") or ({} if service.get("network_mode") else {"default": {}})
     return {**service, "depends_on": depends_on, "networks": networks}
 
 
-def _in_order(services: Mapping[str, Service], profiles: set[str], chosen: Sequence[str]) -> list[str]:
+def _dependency_order(services: Mapping[str, Service], profiles: set[str], chosen: Sequence[str]) -> list[str]:
     for name in chosen:
         if name not in services:
-            raise KeyProblem("", f"there is no service {name!r}, only {', '.join(services)}")
+            raise KeyProblem("", f"unknown service {name!r}; the project has {', '.join(services)}")
         profiles = profiles | set(services[name].get("profiles", ()))
     active = [
         name
@@ -93,26 +95,29 @@ def _in_order(services: Mapping[str, Service], profiles: set[str], chosen: Seque
         if "*" in profiles or not service.get("profiles") or profiles.intersection(service["profiles"])
     ]
     if not active:
-        raise KeyProblem("services", "all have a profile: choose one with --profile" if services else "there are none")
+        raise KeyProblem(
+            "services",
+            "every service has a profile: choose one with --profile" if services else "no services are defined",
+        )
     needs: dict[str, list[str]] = {}
     waiting = list(chosen or active)
     for name in waiting:
         if not _NAME.fullmatch(name):
-            raise KeyProblem(f"services.{name}", "a name has only letters, digits and . _ -")
+            raise KeyProblem(f"services.{name}", "a name may contain only letters, digits and . _ -")
         if name not in needs:
-            needs[name] = _needed(name, services, active)
+            needs[name] = _dependencies(name, services, active)
             waiting += needs[name]
     try:
         return list(graphlib.TopologicalSorter(needs).static_order())
     except graphlib.CycleError as error:
-        circle = " -> ".join(reversed(error.args[1]))
-        raise KeyProblem(f"services.{error.args[1][0]}.depends_on", f"they depend on each other: {circle}") from error
+        cycle = " -> ".join(reversed(error.args[1]))
+        raise KeyProblem(f"services.{error.args[1][0]}.depends_on", f"dependency cycle: {cycle}") from error
 
 
-def _needed(name: str, services: Mapping[str, Service], active: Sequence[str]) -> list[str]:
+def _dependencies(name: str, services: Mapping[str, Service], active: Sequence[str]) -> list[str]:
     for other, dependency in services[name]["depends_on"].items():
         if other not in services:
-            raise KeyProblem(f"services.{name}.depends_on", f"there is no service {other!r}")
+            raise KeyProblem(f"services.{name}.depends_on", f"unknown service {other!r}")
         if other not in active and dependency["required"]:
             raise KeyProblem(f"services.{name}.depends_on", f"{other} needs --profile {services[other]['profiles'][0]}")
     return [other for other in services[name]["depends_on"] if other in active]
@@ -148,18 +153,18 @@ def _used(section: str, model: Model, services: Mapping[str, Service]) -> dict[s
             if section == "volumes" and (each["type"] != "volume" or not source):
                 continue
             if source not in defined:
-                hint = "; a folder is written ./FOLDER" if section == "volumes" else ""
+                hint = "; write a directory as ./DIRECTORY" if section == "volumes" else ""
                 raise KeyProblem(f"services.{name}.{section}", f"{source!r} is not in the top-level {section}{hint}")
             used[source] = defined[source]
     return used
 
 
 def read_local(path: str) -> dict[str, LocalFile]:
-    """Return the files below a folder by their paths in it, or a single file under the name "".
+    """Return the files under a directory by relative path, or a single file under the name "".
 
-    Raises ValueError, which says why they cannot be copied into one object.
+    Raises ValueError if they cannot be copied into one object.
     """
-    root, found, room = Path(path), dict[str, LocalFile](), COPY_BYTES
+    root, found, bytes_left = Path(path), dict[str, LocalFile](), COPY_BYTES
     waiting = [root]
     try:
         for each in waiting:
@@ -168,12 +173,12 @@ def read_local(path: str) -> dict[str, LocalFile]:
                 waiting += sorted(each.iterdir())
             elif stat.S_ISREG(mode):
                 with each.open("rb") as file:
-                    content = file.read(room + 1)
-                room -= len(content)
+                    content = file.read(bytes_left + 1)
+                bytes_left -= len(content)
                 found["" if each == root else str(each.relative_to(root))] = LocalFile(content, mode & 0o777)
             else:
-                raise ValueError(f"{each} is no plain file")
-            if room < 0 or len(waiting) > _COPY_FILES:
+                raise ValueError(f"{each} is not a regular file")
+            if bytes_left < 0 or len(waiting) > _COPY_FILES:
                 raise ValueError(f"{path} has more than 1 MB or {_COPY_FILES} files")
     except OSError as error:
         raise ValueError(f"{error.filename}: {error.strerror}") from error

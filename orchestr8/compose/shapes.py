@@ -1,6 +1,6 @@
-"""Walk a Compose file along the table of its keys: bring it into the long syntax, merge files, find what is not done.
+"""Walk a Compose file using the key table, to expand short syntax, merge files and find unsupported keys. Pure.
 
-Pure. A shape is a function of values.py, a dict of the shapes of fields, or one of the classes here.
+A shape is a function from values.py, a dict of field shapes, or an instance of one of the classes here.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Shape = Any
 
 
 class KeyProblem(ValueError):
-    """Raised for a key or value that is wrong; its text begins with the key's path."""
+    """An invalid key or value. The message starts with the key's path."""
 
     def __init__(self, path: str, problem: str) -> None:
         super().__init__(f"{path}: {problem}" if path else problem)
@@ -24,9 +24,9 @@ class KeyProblem(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class ListOf:
-    """Describe a list, or one item alone. ``expand`` returns the long forms of an item.
+    """A list, or a single item. ``expand`` returns the long forms of an item.
 
-    A later file adds items, and replaces those of the same ``identity``.
+    A later file adds items, and replaces items with the same ``identity``.
     """
 
     item: Shape
@@ -36,14 +36,14 @@ class ListOf:
 
 @dataclass(frozen=True, slots=True)
 class MapOf:
-    """Describe a map whose keys the user chooses."""
+    """A map with user-defined keys."""
 
     item: Shape
 
 
 @dataclass(frozen=True, slots=True)
 class Short:
-    """Describe a value that ``expand`` brings into the long syntax."""
+    """A value that ``expand`` converts to the long syntax."""
 
     expand: Callable[[Any], Any]
     shape: Shape
@@ -51,16 +51,17 @@ class Short:
 
 @dataclass(frozen=True, slots=True)
 class Required:
-    """Describe a field that must be given."""
+    """A required field."""
 
     shape: Shape
 
 
 @dataclass(frozen=True, slots=True)
 class NotDone:
-    """Describe a key that is not carried out. ``harmless`` are values that ask for what happens anyway.
+    """An unsupported key. ``harmless`` lists the values that match the actual behaviour anyway.
 
-    A file with a key that ``is_refused`` does not run, because it would be unsafe or plainly wrong without it.
+    If ``is_refused`` is set, a file with this key is rejected, because ignoring the key would be unsafe or clearly
+    wrong.
     """
 
     why: str
@@ -93,7 +94,7 @@ def long_form(value: Any, shape: Shape, path: str = "") -> Any:
 
 def _map(value: Any) -> dict[str, Any]:
     if value is not None and not isinstance(value, dict):
-        raise ValueError(f"a map of keys is expected, not {'a list' if isinstance(value, list) else 'text'}")
+        raise ValueError(f"expected a map, not {'a list' if isinstance(value, list) else 'a string'}")
     return value or {}
 
 
@@ -113,26 +114,26 @@ def _fields(value: dict[str, Any], shape: dict[str, Shape], path: str) -> dict[s
         if key.startswith("x-"):
             continue
         if key not in shape:
-            raise KeyProblem(place, "Compose has no such key" + _suggestion(key, shape, item, is_top=not path))
-        if item is not None or shape[key] is values.command:  # null brings back the image's command
+            raise KeyProblem(place, "unknown Compose key" + _suggestion(key, shape, item, is_top=not path))
+        if item is not None or shape[key] is values.command:  # null restores the image's command
             fields[key] = long_form(item, shape[key], place)
     for key, inner in shape.items():
         if isinstance(inner, Required) and key not in fields:
-            raise KeyProblem(f"{path}.{key}", "it is missing")
+            raise KeyProblem(f"{path}.{key}", "this key is required")
     return fields
 
 
 def _suggestion(key: str, shape: dict[str, Shape], item: Any, *, is_top: bool) -> str:
     if is_top and key in ("apiVersion", "kind"):
-        return ": this is a manifest of Kubernetes, for `orchestr8 apply -f`"
+        return ": this is a Kubernetes manifest; use `orchestr8 apply -f`"
     if is_top and isinstance(item, dict) and ("image" in item or "build" in item):
-        return ": a service belongs below `services:`"
+        return ": a service belongs under `services:`"
     similar = difflib.get_close_matches(key.lower(), shape, n=1)
-    return f": did you mean {similar[0]}?" if similar else ": is it indented as it should be? Own keys begin with x-"
+    return f": did you mean {similar[0]}?" if similar else ": check the indentation; custom keys must start with x-"
 
 
 def merged(base: Any, later: Any, shape: Shape) -> Any:
-    """Return what two files say together, both in the long syntax. Neither is changed."""
+    """Merge two files in the long syntax, without modifying either."""
     while isinstance(shape, Short | Required):
         shape = shape.shape
     if isinstance(shape, ListOf):
@@ -159,7 +160,7 @@ def without(value: Any, path: tuple[str, ...]) -> Any:
 
 
 def not_done(value: Any, shape: Shape, path: str = "") -> Iterator[tuple[str, NotDone]]:
-    """Yield each key of a value in the long syntax that asks for what is not carried out, with its path."""
+    """Yield the path and rule of each unsupported key in a value in the long syntax."""
     match shape:
         case NotDone() if value not in (None, "", [], {}, *shape.harmless):
             yield path, shape

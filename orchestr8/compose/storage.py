@@ -1,4 +1,4 @@
-"""Convert what a service mounts: volumes, folders of the host, secrets, configs and env files. Pure."""
+"""Convert a service's mounts: volumes, bind mounts, secrets, configs and env files. Pure."""
 
 from __future__ import annotations
 
@@ -15,18 +15,19 @@ from orchestr8.compose.files import IS_RELATIVE, VARIABLES
 from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name
 from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
 
-_CLAIM_SIZE = "100Mi"  # only what is set aside: a folder has no limit, and a claim can grow but never shrink
+_CLAIM_SIZE = "100Mi"  # only a reservation: directory volumes have no limit, and a claim can grow but not shrink
 _READABLE = 0o444
 _ON_EVERY_HOST = ("/etc/localtime", "/etc/timezone")
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
-_NO_NODE = "run this on the node that has it, or name that node with --bind-node"
+_NO_NODE = "run this command on the node that has the path, or specify that node with --bind-node"
 
 
 @dataclass(frozen=True, slots=True)
 class BindSources:
-    """Say where the sources of bind mounts are: on ``node``; or, if that is "", here, where ``read`` gets copies.
+    """Where the sources of bind mounts are: on ``node``, or on the local machine if ``node`` is "".
 
-    ``read`` also gets the files of secrets and configs. It raises ValueError for what cannot be copied.
+    ``read`` loads local files to be copied, including secrets and configs. It raises ValueError if they cannot be
+    copied.
     """
 
     node: str
@@ -43,10 +44,11 @@ def external_name(name: str, definition: Object) -> str:
 
 
 class Storage:
-    """Hold what one service mounts, and the objects that this needs.
+    """The mounts of one service, and the objects that they require.
 
-    ``claims`` outlive the service; ``files`` are its Secrets and ConfigMaps. ``host_paths`` are those that not every
-    node has. ``filled_from_image`` are the volumes that begin with what the image has at their place.
+    ``claims`` outlive the service. ``files`` are its Secrets and ConfigMaps. ``host_paths`` are the paths that do not
+    exist on every node. ``filled_from_image`` are the volumes that are initialised from the image's content at the
+    mount path.
     """
 
     def __init__(self, project: Project, name: str, sources: BindSources, notes: Notes) -> None:
@@ -54,42 +56,42 @@ class Storage:
         self._service = project.services[name]
         self.volumes: list[Object] = []
         self._mounts: dict[str, Object] = {}
-        self.claims: dict[str, Object] = {}  # by the key that asks for each
+        self.claims: dict[str, Object] = {}  # by the Compose key that requires each claim
         self.files: list[Object] = []
         self.host_paths: list[str] = []
         self.filled_from_image: list[str] = []
         self.has_binds = False
-        for owner, mount in self._written_mounts(name):
+        for owner, mount in self._declared_mounts(name):
             self._mount_volume(owner, mount)
         self._mount_memory()
-        for section, folder in (("secrets", keys.SECRETS_FOLDER), ("configs", keys.CONFIGS_FOLDER)):
+        for section, directory in (("secrets", keys.SECRETS_DIR), ("configs", keys.CONFIGS_DIR)):
             for granted in self._service.get(section, ()):
-                self._mount_granted(section, granted, keys.target_of(granted, folder))
+                self._mount_secret_or_config(section, granted, keys.target_of(granted, directory))
         self.env_from = self._env_from()
 
     @property
     def mounts(self) -> list[Object]:
-        """Return the mounts, each after those of the folders above it."""
+        """Return the mounts, with parent directories first."""
         return [self._mounts[target] for target in sorted(self._mounts)]
 
     @property
     def claim_names(self) -> set[str]:
         return {each["persistentVolumeClaim"]["claimName"] for each in self.volumes if "persistentVolumeClaim" in each}
 
-    def _written_mounts(self, name: str) -> list[tuple[str, Object]]:
-        """Return the mounts of a service and of those in its volumes_from, each with the service that has it."""
+    def _declared_mounts(self, name: str) -> list[tuple[str, Object]]:
+        """Return the mounts of a service and of its volumes_from, each with the service that defines it."""
         service, found = self._project.services[name], {}
         for each in service.get("volumes_from", ()):
             other, _, mode = each.partition(":")
             if other == "container" or other not in self._project.services:
-                self._notes.refuse("volumes_from", f"{each!r} is no service of this project that runs")
+                self._notes.refuse("volumes_from", f"{each!r} is not an active service of this project")
                 continue
-            for owner, mount in self._written_mounts(other):
+            for owner, mount in self._declared_mounts(other):
                 found[mount["target"]] = owner, (mount | {"read_only": True} if mode == "ro" else mount)
         return list((found | {mount["target"]: (name, mount) for mount in service.get("volumes", ())}).values())
 
     def _add(self, target: str, source: Object, **options: object) -> None:
-        """Mount a source. One that is mounted twice is one volume, unless each mount is a new empty folder."""
+        """Mount a source. Mounts of the same source share a volume, except for emptyDir."""
         name = object_name(target, digest(target)[:4])
         same = [each for each in self.volumes if each == {**each, **source} and "emptyDir" not in source]
         if not same:
@@ -116,9 +118,11 @@ class Storage:
     def _named_volume(self, name: str) -> Object:
         definition = self._project.volumes[name]
         if options := definition.get("driver_opts"):
-            return self._of_driver_options(name, options)
+            return self._volume_from_driver_options(name, options)
         if self._service.get("deploy", {}).get("mode") == "global":
-            self._notes.refuse("volumes", f"{name} is on one node, a global service on all: mount a folder of the host")
+            self._notes.refuse(
+                "volumes", f"{name} is on one node, but a global service runs on every node: use a bind mount"
+            )
         claim = claim_name(self._project, name)
         if not definition.get("external"):
             self._claim(f"volumes.{name}", claim, labels(self._project.name))
@@ -128,7 +132,7 @@ class Storage:
         service = self._project.services[owner]
         deploy = service.get("deploy", {})
         if deploy.get("mode") == "global" or deploy.get("replicas", service.get("scale", 1)) > 1:
-            self._notes.warn("volumes", f"{target} is each pod's own, and goes with it")
+            self._notes.warn("volumes", f"each pod gets its own {target}, which is deleted with the pod")
             return {"emptyDir": {}}
         claim = object_name(owner, target)
         self._claim(f"services.{owner}.volumes {target}", claim, labels(self._project.name, owner))
@@ -138,7 +142,7 @@ class Storage:
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": _CLAIM_SIZE}}}
         self.claims[key] = new_object("PersistentVolumeClaim", name, own_labels, spec=spec)
 
-    def _of_driver_options(self, name: str, options: Mapping[str, str]) -> Object:
+    def _volume_from_driver_options(self, name: str, options: Mapping[str, str]) -> Object:
         mount_options = values.pairs([each for each in options.get("o", "").split(",") if each])
         kind, device, notes = options.get("type"), options.get("device", ""), self._notes.below(f"volumes.{name}")
         if "bind" in mount_options and device:
@@ -147,15 +151,16 @@ class Storage:
             share = filled(server=server, path=device.rpartition(":")[2], readOnly="ro" in mount_options or None)
             source, known = {"nfs": share}, {"addr", "ro"}
         elif kind == "tmpfs":
-            notes.warn("driver_opts", "a tmpfs is each pod's own")
+            notes.warn("driver_opts", "each pod gets its own tmpfs")
             source, known = self._tmpfs(mount_options.get("size")), {"size"}
         else:
             notes.refuse(
-                "driver_opts", "only nfs, tmpfs and o=bind are mounted: make a claim, and say `external: true`"
+                "driver_opts",
+                "only nfs, tmpfs and o=bind can be mounted: create a PersistentVolumeClaim and set `external: true`",
             )
             return {"emptyDir": {}}
         if others := [each for each in mount_options if each not in (*known, "rw")]:
-            notes.ignore("driver_opts.o", f"{', '.join(others)}: a mount has its default options")
+            notes.ignore("driver_opts.o", f"{', '.join(others)}: mounts use the default options")
         return source
 
     def _host_path(self, path: str) -> Object:
@@ -168,15 +173,15 @@ class Storage:
         source, options = mount["source"], mount.get("bind", {})
         is_own = mount[IS_RELATIVE] or PurePosixPath(source).is_relative_to(self._project.folder)
         if posixpath.basename(source) == "docker.sock":
-            self._notes.refuse("volumes", f"{source}: nodes have no Docker, and nothing answers as it does")
+            self._notes.refuse("volumes", f"{source}: nodes do not run Docker or a compatible API")
         elif is_own and not self._sources.node:
             self._mount_copy(mount)
         else:
             propagation = _PROPAGATIONS.get(options.get("propagation", "").removeprefix("r"))
             if propagation == "Bidirectional" and not self._service.get("privileged"):
-                self._notes.refuse("volumes", f"{source}: only a privileged container shares its mounts with the host")
+                self._notes.refuse("volumes", f"{source}: shared mount propagation requires a privileged container")
             if options.get("create_host_path") is False:
-                self._notes.ignore("volumes", f"create_host_path: {source} is made if it is missing")
+                self._notes.ignore("volumes", f"create_host_path: {source} is always created if it is missing")
             read_only = mount.get("read_only") or None
             self._add(mount["target"], self._host_path(source), readOnly=read_only, mountPropagation=propagation)
 
@@ -185,17 +190,21 @@ class Storage:
         try:
             files = self._sources.read(mount["source"])
         except ValueError as error:
-            self._notes.refuse("volumes", f"{error}, so it is not copied: for data take a named volume; or {_NO_NODE}")
+            self._notes.refuse(
+                "volumes", f"{error}, so it cannot be copied: use a named volume for data, or {_NO_NODE}"
+            )
             return
         if not mount.get("read_only"):
-            self._notes.warn("volumes", f"{mount['target']} is a read-only copy: say `:ro`; to write to it, {_NO_NODE}")
+            self._notes.warn(
+                "volumes", f"{mount['target']} is a read-only copy: add `:ro`, or, to write to it, {_NO_NODE}"
+            )
         is_private = any(not each.mode & 0o004 or b"PRIVATE KEY" in each.content for each in files.values())
-        # The copy belongs to root, while the user of the container may well be the owner of the original.
+        # The copy is owned by root, whereas the original may be owned by the container's user.
         readable = {path: LocalFile(each.content, each.mode | _READABLE) for path, each in files.items()}
         self._mount_files("Secret" if is_private else "ConfigMap", mount["target"], readable)
 
     def _mount_files(self, kind: str, target: str, files: Mapping[str, LocalFile]) -> None:
-        """Mount files as ``BindSources.read`` returns them, from an object of their own."""
+        """Mount files returned by ``BindSources.read`` from a new ConfigMap or Secret."""
         paths = {path or posixpath.basename(target): each for path, each in files.items()}
         key_of = {path: digest(path) if syntax.data_key(path) else path for path in paths}
         name = object_name(self._name, target)
@@ -218,7 +227,7 @@ class Storage:
             target, _, written = each.partition(":")
             options = values.pairs(written.split(","))
             if others := [option for option in options if option not in ("", "size", "rw", "exec")]:
-                self._notes.ignore("tmpfs", f"{', '.join(others)}: {target} is open to every user of the container")
+                self._notes.ignore("tmpfs", f"{', '.join(others)}: {target} is writable by every user in the container")
             self._add(posixpath.join("/", target), self._tmpfs(options.get("size")))
         if self._service.get("shm_size") and "/dev/shm" not in self._mounts:
             self._add("/dev/shm", _in_memory(self._service["shm_size"]))
@@ -230,12 +239,12 @@ class Storage:
             self._notes.refuse("tmpfs", str(error))
             return _in_memory(None)
 
-    def _mount_granted(self, section: str, granted: Object, target: str) -> None:
+    def _mount_secret_or_config(self, section: str, granted: Object, target: str) -> None:
         name, mode = granted["source"], granted.get("mode", _READABLE)
         definition = (self._project.secrets if section == "secrets" else self._project.configs)[name]
         kind = "Secret" if section == "secrets" else "ConfigMap"
         if {granted.get("uid", "0"), granted.get("gid", "0")} != {"0"}:
-            self._notes.ignore(section, f"uid and gid: {target} belongs to root, and every user may read it")
+            self._notes.ignore(section, f"uid and gid: {target} is owned by root and readable by every user")
             mode |= _READABLE
         if definition.get("external"):
             key = definition.get("name") or name
@@ -257,10 +266,10 @@ class Storage:
         elif (variable := definition.get("environment")) in definition[VARIABLES]:
             yield "", definition[VARIABLES][variable].encode(errors="surrogateescape")
         else:
-            raise ValueError(f"the variable {variable} is not set" if variable else "give its file or `external: true`")
+            raise ValueError(f"the variable {variable} is not set" if variable else "set `file` or `external: true`")
 
     def _env_from(self) -> list[Object]:
-        """Return the variables of env files as a Secret, because people keep their passwords in them."""
+        """Return the env file variables as a Secret, because env files often contain passwords."""
         variables = self._service[FROM_ENV_FILES]
         for key in variables:
             if problem := syntax.data_key(key):

@@ -1,7 +1,7 @@
-"""Parse the single values and the short syntax of Compose files. Pure.
+"""Parse the scalar values and the short syntax of Compose files. Pure.
 
-Each function takes what YAML gave, returns the long form, and raises ValueError that says what to write. Numbers and
-flags may be text, because a variable gives nothing else.
+Each function takes a YAML value and returns the long form, or raises a ValueError that shows the expected format.
+Numbers and booleans may be strings, because interpolation produces only strings.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ def text(value: Any) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, dict):
-        raise ValueError("text is expected, not a map: put it in quotes if it has a colon and a space")
+        raise ValueError("expected a string, not a map: quote the value if it contains a colon followed by a space")
     if not isinstance(value, str | int | float):
-        raise ValueError("text is expected" + (", not a list" if isinstance(value, list) else ""))
+        raise ValueError("expected a string" + (", not a list" if isinstance(value, list) else ""))
     return str(value).removesuffix(".0") if isinstance(value, float) else str(value)
 
 
@@ -52,7 +52,7 @@ def flag(value: Any) -> bool:
 
 def count(value: Any) -> int:
     if not re.fullmatch(r"[0-9]{1,9}", text(value)):
-        raise ValueError(f"{value!r} is not a whole number from 0 on")
+        raise ValueError(f"{value!r} is not a non-negative integer")
     return int(value)
 
 
@@ -84,7 +84,7 @@ def file_mode(value: Any) -> int:
 def one_of(*words: str) -> Callable[[Any], str]:
     def chosen(value: Any) -> str:
         if text(value) not in words:
-            raise ValueError(f"{value!r} is none of {', '.join(words)}")
+            raise ValueError(f"{value!r} must be one of {', '.join(words)}")
         return text(value)
 
     return chosen
@@ -93,7 +93,7 @@ def one_of(*words: str) -> Callable[[Any], str]:
 def restart(value: Any) -> str:
     word = "no" if value is False else text(value)
     if not re.fullmatch(r"|no|always|unless-stopped|on-failure(:[0-9]{1,9})?", word):
-        raise ValueError(f"{value!r} is none of no, always, unless-stopped, on-failure, on-failure:COUNT")
+        raise ValueError(f"{value!r} must be one of no, always, unless-stopped, on-failure, on-failure:COUNT")
     return word
 
 
@@ -104,7 +104,7 @@ def container_path(value: Any) -> str:
 
 
 def command(value: Any) -> str | list[str] | None:
-    """Return a command's words, or its line as it is after checking that ``words`` can split it."""
+    """Return a command as a list, or as a string after checking that ``words`` can split it."""
     if isinstance(value, list):
         return [text(word) for word in value]
     if value is not None:
@@ -113,7 +113,7 @@ def command(value: Any) -> str | list[str] | None:
 
 
 def words(line: str) -> tuple[list[str], str]:
-    """Split a command as Docker does. Return its words, and the rest from a sign on that only a shell understands."""
+    """Split a command as Docker does. Return the words, and the remainder from the first shell operator on."""
     found: list[str] = []
     position, in_word = 0, False
     while position < len(line):
@@ -136,12 +136,12 @@ def words(line: str) -> tuple[list[str], str]:
 def health_test(value: Any) -> list[str]:
     test = [text(word) for word in value] if isinstance(value, list) else ["CMD-SHELL", text(value)]
     if test and test[0] != "NONE" and (test[0] not in ("CMD", "CMD-SHELL") or len(test) == 1):
-        raise ValueError('write ["CMD", PROGRAM, ...], ["CMD-SHELL", LINE] or ["NONE"]')
+        raise ValueError('expected ["CMD", PROGRAM, ...], ["CMD-SHELL", LINE] or ["NONE"]')
     return test
 
 
 def pairs(value: Any) -> Any:
-    """Return a list of ``NAME=VALUE`` as a map, in which a name alone has None."""
+    """Convert a list of ``NAME=VALUE`` to a map. A name without a value maps to None."""
     if not isinstance(value, list):
         return value
     parts = (text(item).partition("=") for item in value)
@@ -149,7 +149,7 @@ def pairs(value: Any) -> Any:
 
 
 def names(value: Any) -> Any:
-    """Return a list of names as a map, in which each has nothing more to say."""
+    """Convert a list of names to a map with empty values."""
     return {text(name): {} for name in value} if isinstance(value, list) else value
 
 
@@ -165,12 +165,12 @@ def extra_hosts(value: Any) -> list[str]:
         lists = {name: each if isinstance(each, list) else [each] for name, each in value.items()}
         value = [f"{name}={text(address)}" for name, addresses in lists.items() for address in addresses]
     if not isinstance(value, list):
-        raise ValueError("a list of NAME=ADDRESS is expected")
+        raise ValueError("expected a list of NAME=ADDRESS")
     hosts = []
     for item in map(text, value):
         name, _, address = item.partition("=" if "=" in item else ":")
         if not name or not address:
-            raise ValueError(f"{item!r}: write NAME=ADDRESS")
+            raise ValueError(f"{item!r}: expected NAME=ADDRESS")
         hosts += [f"{name}={each.strip('[]')}" for each in address.split(",")]
     return hosts
 
@@ -178,13 +178,13 @@ def extra_hosts(value: Any) -> list[str]:
 def port_range(value: Any) -> range:
     match = _RANGE.fullmatch(text(value))
     if match is None or not int(match[1]) <= int(match[2] or match[1]) <= _LAST_PORT:
-        raise ValueError(f"{value!r} is no port from 1 to {_LAST_PORT}, or range of them")
+        raise ValueError(f"{value!r} is not a port or port range from 1 to {_LAST_PORT}")
     return range(int(match[1]), int(match[2] or match[1]) + 1)
 
 
 def target_port(value: Any) -> int:
     if not 0 < count(value) <= _LAST_PORT:
-        raise ValueError(f"{value!r} is no port from 1 to {_LAST_PORT}")
+        raise ValueError(f"{value!r} is not a port from 1 to {_LAST_PORT}")
     return int(value)
 
 
@@ -203,12 +203,12 @@ def protocol(value: Any) -> str:
 
 
 def ports(value: Any) -> list[Fields]:
-    """Return the ports of ``[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]``, in which both may be ranges."""
+    """Parse ``[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]``. Both ports may be ranges."""
     if isinstance(value, dict):
         return [value | {"mode": value.get("mode") or "ingress", "protocol": value.get("protocol") or "tcp"}]
     match = _PORT.fullmatch(text(value))
     if match is None:
-        raise ValueError(f"{value!r}: write [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]")
+        raise ValueError(f"{value!r}: expected [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]")
     host_ip, published, targets = match[1], match[2], port_range(match[3])
     common = {"mode": "ingress", "protocol": match[4] or "tcp", "host_ip": host_ip or None}
     if not published or len(targets) == 1:
@@ -219,14 +219,14 @@ def ports(value: Any) -> list[Fields]:
 
 
 def mounts(value: Any) -> list[Fields]:
-    """Return the mount of ``[SOURCE:]TARGET[:OPTIONS]``."""
+    """Parse ``[SOURCE:]TARGET[:OPTIONS]``."""
     if isinstance(value, dict):
         return [value]
     if _WINDOWS_PATH.match(text(value)):
-        raise ValueError(f"{value!r} is a path of Windows: write it relative to the project, as ./folder")
+        raise ValueError(f"{value!r} is a Windows path: use a path relative to the project, such as ./data")
     parts = text(value).split(":")
     if len(parts) > 3 or not all(parts):
-        raise ValueError(f"{value!r}: write [SOURCE:]TARGET[:OPTIONS]; is a variable in it empty?")
+        raise ValueError(f"{value!r}: expected [SOURCE:]TARGET[:OPTIONS]; check for an empty variable")
     if len(parts) == 1:
         return [{"type": "volume", "target": parts[0]}]
     kind = "bind" if parts[0].startswith((".", "/", "~")) else "volume"
@@ -244,7 +244,7 @@ def mounts(value: Any) -> list[Fields]:
 
 
 def granted(value: Any) -> list[Fields]:
-    """Return a secret or config of a service, which may be only its name."""
+    """Expand a service's reference to a secret or config, which may be just a name."""
     return [value if isinstance(value, dict) else {"source": value}]
 
 
@@ -265,7 +265,7 @@ def gpus(value: Any) -> Any:
 
 
 def definition(value: Any) -> Any:
-    """Return a volume, network, secret or config with the old ``external: {name: NAME}`` in today's form."""
+    """Convert the legacy ``external: {name: NAME}`` of a volume, network, secret or config to the current form."""
     if isinstance(value, dict) and isinstance(value.get("external"), dict):
         return {**value["external"], **value, "external": True}
     return value

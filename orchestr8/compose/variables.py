@@ -1,4 +1,4 @@
-"""Put variables into texts, and read env files, as Docker Compose does. Pure.
+"""Interpolate variables and parse env files as Docker Compose does. Pure.
 
 Source: the Compose specification, "Interpolation" and "Env_file format".
 """
@@ -13,7 +13,7 @@ _NAME = r"[_a-zA-Z][_a-zA-Z0-9]*"
 _REFERENCE = re.compile(rf"\$(?:(\$)|({_NAME})|\{{)")
 _BRACED = re.compile(rf"({_NAME})(?:(:?)([-+?])(.*))?", re.DOTALL)
 _NESTING = 32
-_TEXT_CHARS = 1 << 20  # variables that name each other grow without bound
+_TEXT_CHARS = 1 << 20  # variables that reference each other can grow exponentially
 _BLANK = re.compile(r"(?:\s+|#.*)*")
 _KEY = re.compile(r"(?:export[ \t]+)?([\w.\[\]-]+)[^\S\n]*(?:([=:])[^\S\n]*|$)", re.MULTILINE)
 _QUOTED = re.compile(r"""(["'])((?:\\.|(?!\1)[^\\])*)\1""", re.DOTALL)
@@ -22,43 +22,41 @@ _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$
 
 
 def interpolate(text: str, variables: Mapping[str, str], unset: set[str], nesting: int = 0) -> str:
-    """Return the text with ``$NAME``, ``${NAME}``, ``${NAME:-default}`` and their like replaced. Raises ValueError.
+    """Replace ``$NAME``, ``${NAME}``, ``${NAME:-default}`` and similar forms in the text. Raises ValueError.
 
-    Names that have no value and no default are added to ``unset``, and stand for nothing.
+    Names with no value and no default are added to ``unset``, and expand to an empty string.
     """
     result, position = "", 0
     while match := _REFERENCE.search(text, position):
-        end = match.end() if match[1] or match[2] else _closing(text, match.end())
+        end = match.end() if match[1] or match[2] else _find_closing_brace(text, match.end())
         inner = match[2] or text[match.end() : end - 1]
         result += text[position : match.start()] + (match[1] or _value(inner, variables, unset, nesting))
         position = end
         if len(result) > _TEXT_CHARS:
-            raise ValueError(f"with its variables in place it has more than {_TEXT_CHARS} characters")
+            raise ValueError(f"the value is longer than {_TEXT_CHARS} characters after interpolation")
     return result + text[position:]
 
 
-def _closing(text: str, start: int) -> int:
-    """Return the position behind the brace that closes the one before ``start``."""
+def _find_closing_brace(text: str, start: int) -> int:
+    """Return the position after the brace that closes the one before ``start``."""
     depth = 1
     for position in range(start, len(text)):
         depth += {"{": 1, "}": -1}.get(text[position], 0)
         if not depth:
             return position + 1
-    raise ValueError("a ${ is not closed: write $$ for a dollar sign that is meant for the container")
+    raise ValueError("unclosed ${: write $$ for a literal dollar sign")
 
 
 def _value(inner: str, variables: Mapping[str, str], unset: set[str], nesting: int) -> str:
     match = _BRACED.fullmatch(inner)
     if match is None or nesting > _NESTING:
-        raise ValueError(
-            f"${{{inner[:40]}}} is no variable: write $$ for a dollar sign that is meant for the container"
-        )
+        raise ValueError(f"${{{inner[:40]}}} is not a valid variable: write $$ for a literal dollar sign")
     name, colon, operator, other = match.groups()
     value = variables.get(name)
     is_set = bool(value) if colon else value is not None
     if operator == "?" and not is_set:
         reason = interpolate(other, variables, unset, nesting + 1)
-        raise ValueError(f"the variable {name} needs a value, in .env or the environment" + (reason and f": {reason}"))
+        raise ValueError(f"the variable {name} must be set in .env or the environment" + (reason and f": {reason}"))
     if operator == ("+" if is_set else "-"):
         return interpolate(other, variables, unset, nesting + 1)
     if value is None and not operator:
@@ -69,7 +67,7 @@ def _value(inner: str, variables: Mapping[str, str], unset: set[str], nesting: i
 def parse_env_file(text: str, variables: Mapping[str, str], unset: set[str], *, raw: bool = False) -> dict[str, str]:
     """Return the variables of an env file. Raises ValueError, which names the line but never a value.
 
-    Values may name ``variables`` and earlier lines, unless the format is ``raw``, which knows no quotes either.
+    Values may reference ``variables`` and earlier lines. The ``raw`` format supports neither references nor quotes.
     """
     found: dict[str, str] = {}
     position = 0
@@ -78,7 +76,7 @@ def parse_env_file(text: str, variables: Mapping[str, str], unset: set[str], *, 
         try:
             key = _KEY.match(text, position)
             if key is None:
-                raise ValueError("write NAME=VALUE, with letters, digits and _ in the name")
+                raise ValueError("expected NAME=VALUE, with letters, digits and _ in the name")
             position = key.end()
             if key[2]:
                 known = ChainMap(dict(variables), found)

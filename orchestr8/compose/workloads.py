@@ -1,4 +1,4 @@
-"""Convert how many pods a service has, where they run, and how they are restarted and updated. Pure."""
+"""Convert a service's replicas, placement, restart policy and update strategy. Pure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABE
 from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name
 from orchestr8.compose.project import Project, Service
 
-SPEC_DIGEST = "compose.orchestr8.io/spec-digest"  # of a Job, which cannot be changed but only made anew
+SPEC_DIGEST = "compose.orchestr8.io/spec-digest"  # on a Job, which is immutable and must be re-created
 _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.*?)\s*")
 _NODE_FIELDS = {"node.hostname": HOSTNAME_LABEL, "node.platform.os": OS_LABEL, "node.platform.arch": ARCHITECTURE_LABEL}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
@@ -18,7 +18,7 @@ _NO_LIMIT = 2**31 - 1
 
 
 def _restart(service: Service) -> tuple[str, int | None]:
-    """Return ``no``, ``on-failure``, ``always``, or "" if the service does not say; and how often at most."""
+    """Return the restart condition (``no``, ``on-failure``, ``always`` or "" if unset) and the maximum attempts."""
     policy = service.get("deploy", {}).get("restart_policy", {})
     written, _, attempts = service.get("restart", "").partition(":")
     condition = policy.get("condition", written)
@@ -29,8 +29,8 @@ def _restart(service: Service) -> tuple[str, int | None]:
 def kind_of(project: Project, name: str) -> str:
     """Return the kind of a service's workload.
 
-    Most servers say nothing of restarts, or ``on-failure``, and must come back after a drain. So only a service that
-    is plainly meant to end is a Job.
+    Most servers have no restart policy, or ``on-failure``, and must still come back after a drain. A service therefore
+    becomes a Job only if it is clearly meant to finish.
     """
     service = project.services[name]
     mode = service.get("deploy", {}).get("mode")
@@ -49,7 +49,7 @@ def workload(project: Project, name: str, template: Object, notes: Notes) -> Obj
     replicas = deploy.get("replicas", service.get("scale", 1))
     condition, attempts = _restart(service)
     if deploy.get("mode") == "global-job":
-        notes.refuse("deploy.mode", "no kind of workload runs once on every node")
+        notes.refuse("deploy.mode", "no workload kind runs once on every node")
     if kind == "Job":
         may_repeat = condition in ("on-failure", "always")
         spec = {
@@ -63,51 +63,59 @@ def workload(project: Project, name: str, template: Object, notes: Notes) -> Obj
         if condition in ("no", "on-failure") or attempts:
             key = "deploy.restart_policy" if "restart_policy" in deploy else "restart"
             once = '; `restart: "no"` runs it once' if kind == "Deployment" else ""
-            notes.warn(key, f"it is restarted whenever it ends, also after a success{once}")
-        spec = {"selector": {"matchLabels": own_labels}, "template": template, **_updates(kind, deploy, replicas)}
-    made = new_object(kind, object_name(name), own_labels, spec=spec)
+            notes.warn(key, f"the container is restarted whenever it exits, even after a success{once}")
+        spec = {
+            "selector": {"matchLabels": own_labels},
+            "template": template,
+            **_update_strategy(kind, deploy, replicas),
+        }
+    result = new_object(kind, object_name(name), own_labels, spec=spec)
     own = {SPEC_DIGEST: digest(spec)} if kind == "Job" else {}
-    made["metadata"]["annotations"] = as_annotations("deploy.labels", deploy.get("labels", {}), notes) | own
-    return made
+    result["metadata"]["annotations"] = as_annotations("deploy.labels", deploy.get("labels", {}), notes) | own
+    return result
 
 
-def _updates(kind: str, deploy: Object, replicas: int) -> Object:
-    """Return how pods are replaced. As under Docker the old one ends first, unless ``order`` says otherwise."""
+def _update_strategy(kind: str, deploy: Object, replicas: int) -> Object:
+    """Return the update strategy. As in Docker, the old pod stops first unless ``order`` says otherwise."""
     config = deploy.get("update_config", {})
     at_once, starts_first = config.get("parallelism", 1) or "100%", config.get("order") == "start-first"
     steps = {"maxSurge": at_once if starts_first else 0, "maxUnavailable": 0 if starts_first else at_once}
     rolling = {"type": "RollingUpdate", "rollingUpdate": steps}
     if kind == "DaemonSet":
         return filled(updateStrategy=rolling, minReadySeconds=config.get("delay"))
-    # Only Recreate waits until the old pod has ended, and so has let go of its files.
+    # Only Recreate waits until the old pod has terminated and released its files.
     strategy = rolling if starts_first or replicas > 1 else {"type": "Recreate"}
     return filled(replicas=replicas, strategy=strategy, minReadySeconds=config.get("delay"))
 
 
 def as_annotations(key: str, written: dict[str, str | None], notes: Notes) -> dict[str, str]:
-    """Return Docker's labels as annotations, which take any value."""
+    """Convert Docker labels to annotations, which accept any value."""
     if any(name.startswith(("traefik.", "caddy")) for name in written):
-        notes.warn(key, "no proxy finds its routes in them: write an Ingress")
-    if odd := [name for name in written if syntax.qualified_name(name)]:
-        notes.ignore(key, f"{', '.join(odd)}: too long for an annotation's name, or with other signs than . _ -")
-    return {name: value or "" for name, value in written.items() if name not in odd}
+        notes.warn(key, "no proxy reads routes from labels: create an Ingress")
+    if invalid := [name for name in written if syntax.qualified_name(name)]:
+        notes.ignore(
+            key, f"{', '.join(invalid)}: too long for an annotation name, or contains punctuation other than . _ -"
+        )
+    return {name: value or "" for name, value in written.items() if name not in invalid}
 
 
 def placement(service: Service, own_labels: dict[str, str], together: dict[str, str], notes: Notes) -> Object:
-    """Return the pod's fields that choose its node. ``together``: labels of pods that must all be on one node."""
+    """Return the pod's scheduling fields. ``together`` has the labels of pods that must share one node."""
     written = service.get("deploy", {}).get("placement", {})
     required = [each for constraint in written.get("constraints", ()) if (each := _requirement(constraint, notes))]
     if platform := service.get("platform"):
         for label, value in zip((OS_LABEL, ARCHITECTURE_LABEL), platform.lower().split("/"), strict=False):
             label = label if "/" in platform or value in ("linux", "windows") else ARCHITECTURE_LABEL
             required.append({"key": label, "operator": "In", "values": [_ARCHITECTURES.get(value, value)]})
-    if (most := written.get("max_replicas_per_node", 0)) > 1:
-        notes.refuse("deploy.placement.max_replicas_per_node", "only 1 is; `preferences` spreads replicas evenly")
+    if (max_per_node := written.get("max_replicas_per_node", 0)) > 1:
+        notes.refuse(
+            "deploy.placement.max_replicas_per_node", "the value must be 1; use `preferences` to spread replicas evenly"
+        )
     on_nodes = {"nodeSelectorTerms": [{"matchExpressions": required}]}
     rules = {
         "nodeAffinity": on_nodes if required else None,
         "podAffinity": [_same_node(together)] if together else None,
-        "podAntiAffinity": [_same_node(own_labels)] if most == 1 else None,
+        "podAntiAffinity": [_same_node(own_labels)] if max_per_node == 1 else None,
     }
     spread = {"maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {"matchLabels": own_labels}}
     spread_over = [_node_label(each["spread"]) for each in written.get("preferences", ())]
@@ -130,10 +138,12 @@ def _node_label(field: str) -> str | None:
 def _requirement(constraint: str, notes: Notes) -> Object | None:
     key, match = "deploy.placement.constraints", _CONSTRAINT.fullmatch(constraint)
     if match and match[1].lower() == "node.role":
-        notes.ignore(key, f"{constraint}: pods run on every node; label some, and write node.labels.NAME == VALUE")
+        notes.ignore(
+            key, f"{constraint}: every node can run pods; label the nodes you want and use node.labels.NAME == VALUE"
+        )
         return None
     if not match or not (label := _node_label(match[1])):
-        notes.refuse(key, f"{constraint}: write node.labels.NAME, {', '.join(_NODE_FIELDS)}, then == or !=")
+        notes.refuse(key, f"{constraint}: use node.labels.NAME, {', '.join(_NODE_FIELDS)}, followed by == or !=")
         return None
     value = _ARCHITECTURES.get(match[3], match[3]) if label == ARCHITECTURE_LABEL else match[3]
     return {"key": label, "operator": "In" if match[2] == "==" else "NotIn", "values": [value]}

@@ -1,7 +1,7 @@
-"""Read the YAML of a Compose file. Pure.
+"""Parse the YAML of a Compose file. Pure.
 
-It differs from that of manifests: ``yes`` and ``no`` are text, ``<<`` never replaces a key of its own map, and the tags
-``!reset`` and ``!override`` say what of earlier files does not count.
+It differs from manifest YAML: ``yes`` and ``no`` are strings, ``<<`` never overrides a key of its own map, and the
+``!reset`` and ``!override`` tags discard values from earlier files.
 """
 
 from __future__ import annotations
@@ -22,22 +22,22 @@ _RESET, _OVERRIDE, _TEXT = "!reset", "!override", "tag:yaml.org,2002:str"
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """Hold one document of a file. ``replaced`` are the keys whose values in earlier files do not count."""
+    """One YAML document. ``replaced`` lists the keys whose values from earlier files are discarded."""
 
     value: Any
     replaced: tuple[KeyPath, ...]
 
 
 class _Composer(yaml.CSafeLoader):
-    """Leave words without a tag, so that a written ``!!str`` can be told from them."""
+    """Leaves plain scalars untagged, so that they can be distinguished from an explicit ``!!str``."""
 
     def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
         return _TEXT if kind is yaml.ScalarNode and not implicit[0] else ""
 
 
 def documents(text: str) -> Iterator[Document]:
-    """Yield the documents of a text that are not empty. Raises YamlError."""
-    # This first reading explains mistakes and bounds depth and aliases, which composing does not.
+    """Yield the non-empty documents in the text. Raises YamlError."""
+    # This first pass gives better error messages and limits depth and aliases, which composing does not.
     list(yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=lambda _: {}))
     try:
         nodes = list(yaml.compose_all(text, Loader=_Composer))
@@ -66,14 +66,14 @@ def _value(node: yaml.Node, path: KeyPath, replaced: list[KeyPath]) -> Any:
 
 def _pairs(node: yaml.Node) -> dict[str, yaml.Node]:
     own: dict[str, yaml.Node] = {}
-    brought: dict[str, yaml.Node] = {}
+    inherited: dict[str, yaml.Node] = {}
     for key, item in node.value:
         line = key.start_mark.line + 1
         if key.value == "<<" and key.tag != _TEXT:
             for each in item.value if isinstance(item, yaml.SequenceNode) else [item]:
-                brought = _pairs(each) | brought
+                inherited = _pairs(each) | inherited
         elif key.value in own:
-            raise YamlError(line, f"the key {key.value!r} is given twice")
+            raise YamlError(line, f"duplicate key {key.value!r}")
         else:
             own[key.value] = item
-    return brought | own
+    return inherited | own

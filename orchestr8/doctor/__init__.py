@@ -1,5 +1,5 @@
-"""Check hosts and the ways between them, for `orchestr8 doctor`, and before a host is installed, joined or upgraded.
+"""Check hosts and the network between them, for `orchestr8 doctor` and before an install, join or upgrade.
 
-facts.py reads a host, ports.py probes others, and exchange.py carries the results to the master that has asked.
-host_checks.py, pairs.py and report.py judge them, and are pure.
+facts.py inspects a host, ports.py probes other hosts, and exchange.py returns the results to the requesting master.
+host_checks.py, pairs.py and report.py evaluate the results, and are pure.
 """

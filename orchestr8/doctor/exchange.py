@@ -1,7 +1,7 @@
-"""Ask a master or worker to check its host, and answer that: the stream ``host.check``.
+"""Both ends of the ``host.check`` stream, which asks a master or worker to check its host.
 
-The host sends ``{at}`` at once, by which its clock is judged, and then an Examination. The question has no params:
-each host probes the members that it knows itself, so nobody can aim it at another address.
+The host immediately sends ``{at}``, which is used to measure clock skew, and then an Examination. The request has no
+parameters. Each host probes only the members that it already knows, so a caller cannot aim it at another address.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 
 METHOD = "host.check"
-_FIRST_WORD_SECONDS = 8.0
-_ANSWER_SECONDS = 45.0  # an API request has 60
+_FIRST_MESSAGE_SECONDS = 8.0
+_RESPONSE_SECONDS = 45.0  # an API request times out after 60
 
 
 class _ClockReading(msgspec.Struct, frozen=True):
@@ -36,16 +36,16 @@ class _ClockReading(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Instruments:
-    """Holds what examines a real host. Simulation replaces both."""
+    """The functions that examine a real host. The simulation replaces both."""
 
     check_host: Callable[[], Awaitable[list[CheckResult]]]
     knock: ports.Knock = ports.knock
 
     @classmethod
     def of(cls, name: str, *, master: MasterSection | None = None, worker: WorkerSection | None = None) -> Instruments:
-        """Return those for the role that runs in this process."""
+        """Return the instruments for the role that runs in this process."""
         check = functools.partial(check_host, name, master=master, worker=worker, running=True)
-        one_thread = trio.CapacityLimiter(1)  # also while one hangs on a dead disk and nobody waits for it any more
+        one_thread = trio.CapacityLimiter(1)  # also counts an abandoned thread that is stuck on a dead disk
         return cls(lambda: trio.to_thread.run_sync(check, abandon_on_cancel=True, limiter=one_thread))
 
     async def examine(self, targets: Iterable[tuple[str, int]]) -> Examination:
@@ -55,12 +55,12 @@ class Instruments:
 
 
 def check_service(clock: Clock, examine: Callable[[], Awaitable[Examination]]) -> RpcService:
-    """Return the service by which masters ask. It examines for one at a time."""
-    turn = trio.Lock()
+    """Return the RPC service that masters call. It runs one examination at a time."""
+    lock = trio.Lock()
 
     async def check(_peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
         await stream.send({"at": clock.now().timestamp()})
-        async with turn:
+        async with lock:
             found = await examine()
         await stream.send(msgspec.to_builtins(found))
 
@@ -68,14 +68,14 @@ def check_service(clock: Clock, examine: Callable[[], Awaitable[Examination]]) -
 
 
 async def ask(role: str, name: str, opened: AbstractAsyncContextManager[MessageStream], clock: Clock) -> HostAnswer:
-    """Return what the host answers on the stream, or why it does not."""
-    asked = clock.now().timestamp()
+    """Return the host's response on the stream, or the reason why there is none."""
+    sent_at = clock.now().timestamp()
     try:
-        with trio.move_on_after(_FIRST_WORD_SECONDS) as patience:
+        with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as timeout:
             async with opened as stream:
                 reading = msgspec.convert(await stream.receive(), _ClockReading)
-                ahead = ahead_seconds(reading.at, asked, clock.now().timestamp())
-                patience.relative_deadline = _ANSWER_SECONDS
+                ahead = ahead_seconds(reading.at, sent_at, clock.now().timestamp())
+                timeout.relative_deadline = _RESPONSE_SECONDS
                 found = msgspec.convert(await stream.receive(), Examination)
                 return HostAnswer(role=role, name=name, found=found, ahead_seconds=ahead)
     except (NotFound, Forbidden, msgspec.ValidationError):

@@ -1,7 +1,7 @@
-"""Read what the checks of a host need to know. Blocking; it changes nothing and judges nothing.
+"""Gather the facts that the host checks need. This code blocks, changes nothing and evaluates nothing.
 
-Daemons call this too, so it keeps to what their units allow: a master sees no /proc/sys, and neither may call
-adjtimex(2), which is why systemd is asked about the clock.
+The daemons call it too, so it stays within the limits of their systemd units. A master cannot see /proc/sys, and
+neither daemon may call adjtimex(2), so the clock's state comes from systemd.
 """
 
 from __future__ import annotations
@@ -29,45 +29,45 @@ from orchestr8.doctor.model import (
 )
 
 CGROUPS = Path("/sys/fs/cgroup")
-_SYSTEMD_PODMAN = "/run/podman/podman.sock"  # as the worker's unit has it
+_SYSTEMD_PODMAN = "/run/podman/podman.sock"  # as in the worker's unit
 _IMAGES = "/var/lib/containers"
 _NET = Path("/proc/sys/net")
-_SBIN = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # not every root shell has all in its PATH
-_ANSWER_SECONDS = 10
+_SBIN = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # some root shells lack sbin in PATH
+_TIMEOUT_SECONDS = 10
 _CLOCK_SECONDS = 3
 _SYNCS_MIN, _SYNCS_MAX, _SYNCS_SECONDS = 3, 100, 1.0
 _BLOCK_BYTES = 4096
 
 
 def gather(name: str, master: MasterSection | None, worker: WorkerSection | None, *, running: bool) -> CheckedHost:
-    """Return the facts for the roles whose settings are given. ``running``: they were started."""
+    """Return the facts for the roles whose settings are given. ``running`` means that the roles were started."""
     return CheckedHost(
         name=name,
         running=running,
         kernel=os.uname().release,
         synchronised=_synchronised(),
         time_zone=time.strftime("%Z"),
-        rtc_is_local="LOCAL" in _text(Path("/etc/adjtime")).split(),
+        rtc_is_local="LOCAL" in _read_text(Path("/etc/adjtime")).split(),
         master=_master(master) if master is not None else None,
         worker=_worker(worker, running) if worker is not None else None,
     )
 
 
 def _master(settings: MasterSection) -> MasterFacts:
-    folder = _nearest(settings.data_dir)
+    directory = _nearest_existing(settings.data_dir)
     try:
-        return MasterFacts(disk=_disk(folder), sync_seconds=_sync_seconds(folder))
+        return MasterFacts(disk=_disk(directory), sync_seconds=_sync_seconds(directory))
     except OSError as error:
-        return MasterFacts(disk=_disk(folder), write_error=error.strerror or str(error))
+        return MasterFacts(disk=_disk(directory), write_error=error.strerror or str(error))
 
 
 def _worker(settings: WorkerSection, running: bool) -> WorkerFacts:
-    disks = (_disk(_nearest(folder)) for folder in (settings.data_dir, _IMAGES))
-    swaps = (line.split()[0] for line in _text(Path("/proc/swaps")).splitlines()[1:])
+    disks = (_disk(_nearest_existing(directory)) for directory in (settings.data_dir, _IMAGES))
+    swaps = (line.split()[0] for line in _read_text(Path("/proc/swaps")).splitlines()[1:])
     api = _podman_api(settings) if running else None
     return WorkerFacts(
         cgroups=cgroups(),
-        # Under the worker's unit the program itself cannot run.
+        # The podman command cannot run inside the worker's unit.
         podman_version=api.version if api is not None and api.version else podman_version(),
         podman_api=api,
         missing_tools=tuple(tool for tool in TOOLS if shutil.which(tool, path=_SBIN) is None),
@@ -75,20 +75,20 @@ def _worker(settings: WorkerSection, running: bool) -> WorkerFacts:
         nft_error=_nft_error(),
         disks=tuple({each.device: each for each in disks}.values()),
         swaps=tuple(swaps),
-        forwards=_text(_NET / "ipv4/ip_forward").strip() == "1",
-        rp_filters={file.parent.name: int(_text(file) or 0) for file in _NET.glob("ipv4/conf/*/rp_filter")},
-        filters_bridges=_text(_NET / "bridge/bridge-nf-call-iptables").strip() == "1",
+        forwards=_read_text(_NET / "ipv4/ip_forward").strip() == "1",
+        rp_filters={file.parent.name: int(_read_text(file) or 0) for file in _NET.glob("ipv4/conf/*/rp_filter")},
+        filters_bridges=_read_text(_NET / "bridge/bridge-nf-call-iptables").strip() == "1",
         resolv_conf=resolv_conf(),
         apparmor=apparmor(),
-        selinux_enforcing=_text(Path("/sys/fs/selinux/enforce")).strip() == "1",
+        selinux_enforcing=_read_text(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )
 
 
 def apparmor() -> AppArmorState:
     """Return the state of AppArmor. Podman uses it only if the kernel has it and its parser is installed."""
-    if not _text(Path("/sys/module/apparmor/parameters/enabled")).startswith("Y") or apparmor_parser() is None:
+    if not _read_text(Path("/sys/module/apparmor/parameters/enabled")).startswith("Y") or apparmor_parser() is None:
         return "off"
-    profiles = _text(Path("/sys/kernel/security/apparmor/profiles")).splitlines()
+    profiles = _read_text(Path("/sys/kernel/security/apparmor/profiles")).splitlines()
     return "loaded" if any(line.startswith(f"{APPARMOR_PROFILE} (") for line in profiles) else "not loaded"
 
 
@@ -98,33 +98,34 @@ def apparmor_parser() -> str | None:
 
 def cgroups(root: Path = CGROUPS) -> CgroupFacts:
     if (root / "cgroup.controllers").exists():
-        return CgroupFacts(version=2, controllers=tuple(_text(root / "cgroup.controllers").split()))
-    folders = tuple(sorted(each.name for each in root.glob("*") if each.is_dir()))
-    return CgroupFacts(version=1, controllers=folders, beside=tuple(_text(root / "unified/cgroup.controllers").split()))
+        return CgroupFacts(version=2, controllers=tuple(_read_text(root / "cgroup.controllers").split()))
+    directories = tuple(sorted(each.name for each in root.glob("*") if each.is_dir()))
+    return CgroupFacts(
+        version=1, controllers=directories, beside=tuple(_read_text(root / "unified/cgroup.controllers").split())
+    )
 
 
 def podman_version() -> tuple[int, ...] | None:
-    """Return Podman's version; None: it is not installed; (): it does not say."""
+    """Return Podman's version, None if it is not installed, or () if it does not report one."""
     program = shutil.which("podman")
     if program is None:
         return None
-    return _version_behind("version ", _output(program, "--version"))
+    return _parse_version_after("version ", _output(program, "--version"))
 
 
-def _version_behind(words: str, text: str) -> tuple[int, ...]:
-    match = re.search(rf"{words}(\d+)\.(\d+)(?:\.(\d+))?", text, re.IGNORECASE)
+def _parse_version_after(prefix: str, text: str) -> tuple[int, ...]:
+    match = re.search(rf"{prefix}(\d+)\.(\d+)(?:\.(\d+))?", text, re.IGNORECASE)
     return tuple(int(each) for each in match.groups() if each) if match is not None else ()
 
 
 def resolv_conf() -> str:
-    """Return the host's resolv.conf. Where systemd-resolved listens on the host's own loopback only, it names the
-    servers that resolved asks itself."""
-    text = _text(Path("/etc/resolv.conf"))
-    return _text(Path("/run/systemd/resolve/resolv.conf")) or text if "nameserver 127.0.0.53" in text else text
+    """Return the host's resolv.conf, or the upstream servers of systemd-resolved if it points to the local stub."""
+    text = _read_text(Path("/etc/resolv.conf"))
+    return _read_text(Path("/run/systemd/resolve/resolv.conf")) or text if "nameserver 127.0.0.53" in text else text
 
 
 def _podman_api(settings: WorkerSection) -> PodmanApi:
-    """Ask Podman's service. The unit gives the worker systemd's socket by a variable, which a command does not see."""
+    """Ping Podman's service. The worker's unit sets the systemd socket in a variable that the CLI cannot see."""
     api = _ping(settings.podman_socket or f"{settings.run_dir}/podman.sock")
     if api.error and not settings.podman_socket and Path("/etc/systemd/system/orchestr8-worker.service").exists():
         return _ping(_SYSTEMD_PODMAN)
@@ -135,22 +136,22 @@ def _ping(path: str) -> PodmanApi:
     head, error = "", ""
     try:
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(_ANSWER_SECONDS)
+            connection.settimeout(_TIMEOUT_SECONDS)
             connection.connect(path)
             connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
             head = connection.recv(_BLOCK_BYTES).decode(errors="replace")
     except TimeoutError:
-        error = f"it is silent for {_ANSWER_SECONDS} s"
+        error = f"no response within {_TIMEOUT_SECONDS} s"
     except OSError as failure:
         error = failure.strerror or str(failure)
     if not error and head.split()[1:2] != ["200"]:
-        error = f"it answers {head[:40]!r}"
-    version = _version_behind("Libpod-API-Version: ", head)
+        error = f"unexpected response {head[:40]!r}"
+    version = _parse_version_after("Libpod-API-Version: ", head)
     return PodmanApi(socket=path, of_systemd=path == _SYSTEMD_PODMAN, error=error, version=version)
 
 
 def _nft_error() -> str:
-    """Return why the kernel's rules cannot be listed, or ""."""
+    """Return the error from listing the nftables tables, or ""."""
     done = _run("nft", "list", "tables")
     return done.stderr.strip().partition("\n")[0] if done is not None and done.returncode else ""
 
@@ -158,13 +159,13 @@ def _nft_error() -> str:
 def _synchronised() -> bool | None:
     if not SYSTEMD_DIR.is_dir():
         return None
-    said = _output("timedatectl", "show", "--property=NTPSynchronized", "--value", seconds=_CLOCK_SECONDS)
-    return {"yes": True, "no": False}.get(said)
+    output = _output("timedatectl", "show", "--property=NTPSynchronized", "--value", seconds=_CLOCK_SECONDS)
+    return {"yes": True, "no": False}.get(output)
 
 
-def _nearest(folder: str) -> Path:
-    """Return the folder, or while it does not exist the one in which it will be made."""
-    path = Path(folder).absolute()
+def _nearest_existing(directory: str) -> Path:
+    """Return the directory or, if it does not exist yet, its nearest existing parent."""
+    path = Path(directory).absolute()
     return next(each for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110 - it never raises
 
 
@@ -181,25 +182,25 @@ def _disk(folder: Path) -> DiskFacts:
     )
 
 
-def _sync_seconds(folder: Path) -> tuple[float, ...]:
-    """Append blocks to a file without a name and make each safe, as the journal does. Raises OSError."""
+def _sync_seconds(directory: Path) -> tuple[float, ...]:
+    """Time appends and fsyncs to an anonymous file, as the journal would make them. Raises OSError."""
     durations: list[float] = []
-    with tempfile.TemporaryFile(dir=folder, buffering=0) as file:
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         while len(durations) < _SYNCS_MIN or (len(durations) < _SYNCS_MAX and sum(durations) < _SYNCS_SECONDS):
             file.write(bytes(_BLOCK_BYTES))
-            began = time.monotonic()
+            started = time.monotonic()
             os.fdatasync(file.fileno())
-            durations.append(time.monotonic() - began)
+            durations.append(time.monotonic() - started)
     return tuple(durations)
 
 
-def _output(*argv: str, seconds: float = _ANSWER_SECONDS) -> str:
+def _output(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> str:
     done = _run(*argv, seconds=seconds)
     return done.stdout.strip() if done is not None else ""
 
 
-def _run(*argv: str, seconds: float = _ANSWER_SECONDS) -> subprocess.CompletedProcess[str] | None:
-    """Run a tool; None: it is not there, or does not end in time."""
+def _run(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> subprocess.CompletedProcess[str] | None:
+    """Run a command. Return None if it is not installed or times out."""
     try:
         return subprocess.run(
             argv,
@@ -214,7 +215,7 @@ def _run(*argv: str, seconds: float = _ANSWER_SECONDS) -> subprocess.CompletedPr
         return None
 
 
-def _text(file: Path) -> str:
+def _read_text(file: Path) -> str:
     try:
         return file.read_text(errors="replace")
     except OSError:

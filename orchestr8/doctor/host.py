@@ -1,4 +1,4 @@
-"""Check this host for its roles: the one function that `doctor`, `install`, `join` and `upgrade` call. Blocking."""
+"""Check this host for its roles. This is the entry point for `doctor`, `install`, `join` and `upgrade`. Blocking."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from orchestr8.doctor.model import CheckResult
 def check_host(
     name: str, *, master: MasterSection | None = None, worker: WorkerSection | None = None, running: bool = False
 ) -> list[CheckResult]:
-    """Return the checks for the roles whose settings are given. It takes a second or two and changes nothing.
+    """Run the checks for the roles whose settings are given. This takes a second or two and changes nothing.
 
-    ``running``: the roles were started, so what they bring about themselves is checked too.
+    ``running`` means that the roles were started, so the settings that they apply themselves are checked too.
     """
     return host_checks.judge(facts.gather(name, master, worker, running=running))

@@ -1,7 +1,7 @@
-"""Judge what was read on a host: each check with what it found, and the command that mends it. Pure.
+"""Evaluate a host's facts, and return each check's result with the command that fixes it. Pure.
 
-A failure is what keeps a role from working at all; it stops an install. What a worker mends by itself when it starts,
-and what a busy moment may cause, is never a failure of a host that does not run yet.
+A failure prevents a role from working at all, and stops an install. Before a host's roles are started, anything that
+the worker fixes on startup or that temporary load can cause is never a failure.
 """
 
 from __future__ import annotations
@@ -27,46 +27,46 @@ from orchestr8.doctor.model import (
 from orchestr8.limits import MIB
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity
 
-OLDEST_PODMAN = (4, 3)  # of Debian 12, the oldest that the tests run with
+OLDEST_PODMAN = (4, 3)  # Debian 12's version, the oldest that is tested
 INSTALL = f"apt install --no-install-recommends {' '.join(PACKAGES['worker'])}"
 SET_CLOCK = "timedatectl set-ntp true  # without a time service: apt install systemd-timesyncd"
 SLOW_SYNC_SECONDS = 0.1
 
-_TOO_SLOW_SYNC_SECONDS = 0.25  # if even the quickest takes so long, the disk is not merely busy
-_OLDEST_KERNEL = (5, 14)  # which has net.ipv4.tcp_migrate_req
+_TOO_SLOW_SYNC_SECONDS = 0.25  # if even the fastest fsync takes this long, the disk is not just busy
+_OLDEST_KERNEL = (5, 14)  # added net.ipv4.tcp_migrate_req
 _CONTROLLERS = {2: ("cpu", "memory", "pids"), 1: ("cpu", "cpuacct", "devices", "freezer", "memory", "pids")}
 _VERSION_2 = "systemd.unified_cgroup_hierarchy=1"
-_WITHOUT = {
-    "conntrack": "UDP keeps going to pods that have left their Service",
+_EFFECT_IF_MISSING = {
+    "conntrack": "UDP traffic keeps going to pods that have left their Service",
     "wg": "traffic between nodes cannot be encrypted",
 }
 _CLUSTER_DNS = "169.254.1.1"
 _TUNNELS = ("o8vx", "o8wg")
 _STRICT = 1
-# The least that is to be free: (share, but no more than so many bytes). A worker's is where it starts to evict.
-_ROOM = {"master": (0.10, 2048 * MIB), "node": (0.15, 15 * 1024 * MIB)}
+# Recommended free space as (share of the disk, cap in bytes). A worker's value is its eviction threshold.
+_RECOMMENDED_FREE = {"master": (0.10, 2048 * MIB), "node": (0.15, 15 * 1024 * MIB)}
 _FULL = (0.02, 64 * MIB)
 _INODES_SHARE, _INODES_MIN = 0.05, 100
 
 
 def judge(host: CheckedHost) -> list[CheckResult]:
-    """Return every check that matters to the host's roles."""
+    """Return every check that applies to the host's roles."""
     checks = [_kernel(host), _clock(host), _time_zone(host)]
     disks = [("master", host.master.disk)] if host.master is not None else []
     disks += [("node", each) for each in host.worker.disks] if host.worker is not None else []
-    checks += [_room(host.name, disks), _inodes(host.name, disks)] if disks else []
+    checks += [_disk_space(host.name, disks), _inodes(host.name, disks)] if disks else []
     if host.master is not None:
         checks.append(_fsync(host, host.master))
     if host.worker is not None:
-        checks += _of_worker(host, host.worker)
+        checks += _worker_checks(host, host.worker)
     return checks
 
 
-def _problem(what: str, name: str, reason: str, cause: str, remedy: str, severity: Severity = WARNING) -> Problem:
+def _problem(kind: str, name: str, reason: str, cause: str, remedy: str, severity: Severity = WARNING) -> Problem:
     return Problem(
         reason=reason,
         cause=cause,
-        hurts=f"{what} {name}",
+        hurts=f"{kind} {name}",
         remedy=remedy,
         severity=severity,
         hosts=(name,),
@@ -85,63 +85,66 @@ def _kernel(host: CheckedHost) -> CheckResult:
     version = tuple(map(int, re.findall(r"\d+", host.kernel)[:2]))
     if host.worker is None or version >= _OLDEST_KERNEL:
         return _result("kernel", _dotted(version))
-    cause = f"Linux {host.kernel} is older than {_dotted(_OLDEST_KERNEL)}: changes of Ingresses reset connections"
+    cause = f"Linux {host.kernel} is older than {_dotted(_OLDEST_KERNEL)}, so Ingress changes reset connections"
     remedy = "apt install linux-image-$(dpkg --print-architecture) && reboot  # on Debian 12 or newer"
     return _result("kernel", _dotted(version), _problem("node", host.name, "OldKernel", cause, remedy))
 
 
 def _clock(host: CheckedHost) -> CheckResult:
     if host.synchronised is not False:
-        return _result("time service", "synchronised" if host.synchronised else "not known")
-    cause = "its clock is not synchronised, and certificates, tokens and schedules depend on it"
+        return _result("time service", "synchronised" if host.synchronised else "unknown")
+    cause = "the clock is not synchronised; certificates, tokens and schedules depend on it"
     return _result("time service", "none", _problem("host", host.name, "ClockNotSynchronised", cause, SET_CLOCK))
 
 
 def _time_zone(host: CheckedHost) -> CheckResult:
     if not host.rtc_is_local:
         return _result("time zone", host.time_zone)
-    cause = "its hardware clock keeps local time, so it may boot an hour wrong when daylight saving time changes"
+    cause = "the hardware clock uses local time, so the host may boot an hour off after a daylight saving change"
     problem = _problem("host", host.name, "LocalHardwareClock", cause, "timedatectl set-local-rtc 0")
     return _result("time zone", host.time_zone, problem)
 
 
 def daemon_check(role: str, name: str, is_running: bool) -> CheckResult:
-    """Judge a ``master`` or ``node`` that was set up on this host."""
+    """Check whether a ``master`` or ``node`` that is installed on this host is running."""
     program = "master" if role == "master" else "worker"
     if is_running:
-        return _result(program, "runs")
-    cause = f"master {name} does not run" if role == "master" else "its worker does not run"
-    remedy = f"systemctl start orchestr8-{program}  # if it ends again: journalctl -u orchestr8-{program} -n 30"
+        return _result(program, "running")
+    cause = f"master {name} is not running" if role == "master" else "the worker is not running"
+    remedy = f"systemctl start orchestr8-{program}  # if it exits again: journalctl -u orchestr8-{program} -n 30"
     return _result(program, "stopped", _problem(role, name, "NotRunning", cause, remedy, FAILURE))
 
 
 def certificate_check(role: str, name: str, begins: dt.datetime, ends: dt.datetime, now: dt.datetime) -> CheckResult:
-    """Judge this host's clock by its certificate: a host whose clock is far off is cut off, and nobody can ask it."""
+    """Check the clock against the host's certificate. A host with a very wrong clock cannot be checked remotely."""
     if now < begins:
-        cause = f"its clock shows {now:%Y-%m-%d %H:%M} UTC, before its certificate was made, so it trusts no other host"
+        cause = (
+            f"the clock shows {now:%Y-%m-%d %H:%M} UTC, which is before the host's certificate was issued, so "
+            "the host trusts no other host"
+        )
         return _result("certificate", "not yet valid", _problem(role, name, "ClockSkew", cause, SET_CLOCK, FAILURE))
     if now > ends:
-        cause = f"its certificate ended on {ends:%Y-%m-%d}, by its clock, which shows {now:%Y-%m-%d}"
+        cause = f"the certificate expired on {ends:%Y-%m-%d}, according to the host's clock, which shows {now:%Y-%m-%d}"
         unit = "orchestr8-master" if role == "master" else "orchestr8-worker"
         remedy = f"systemctl restart {unit}  # renews it; if the clock is wrong: timedatectl set-ntp true"
-        return _result("certificate", "ended", _problem(role, name, "CertificateEnded", cause, remedy, FAILURE))
+        return _result("certificate", "expired", _problem(role, name, "CertificateEnded", cause, remedy, FAILURE))
     return _result("certificate", f"until {ends:%Y-%m-%d}")
 
 
 def wanted_free_bytes(role: str, total_bytes: int) -> int:
-    """Return how much of its disk a ``master`` or ``node`` should have free."""
-    share, most_bytes = _ROOM[role]
-    return min(int(share * total_bytes), most_bytes)
+    """Return the recommended free disk space for a ``master`` or ``node``."""
+    share, cap_bytes = _RECOMMENDED_FREE[role]
+    return min(int(share * total_bytes), cap_bytes)
 
 
-def _room(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
+def _disk_space(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
     problems = []
     for role, disk in disks:
         wanted, least = wanted_free_bytes(role, disk.total_bytes), min(int(_FULL[0] * disk.total_bytes), _FULL[1])
         if disk.free_bytes < wanted:
-            cause = f"the disk of {disk.folder} has {_size(disk.free_bytes)} free, and {_size(wanted)} should be"
+            cause = f"the disk of {disk.folder} has only {_size(disk.free_bytes)} free ({_size(wanted)} recommended)"
             severity: Severity = FAILURE if disk.free_bytes < least else WARNING
-            problems.append(_problem(role, name, "LowOnSpace", cause, _what_fills(disk, "-h"), severity))
+            problems.append(_problem(role, name, "LowOnSpace", cause, _disk_usage_command(disk, "-h"), severity))
     return _result("disk", f"{_size(min(disk.free_bytes for _, disk in disks))} free", *problems)
 
 
@@ -152,8 +155,8 @@ def _inodes(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
             role,
             name,
             "LowOnInodes",
-            f"the disk of {disk.folder} has room for only {disk.free_inodes} more files",
-            _what_fills(disk, "--inodes"),
+            f"the disk of {disk.folder} has only {disk.free_inodes} free inodes",
+            _disk_usage_command(disk, "--inodes"),
             FAILURE if disk.free_inodes < _INODES_MIN else WARNING,
         )
         for role, disk in counted
@@ -163,8 +166,8 @@ def _inodes(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
     return _result("inodes", "no limit" if least is None else f"{least:.0%} free", *problems)
 
 
-def _what_fills(disk: DiskFacts, unit: str) -> str:
-    return f"du -x -d3 {unit} {shlex.quote(disk.mount_point)} | sort -h | tail  # then delete what is not needed"
+def _disk_usage_command(disk: DiskFacts, unit: str) -> str:
+    return f"du -x -d3 {unit} {shlex.quote(disk.mount_point)} | sort -h | tail  # then delete unneeded files"
 
 
 # -- a master --------------------------------------------------------------------------------------------------------
@@ -172,8 +175,8 @@ def _what_fills(disk: DiskFacts, unit: str) -> str:
 
 def _fsync(host: CheckedHost, master: MasterFacts) -> CheckResult:
     if master.write_error:
-        cause = f"nothing can be written to {master.disk.folder}: {master.write_error}"
-        remedy = f"df -h {shlex.quote(master.disk.folder)}; dmesg | tail  # free space, or mend the file system"
+        cause = f"cannot write to {master.disk.folder}: {master.write_error}"
+        remedy = f"df -h {shlex.quote(master.disk.folder)}; dmesg | tail  # free up space, or repair the file system"
         return _result("fsync p99", "fails", _problem("master", host.name, "DiskNotWritable", cause, remedy, FAILURE))
     durations = sorted(master.sync_seconds)
     p99 = durations[math.ceil(0.99 * len(durations)) - 1]
@@ -182,11 +185,11 @@ def _fsync(host: CheckedHost, master: MasterFacts) -> CheckResult:
 
 
 def slow_disk(name: str, p99_seconds: float, severity: Severity = WARNING) -> Problem | None:
-    """Return the problem of a master whose fsync takes so long, if it is one."""
+    """Return a problem if a master's fsync latency is too high."""
     if p99_seconds <= SLOW_SYNC_SECONDS:
         return None
-    cause = f"its disk is slow: one fsync in a hundred takes {p99_seconds:.2f} s or more and writes wait"
-    remedy = "iostat -x 1 5  # stop who else writes to it, or give master.data_dir a faster disk"
+    cause = f"the disk is slow: the 99th percentile of fsync is {p99_seconds:.2f} s, which delays writes"
+    remedy = "iostat -x 1 5  # stop other processes that write to the disk, or move master.data_dir to a faster one"
     return Problem(
         reason="SlowDisk", cause=cause, hurts=f"master {name}", remedy=remedy, severity=severity, hosts=(name,)
     )
@@ -195,13 +198,13 @@ def slow_disk(name: str, p99_seconds: float, severity: Severity = WARNING) -> Pr
 # -- a worker --------------------------------------------------------------------------------------------------------
 
 
-def _of_worker(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResult]:
+def _worker_checks(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResult]:
     name, version = host.name, worker.podman_version
     yield _result("cgroups", f"version {worker.cgroups.version}", cgroup_problem(name, worker.cgroups))
     yield _result("podman", "none" if version is None else _dotted(version), podman_problem(name, version))
     if (api := worker.podman_api) is not None and version is not None:
         silent = podman_silent(name, f"{api.socket}: {api.error}", of_systemd=api.of_systemd) if api.error else None
-        yield _result("podman API", "silent" if silent else "answers", silent)
+        yield _result("podman API", "no response" if silent else "responding", silent)
     yield _tools(name, worker.missing_tools)
     if "nft" not in worker.missing_tools:
         yield _nft(name, worker)
@@ -214,34 +217,34 @@ def _of_worker(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResult]:
     elif host.running:
         yield _result("IP forwarding", "off", no_forwarding(name))
     else:
-        yield _result("IP forwarding", "off until the start")
+        yield _result("IP forwarding", "off until the worker starts")
     yield _rp_filter(name, worker)
-    # Pods are routed and never bridged, so either state works. It is shown because Kubernetes needs it.
+    # Pods are routed, never bridged, so either state works. It is shown because Kubernetes requires it.
     yield _result("br_netfilter", "on" if worker.filters_bridges else "off, not needed")
     yield _resolv_conf(name, worker.resolv_conf)
 
 
 def cgroup_problem(name: str, cgroups: CgroupFacts) -> Problem | None:
-    """Return what is wrong with the control groups. A host that has a part of each version has neither in full."""
+    """Return the host's cgroup problem, if any. A hybrid host has neither version in full."""
     if missing := [each for each in _CONTROLLERS[cgroups.version] if each not in cgroups.controllers]:
-        cause = f"it has no control group for {' and '.join(missing)}, without which pods have no limits"
+        cause = f"no cgroup controller for {' and '.join(missing)}, so pod limits cannot be enforced"
         return _problem("node", name, "NoCgroup", cause, _boot_with(f"cgroup_enable=memory {_VERSION_2}"), FAILURE)
     if cgroups.beside:
         cause = (
-            f"it has control groups of version 1, but {' and '.join(cgroups.beside)} in version 2, and crun starts no"
-            " container on a mixture"
+            f"the host uses cgroup v1 but has {' and '.join(cgroups.beside)} in cgroup v2, and crun cannot start "
+            "containers in this hybrid mode"
         )
         return _problem("node", name, "MixedCgroups", cause, _boot_with(_VERSION_2), FAILURE)
     if cgroups.version == 1:
-        cause = "it has control groups of version 1: pods run, but Podman and systemd are giving that version up"
+        cause = "the host uses cgroup v1: pods run, but Podman and systemd are dropping support for it"
         return _problem("node", name, "CgroupVersion1", cause, _boot_with(_VERSION_2))
     return None
 
 
-def _boot_with(words: str) -> str:
+def _boot_with(parameters: str) -> str:
     return (
-        f"echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX {words}\"' >/etc/default/grub.d/cgroups.cfg"
-        " && update-grub && reboot  # without GRUB, add the words to the kernel's command line"
+        f"echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX {parameters}\"' >/etc/default/grub.d/cgroups.cfg"
+        " && update-grub && reboot  # without GRUB, add these parameters to the kernel command line"
     )
 
 
@@ -249,7 +252,7 @@ def podman_problem(name: str, version: tuple[int, ...] | None) -> Problem | None
     if version is None:
         return _problem("node", name, "NoPodman", "Podman is not installed", INSTALL, FAILURE)
     if version and version < OLDEST_PODMAN:
-        cause = f"it has Podman {_dotted(version)}, and {_dotted(OLDEST_PODMAN)} is the oldest that works"
+        cause = f"Podman {_dotted(version)} is too old: {_dotted(OLDEST_PODMAN)} or newer is required"
         return _problem("node", name, "OldPodman", cause, f"{INSTALL}  # on Debian 12 or newer", FAILURE)
     return None
 
@@ -258,9 +261,9 @@ def podman_silent(name: str, why: str = "", *, of_systemd: bool) -> Problem:
     remedy = (
         "systemctl restart podman.socket podman.service"
         if of_systemd
-        else "podman info  # says what keeps it from starting; the worker tries again by itself"
+        else "podman info  # shows why it does not start; the worker retries automatically"
     )
-    cause = f"node {name} is not ready for pods: Podman's service does not answer" + (f" ({why})" if why else "")
+    cause = f"node {name} is not ready for pods: Podman's service is not responding" + (f" ({why})" if why else "")
     return _problem("node", name, "RuntimeNotReady", cause, remedy, FAILURE)
 
 
@@ -270,9 +273,9 @@ def _tools(name: str, missing: Sequence[str]) -> CheckResult:
             "node",
             name,
             "MissingTool",
-            f"{tool} is not installed, so {_WITHOUT.get(tool, 'pods get no network')}",
+            f"{tool} is not installed, so {_EFFECT_IF_MISSING.get(tool, 'pods get no network')}",
             f"apt install {TOOLS[tool]}",
-            WARNING if tool in _WITHOUT else FAILURE,
+            WARNING if tool in _EFFECT_IF_MISSING else FAILURE,
         )
         for tool in missing
     )
@@ -282,8 +285,8 @@ def _tools(name: str, missing: Sequence[str]) -> CheckResult:
 def _nft(name: str, worker: WorkerFacts) -> CheckResult:
     if not worker.nft_error:
         return _result("nftables", worker.nft_version)
-    cause = f"the kernel takes no rules of nftables, so Services do not work ({worker.nft_error})"
-    remedy = "modprobe nf_tables  # after an upgrade of the kernel: reboot"
+    cause = f"the kernel rejects nftables rules, so Services do not work ({worker.nft_error})"
+    remedy = "modprobe nf_tables  # or reboot, if the kernel was upgraded"
     return _result("nftables", "fails", _problem("node", name, "NoNftables", cause, remedy, FAILURE))
 
 
@@ -300,9 +303,9 @@ def _apparmor(host: CheckedHost, state: AppArmorState) -> CheckResult:
 
 def _selinux(name: str) -> CheckResult:
     cause = (
-        "it enforces SELinux, which orchestr8 is not tested with. The volumes that orchestr8 creates are labelled for"
-        " containers; hostPath, local, NFS and image volumes and the ingress proxy's files are not, and seLinuxOptions"
-        " is ignored"
+        "SELinux is enforcing, and orchestr8 is not tested with it. The volumes that orchestr8 creates are labelled "
+        "for containers; hostPath, local, NFS and image volumes and the ingress proxy's files are not, and "
+        "seLinuxOptions is ignored"
     )
     remedy = "ausearch -m avc -ts recent  # lists denials; label a hostPath with: chcon -R -t container_file_t PATH"
     return _result("SELinux", "enforcing", _problem("node", name, "SELinuxUntested", cause, remedy))
@@ -313,23 +316,26 @@ def _swap(name: str, swaps: Sequence[str]) -> CheckResult:
     if not on_disk:
         return _result("swap", "in memory" if swaps else "off")
     cause = (
-        f"it swaps to {', '.join(on_disk)}: Secrets of pods may be written there, and it slows down before it evicts"
+        f"swap is enabled on {', '.join(on_disk)}: pod Secrets may be written to disk, and the node slows down "
+        "before it evicts pods"
     )
     return _result("swap", "on", _problem("node", name, "SwapOn", cause, "swapoff -a  # and remove it from /etc/fstab"))
 
 
 def no_forwarding(name: str) -> Problem:
-    remedy = "sysctl -w net.ipv4.ip_forward=1  # and remove what sets it to 0 from /etc/sysctl.d"
-    return _problem("node", name, "NoForwarding", "it forwards no packets, so pods reach nobody", remedy, FAILURE)
+    remedy = "sysctl -w net.ipv4.ip_forward=1  # and remove any setting in /etc/sysctl.d that disables it"
+    return _problem(
+        "node", name, "NoForwarding", "IP forwarding is disabled, so pods have no network access", remedy, FAILURE
+    )
 
 
 def _rp_filter(name: str, worker: WorkerFacts) -> CheckResult:
-    """Judge the tunnels only; on other links any mode works. The kernel takes the larger of ``all`` and the link's."""
+    """Check only the tunnels, since any mode works elsewhere. The kernel uses the larger of ``all`` and the link's."""
     everywhere = worker.rp_filters.get("all", 0)
     tunnels = {link: max(everywhere, mode) for link, mode in worker.rp_filters.items() if link.startswith(_TUNNELS)}
     strict = sorted(link for link, mode in tunnels.items() if mode == _STRICT)
     if not strict:
-        return _result("rp_filter", "fits")
+        return _result("rp_filter", "ok")
     cause = f"rp_filter is strict on {' and '.join(strict)}, so packets are lost while keys or the overlay change"
     remedy = "sysctl -w " + " ".join(f"net.ipv4.conf.{link}.rp_filter=2" for link in strict)
     return _result("rp_filter", "strict", _problem("node", name, "StrictReversePath", cause, remedy))
@@ -340,14 +346,14 @@ def _resolv_conf(name: str, text: str) -> CheckResult:
     if set(servers) != {_CLUSTER_DNS}:
         return _result("resolv.conf", "no loop" if servers else "no server")
     cause = (
-        f"its resolv.conf names only the cluster's own DNS, {_CLUSTER_DNS}, which finds nobody to ask for other names"
+        f"resolv.conf lists only the cluster DNS ({_CLUSTER_DNS}), which then has no upstream server for other names"
     )
-    remedy = "echo nameserver ADDRESS >>/etc/resolv.conf  # that of your network's name server"
+    remedy = "echo nameserver ADDRESS >>/etc/resolv.conf  # use your network's DNS server"
     return _result("resolv.conf", "loop", _problem("node", name, "ResolverLoop", cause, remedy))
 
 
 def _dotted(version: Sequence[int]) -> str:
-    return ".".join(map(str, version)) or "not known"
+    return ".".join(map(str, version)) or "unknown"
 
 
 def _size(size_bytes: int) -> str:

@@ -1,4 +1,4 @@
-"""Hold what was read on a host, and the result of one check."""
+"""The facts gathered on a host, and the results of checks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 
 from orchestr8.problems import Problem
 
-# role -> the packages of Debian that it needs
+# role -> required Debian packages
 PACKAGES = {
     "master": ("ca-certificates", "iproute2"),
     "worker": (
@@ -20,7 +20,7 @@ PACKAGES = {
 APPARMOR_PROFILE = "orchestr8-default"
 # Whether Podman uses AppArmor on a host, and if so, whether our profile is in the kernel.
 AppArmorState = Literal["off", "loaded", "not loaded"]
-# program -> Debian's package
+# program -> Debian package
 TOOLS = {
     "nft": "nftables",
     "ip": "iproute2",
@@ -31,7 +31,7 @@ TOOLS = {
 
 
 class CheckResult(msgspec.Struct, frozen=True):
-    """Holds one check of one host. ``value``: what was found, in a few words. It has passed if it has no problems."""
+    """One check of one host. ``value`` briefly states the finding. The check passed if it has no problems."""
 
     name: str
     value: str
@@ -46,11 +46,11 @@ PortState = Literal["open", "refused", "dropped"]
 OPEN: Final = "open"
 REFUSED: Final = "refused"
 DROPPED: Final = "dropped"
-API = "its API"  # the purpose of the one port that the status watches, too
+API = "its API"  # the purpose of the only port that the status monitors too
 
 
 class PortOfHost(msgspec.Struct, frozen=True, kw_only=True):
-    """Names a TCP port of a ``master`` or ``node`` that others must reach. ``purpose``: what is served there."""
+    """A TCP port of a ``master`` or ``node`` that other hosts must reach. ``purpose`` is what it serves."""
 
     role: str
     host: str
@@ -60,7 +60,7 @@ class PortOfHost(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DiskFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes the file system of ``folder``. One that makes inodes as it needs them has ``total_inodes`` 0."""
+    """The file system that contains ``folder``. ``total_inodes`` is 0 if inodes are allocated dynamically."""
 
     folder: str
     mount_point: str
@@ -72,7 +72,7 @@ class DiskFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CgroupFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes the control groups. ``beside``: the controllers in version 2 on a host that uses version 1."""
+    """The host's cgroup setup. ``beside`` lists the v2 controllers on a host that uses v1."""
 
     version: int
     controllers: tuple[str, ...]
@@ -80,7 +80,7 @@ class CgroupFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PodmanApi(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes Podman's service. ``error``: why it does not answer, or "". ``version``: as it says itself."""
+    """The state of Podman's service. ``error`` is why it does not respond, or "". It reports ``version`` itself."""
 
     socket: str
     of_systemd: bool
@@ -89,7 +89,7 @@ class PodmanApi(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MasterFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what matters to a master. ``sync_seconds``: each fsync of a trial, unless it ended in ``write_error``."""
+    """Facts for the master role. ``sync_seconds`` has the timed fsyncs, unless the test hit a ``write_error``."""
 
     disk: DiskFacts
     sync_seconds: tuple[float, ...] = ()
@@ -97,10 +97,10 @@ class MasterFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WorkerFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what matters to a worker.
+    """Facts for the worker role.
 
-    ``podman_version``: None if it is not installed, () if it does not say. ``podman_api``: None if it was not asked.
-    ``rp_filters``: by link, and for ``all``.
+    ``podman_version`` is None if Podman is not installed, and () if it reports no version. ``podman_api`` is None if it
+    was not queried. ``rp_filters`` has the mode of each link and of ``all``.
     """
 
     cgroups: CgroupFacts
@@ -120,7 +120,7 @@ class WorkerFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CheckedHost(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all that was read on a host. ``running``: its roles were started. ``synchronised``: None if nobody says."""
+    """All facts about a host. ``running`` means that its roles were started. ``synchronised`` is None if unknown."""
 
     name: str
     running: bool
@@ -139,7 +139,7 @@ class ProbedPort(msgspec.Struct, frozen=True):
 
 
 class ProbedPath(msgspec.Struct, frozen=True):
-    """Holds the largest packet that made the way of pods' packets to a node and back; 0: none did."""
+    """The largest packet that made a round trip to a node over the pod network, or 0 if none did."""
 
     node: str
     packet_bytes: int
@@ -151,14 +151,14 @@ class ProbedPath(msgspec.Struct, frozen=True):
 
 
 class OverlaySurvey(msgspec.Struct, frozen=True):
-    """Holds a node's paths to all others, and the UDP ports at which its tunnels end."""
+    """A node's paths to all other nodes, and the UDP ports of its tunnels."""
 
     paths: tuple[ProbedPath, ...] = ()
     udp_ports: tuple[int, ...] = ()
 
 
 class Examination(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what one role has found on its host and towards the others. ``overlay``: None if it could not be probed."""
+    """One role's findings about its host and its peers. ``overlay`` is None if it could not be probed."""
 
     checks: tuple[CheckResult, ...] = ()
     ports: tuple[ProbedPort, ...] = ()

@@ -1,4 +1,4 @@
-"""Judge what hosts have found out about each other: ports, the overlay, the size of packets, clocks. Pure."""
+"""Evaluate the checks between hosts: ports, the overlay, packet sizes and clock skew. Pure."""
 
 from __future__ import annotations
 
@@ -11,34 +11,36 @@ from orchestr8.doctor.model import DROPPED, PortOfHost, PortState, ProbedPath
 from orchestr8.problems import CLUSTER, FAILURE, WARNING, Problem
 
 APART_SECONDS = 5.0
-_FAR_APART_SECONDS = 300.0  # tokens of ten minutes are then refused for half of their life
-_NAMED = 5
+_FAR_APART_SECONDS = 300.0  # ten-minute tokens are then rejected for half of their lifetime
+_MAX_LISTED = 5
 
 
 def ahead_seconds(theirs: float, asked: float, answered: float) -> float:
-    """Return the least by which another clock is ahead.
+    """Return the smallest offset of another clock that is consistent with the measurement.
 
-    ``theirs`` was read some time between ``asked`` and ``answered`` by this clock.
+    ``theirs`` was read at some point between ``asked`` and ``answered`` on the local clock.
     """
     return max(theirs - answered, min(theirs - asked, 0.0))
 
 
 def clock_errors(ahead: Mapping[str, float]) -> dict[str, float]:
-    """Return by how many seconds each clock is ahead of most others, given by how many it is ahead of any one."""
+    """Convert clock offsets from an arbitrary reference to offsets from the median, in seconds."""
     middle = statistics.median(ahead.values())
     return {name: seconds - middle for name, seconds in ahead.items()}
 
 
 def clock_skew(ahead: Mapping[str, float]) -> Problem | None:
-    """Return a problem when clocks differ by more than ``APART_SECONDS``. Of two, nobody knows which is wrong."""
+    """Return a problem if clocks differ by more than ``APART_SECONDS``. With only two, either may be wrong."""
     apart = max(ahead.values()) - min(ahead.values())
     if apart <= APART_SECONDS:
         return None
     wrong = {name: seconds for name, seconds in sorted(clock_errors(ahead).items()) if abs(seconds) > APART_SECONDS / 2}
-    told = [f"{name} is {abs(seconds):.0f} s {'ahead' if seconds > 0 else 'behind'}" for name, seconds in wrong.items()]
+    offsets = [
+        f"{name} is {abs(seconds):.0f} s {'ahead' if seconds > 0 else 'behind'}" for name, seconds in wrong.items()
+    ]
     return Problem(
         reason="ClockSkew",
-        cause=f"the clocks are {apart:.0f} s apart: {listed(told)}",
+        cause=f"the clocks are {apart:.0f} s apart: {listed(offsets)}",
         hurts=CLUSTER,
         remedy=SET_CLOCK,
         severity=FAILURE if apart > _FAR_APART_SECONDS else WARNING,
@@ -47,19 +49,19 @@ def clock_skew(ahead: Mapping[str, float]) -> Problem | None:
 
 
 def closed_port(target: PortOfHost, state: PortState, sources: Sequence[str]) -> Problem:
-    """Describe a port that ``sources`` do not reach. The cluster itself needs none of a node's."""
+    """Describe a port that ``sources`` cannot reach. The cluster itself does not need any node's port."""
     hurts, tables = f"{target.role} {target.host}", "ip6tables" if ":" in target.address else "iptables"
     accept = f"{tables} -I INPUT -p tcp --dport {target.port} -j ACCEPT"
     if state == DROPPED:
-        why = "a firewall drops it, or the host is off"
+        why = "a firewall drops the traffic, or the host is down"
         remedy = f"{accept}  # with ufw: ufw allow {target.port}/tcp; or open it in the firewall between them"
     else:
-        why = "nothing listens there, or a firewall refuses it"
+        why = "nothing is listening, or a firewall rejects the traffic"
         unit = "orchestr8-master" if target.role == "master" else "orchestr8-worker"
-        remedy = f"systemctl start {unit}  # if it runs: {accept}"
+        remedy = f"systemctl start {unit}  # if it is already running: {accept}"
     return Problem(
         reason="PortClosed",
-        cause=f"{hurts} is not reached at port {target.port}/tcp ({target.purpose}) from {listed(sources)}: {why}",
+        cause=f"{hurts} is not reachable on port {target.port}/tcp ({target.purpose}) from {listed(sources)}: {why}",
         hurts=hurts,
         remedy=remedy,
         severity=FAILURE if target.role == "master" else WARNING,
@@ -68,10 +70,10 @@ def closed_port(target: PortOfHost, state: PortState, sources: Sequence[str]) ->
 
 
 def cut_overlay(cut: Sequence[tuple[str, str]], udp_ports: Mapping[str, Sequence[int]]) -> Iterator[Problem]:
-    """Describe the pairs of nodes between which no packet of pods passes, starting with the node that is in most.
+    """Describe the node pairs that pod traffic cannot cross, starting with the node that is in the most pairs.
 
-    An echo needs both directions, so of a single pair nobody knows which end drops. ``udp_ports``: where each node's
-    tunnels end; one that is routed to all others has none.
+    An echo needs both directions, so for a single pair it is unknown which end drops the packets. ``udp_ports`` has
+    each node's tunnel ports. A node that is routed directly to all others has none.
     """
     left = {frozenset(pair) for pair in cut}
     while left:
@@ -86,11 +88,11 @@ def cut_overlay(cut: Sequence[tuple[str, str]], udp_ports: Mapping[str, Sequence
             accept = " && ".join(f"iptables -I INPUT -p udp --dport {port} -j ACCEPT" for port in ports)
             remedy = f"{accept}  # with ufw: ufw allow {ports[0]}/udp; or open it in the firewall between them"
         else:
-            why, suspects = "the network between them drops packets with the addresses of pods", ()
+            why, suspects = "the network between them drops packets with pod IP addresses", ()
             remedy = _set_network('"overlay":"vxlan"')
         yield Problem(
             reason="OverlayCut",
-            cause=f"no packet of pods passes between it and {listed(peers)}: {why}",
+            cause=f"no pod traffic passes between this node and {listed(peers)}: {why}",
             hurts=f"node {node}",
             remedy=remedy,
             severity=FAILURE,
@@ -99,16 +101,16 @@ def cut_overlay(cut: Sequence[tuple[str, str]], udp_ports: Mapping[str, Sequence
 
 
 def large_packets_lost(node: str, paths: Sequence[ProbedPath]) -> Problem:
-    """Describe the paths from a node on which only packets smaller than those of pods pass."""
+    """Describe the paths from a node whose MTU is smaller than that of the pod network."""
     lost = listed(
         [f"{each.node}: packets of {each.packet_bytes} bytes are lost, {each.passing_bytes} pass" for each in paths]
     )
     setting = _set_network(f'"mtu":{min(each.passing_bytes for each in paths)}')
     return Problem(
         reason="LargePacketsLost",
-        cause=f"on the way to {lost}",
+        cause=f"on the path to {lost}",
         hurts=f"node {node}",
-        remedy=f"{setting}  # or mend the path",
+        remedy=f"{setting}  # or fix the MTU of the path",
         severity=FAILURE,
     )
 
@@ -118,5 +120,5 @@ def _set_network(field: str) -> str:
 
 
 def listed(items: Sequence[str]) -> str:
-    more = f" and {len(items) - _NAMED} more" if len(items) > _NAMED else ""
-    return ", ".join(items[:_NAMED]) + more
+    more = f" and {len(items) - _MAX_LISTED} more" if len(items) > _MAX_LISTED else ""
+    return ", ".join(items[:_MAX_LISTED]) + more

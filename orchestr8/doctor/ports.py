@@ -1,4 +1,4 @@
-"""Name the TCP ports of a cluster's hosts, and find out whether they can be reached from here."""
+"""List the TCP ports of a cluster's hosts, and probe whether they are reachable from this host."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orchestr8.rpc.network import split_address
 from orchestr8.rpc.ping import reachable_address
 
 KNOCK_SECONDS = 3.5  # the kernel sends its third SYN after three seconds
-_AT_ONCE = 32
+_CONCURRENT_PROBES = 32
 
 Knock = Callable[[str, int], Awaitable[PortState]]
 
@@ -25,12 +25,12 @@ def rpc_port(master: str, address: str) -> PortOfHost:
 
 
 def api_port(master: str, address: str, port: int) -> PortOfHost:
-    """Return the port of the API beside a master's ``address``."""
+    """Return the API port on the host of a master's ``address``."""
     return PortOfHost(role="master", host=master, address=split_address(address)[0], port=port, purpose=API)
 
 
 def kubelet_port(node: Node) -> PortOfHost | None:
-    """Return the port of the node's kubelet API; None if it serves none."""
+    """Return the port of the node's kubelet API, or None if the node does not serve it."""
     endpoints, address = node.status.daemon_endpoints, reachable_address(node)
     port = endpoints.kubelet_endpoint.port if endpoints is not None and endpoints.kubelet_endpoint is not None else 0
     if not port or not address:
@@ -39,7 +39,7 @@ def kubelet_port(node: Node) -> PortOfHost | None:
 
 
 async def knock(address: str, port: int, seconds: float = KNOCK_SECONDS) -> PortState:
-    """Open a connection and close it again."""
+    """Probe a port by opening a connection and closing it."""
     with trio.move_on_after(seconds):
         try:
             stream = await trio.open_tcp_stream(address, port)
@@ -54,7 +54,7 @@ async def knock(address: str, port: int, seconds: float = KNOCK_SECONDS) -> Port
 async def probe_ports(targets: Iterable[tuple[str, int]], knock: Knock = knock) -> tuple[ProbedPort, ...]:
     """Probe each address and port, several at a time."""
     probed: list[ProbedPort] = []
-    limiter = trio.CapacityLimiter(_AT_ONCE)
+    limiter = trio.CapacityLimiter(_CONCURRENT_PROBES)
 
     async def probe(address: str, port: int) -> None:
         async with limiter:

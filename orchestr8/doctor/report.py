@@ -1,4 +1,4 @@
-"""Put the answers of all hosts together: every check by host and by pair, and the one list of problems. Pure."""
+"""Combine the responses of all hosts into checks per host and per pair, and one list of problems. Pure."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from orchestr8.problems import Problem, merged
 
 
 class HostAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a ``master`` or ``node`` has answered.
+    """The response of a ``master`` or ``node``.
 
-    ``found``: None if it is silent, or ``is_older``: it, or the master that relays to it, does not know the question.
-    ``ahead_seconds``: its clock against that of who has asked; None if it was not compared.
+    ``found`` is None if the host did not respond, or if it ``is_older``: it, or the master that relays to it, does not
+    support the request. ``ahead_seconds`` is its clock offset from the requester, or None if not measured.
     """
 
     role: str
@@ -27,7 +27,7 @@ class HostAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostResults(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Holds the checks of one host for all its ``roles``. ``not_checked``: the roles that did not answer."""
+    """The checks of one host for all its ``roles``. ``not_checked`` lists the roles that did not respond."""
 
     name: str
     roles: tuple[str, ...]
@@ -36,7 +36,7 @@ class HostResults(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class PairResult(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds one check of the way from one host to another."""
+    """One check of the path from one host to another."""
 
     check: str
     source: str
@@ -46,7 +46,7 @@ class PairResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DoctorReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all that `orchestr8 doctor` shows. ``problems``: those of hosts and pairs, and those of the status."""
+    """The output of `orchestr8 doctor`. ``problems`` combines those of hosts, pairs and the cluster status."""
 
     hosts: tuple[HostResults, ...] = ()
     pairs: tuple[PairResult, ...] = ()
@@ -54,7 +54,7 @@ class DoctorReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def doctor_report(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost], known: Sequence[Problem]) -> DoctorReport:
-    """Return the report. ``ports``: those of all members. ``known``: the problems that the status lists."""
+    """Build the report from the ``ports`` of all members and the problems already ``known`` to the status."""
     ahead = {each.name: each.ahead_seconds for each in answers if each.ahead_seconds is not None}
     skew = pairs.clock_skew(ahead) if ahead else None
     hosts = [_host(name, answers, ahead, skew) for name in dict.fromkeys(each.name for each in answers)]
@@ -72,7 +72,7 @@ def doctor_report(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost], kn
 
 
 def _was_measured(problem: Problem, answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> bool:
-    """Return whether the status only remembers what was just probed again: it may have been mended since."""
+    """Return whether a problem from the status was just probed again, in which case the new result replaces it."""
     if problem.reason == "ClockSkew":
         return set(problem.hosts) <= {each.name for each in answers if each.ahead_seconds is not None}
     if problem.reason == "LargePacketsLost":
@@ -91,9 +91,9 @@ def _host(name: str, answers: Sequence[HostAnswer], ahead: dict[str, float], ske
     for check in (check for each in own if each.found is not None for check in each.found.checks):
         first = checks.get(check.name, CheckResult(check.name, check.value))
         value = first.value if first.problems else check.value
-        # A host speaks for itself: it cannot have a command of its choice typed on another one.
-        told = (msgspec.structs.replace(each, hosts=(name,)) for each in check.problems)
-        checks[check.name] = CheckResult(check.name, value, tuple(dict.fromkeys((*first.problems, *told))))
+        # Override ``hosts``, so that a host cannot get a command of its choice run on another host.
+        own_problems = (msgspec.structs.replace(each, hosts=(name,)) for each in check.problems)
+        checks[check.name] = CheckResult(check.name, value, tuple(dict.fromkeys((*first.problems, *own_problems))))
     return HostResults(
         name=name,
         roles=tuple(each.role for each in own),
@@ -106,19 +106,23 @@ def _not_checked(answer: HostAnswer) -> Problem:
     hurts = f"{answer.role} {answer.name}"
     if answer.is_older:
         cause = f"{hurts} was not checked: it, or the master that it is connected to, runs an older version"
-        return Problem(reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 version  # then upgrade it")
-    cause = f"{hurts} was not checked: it does not answer"
+        return Problem(
+            reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 version  # then upgrade the older host"
+        )
+    cause = f"{hurts} was not checked: it is not responding"
     return Problem(reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 doctor", hosts=(answer.name,))
 
 
 def _ports(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> Iterator[PairResult | Problem]:
-    """Judge each port of each member. Of a silent one, only a port that is dropped while another answers is a problem
-    of its own."""
+    """Evaluate each port of each member.
+
+    For an unresponsive member, a port is a separate problem only if it is dropped while another port responds.
+    """
     states: dict[tuple[str, int], dict[str, PortState]] = defaultdict(dict)
     for answer in answers:
         for probed in answer.found.ports if answer.found is not None else ():
             states[probed.address, probed.port][answer.name] = probed.state
-    silent = {(each.role, each.name) for each in answers if each.found is None and not each.is_older}
+    unresponsive = {(each.role, each.name) for each in answers if each.found is None and not each.is_older}
     alive = {address for (address, _), seen in states.items() if set(seen.values()) != {DROPPED}}
     for port in ports:
         seen = {source: state for source, state in states[port.address, port.port].items() if source != port.host}
@@ -126,24 +130,26 @@ def _ports(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> Iterat
             check = f"tcp {port.port}"
             yield PairResult(check=check, source=source, target=port.host, value=state, passed=state == OPEN)
         for state in sorted(set(seen.values()) - {OPEN}):
-            if (port.role, port.host) not in silent or (state == DROPPED and port.address in alive):
+            if (port.role, port.host) not in unresponsive or (state == DROPPED and port.address in alive):
                 yield pairs.closed_port(port, state, [source for source in seen if seen[source] == state])
 
 
 def _paths(answers: Sequence[HostAnswer]) -> Iterator[PairResult | Problem]:
-    """Judge the overlay. A silent node is left out: its host may be off."""
-    silent = {each.name for each in answers if each.role == "node" and each.found is None and not each.is_older}
+    """Evaluate the overlay. Unresponsive nodes are skipped, because their hosts may be down."""
+    unresponsive = {each.name for each in answers if each.role == "node" and each.found is None and not each.is_older}
     surveys = {each.name: each.found.overlay for each in answers if each.found and each.found.overlay}
     cut = []
     for name, survey in surveys.items():
-        paths = [each for each in survey.paths if each.node not in silent]
-        way = f"overlay, udp {' '.join(map(str, survey.udp_ports))}" if survey.udp_ports else "overlay, routed"
+        paths = [each for each in survey.paths if each.node not in unresponsive]
+        label = f"overlay, udp {' '.join(map(str, survey.udp_ports))}" if survey.udp_ports else "overlay, routed"
         for path in paths:
-            passes, whole = path.passing_bytes > 0, path.passing_bytes == path.packet_bytes
-            yield PairResult(check=way, source=name, target=path.node, value=OPEN if passes else DROPPED, passed=passes)
+            passes, is_full_size = path.passing_bytes > 0, path.passing_bytes == path.packet_bytes
+            yield PairResult(
+                check=label, source=name, target=path.node, value=OPEN if passes else DROPPED, passed=passes
+            )
             if passes:
-                size = f"{path.passing_bytes}" + ("" if whole else f" of {path.packet_bytes}")
-                yield PairResult(check="MTU found", source=name, target=path.node, value=size, passed=whole)
+                size = f"{path.passing_bytes}" + ("" if is_full_size else f" of {path.packet_bytes}")
+                yield PairResult(check="MTU found", source=name, target=path.node, value=size, passed=is_full_size)
             else:
                 cut.append((name, path.node))
         if narrow := [each for each in paths if each.is_narrow]:

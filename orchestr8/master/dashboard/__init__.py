@@ -1,1 +1,1 @@
-"""Serve the dashboard: its files (static/), its logins, and the one stream that keeps a browser up to date."""
+"""Serve the dashboard: its static files (orchestr8/dashboard/), its logins and its live update stream."""

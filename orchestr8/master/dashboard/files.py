@@ -1,7 +1,7 @@
-"""Serve the dashboard's files below /ui/ to everybody: they hold nothing of the cluster.
+"""Serve the dashboard's static files under /ui/. They contain no cluster data, so no login is required.
 
-A file is read and compressed when it is first asked for. Browsers ask again each time and get 304 while it is the same,
-so that an upgrade shows at once.
+A file is read and compressed on first request. Browsers revalidate on every load and get 304 if the file is unchanged,
+so an upgrade takes effect immediately.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Reques
 from orchestr8.master.controllers import gateway
 
 FOLDER = Path(__file__).parent / "static"
-_KINDS_MODULE = "lib/kinds.js"  # written from api/kinds.py
-_OF_GATEWAY_API = ("Gateway", "GRPCRoute", "HTTPRoute", "TLSRoute")  # served only where they are defined
+_KINDS_MODULE = "lib/kinds.js"  # generated from api/kinds.py
+_GATEWAY_API_KINDS = ("Gateway", "GRPCRoute", "HTTPRoute", "TLSRoute")  # served only if their CRDs are installed
 _TYPES = {
     ".css": "text/css; charset=utf-8",
     ".html": "text/html; charset=utf-8",
@@ -35,7 +35,7 @@ _POLICY = (
     "form-action 'none'; require-trusted-types-for 'script'; trusted-types 'none'; "
 )
 _STRICT = _POLICY + "style-src 'self'; frame-ancestors 'none'"
-# xterm.js writes style elements. Its page is shown in a frame, so that no other has to allow them.
+# xterm.js creates style elements. It runs in a frame, so that no other page has to allow inline styles.
 _POLICIES = {"terminal.html": _POLICY + "style-src 'self' 'unsafe-inline'; frame-ancestors 'self'"}
 
 
@@ -47,14 +47,14 @@ class _File:
 
 
 def answer(request: Request) -> Response:
-    """Return the file that the request names. Raises NotFound, and HttpError for a method that would change it."""
+    """Return the requested file. Raises NotFound, and HttpError for methods other than GET and HEAD."""
     if request.method not in ("GET", "HEAD"):
-        raise HttpError(405, "MethodNotAllowed", "the dashboard's files can only be read")
+        raise HttpError(405, "MethodNotAllowed", "the dashboard's files are read-only")
     if request.path == DASHBOARD_PATH:
         return Response(308, content_type=TEXT, headers=(("location", f"{DASHBOARD_PATH}/"),))
     name = request.path.removeprefix(f"{DASHBOARD_PATH}/") or "index.html"
     if name not in _names():
-        raise NotFound("the dashboard has no such file")
+        raise NotFound("dashboard file not found")
     file, content_type = _read(name), _TYPES[PurePosixPath(name).suffix]
     headers: Headers = (
         ("etag", file.etag),
@@ -75,7 +75,7 @@ def answer(request: Request) -> Response:
 
 @functools.cache
 def _names() -> frozenset[str]:
-    """Return all that can be asked for. No path of a request ever reaches the file system."""
+    """Return the names of all servable files. Request paths are checked against them before any file access."""
     found = (file.relative_to(FOLDER).as_posix() for file in FOLDER.rglob("*") if file.suffix in _TYPES)
     return frozenset({_KINDS_MODULE, *found})
 
@@ -88,7 +88,7 @@ def _read(name: str) -> _File:
 
 def _kinds_module() -> bytes:
     rows = [(each.kind, each.group, each.version, each.plural, each.namespaced) for each in kinds.KINDS]
-    rows += [(kind, gateway.GROUP, "v1", f"{kind.lower()}s", True) for kind in _OF_GATEWAY_API]
+    rows += [(kind, gateway.GROUP, "v1", f"{kind.lower()}s", True) for kind in _GATEWAY_API_KINDS]
     table = {
         row[0].lower(): dict(zip(("kind", "group", "version", "plural", "namespaced"), row, strict=True))
         for row in rows

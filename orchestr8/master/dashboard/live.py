@@ -1,11 +1,11 @@
-"""Serve /orchestr8/v1/live: all that a browser follows, as one stream of server-sent events.
+"""Serve /orchestr8/v1/live: all of a browser's watches, as one stream of server-sent events.
 
-Each parameter ``watch`` is the path of a list, with its selectors and the resourceVersion to go on from. It becomes an
-ordinary watch with the caller's rights. A browser that wants something else opens the stream anew, at any master.
+Each ``watch`` parameter is the path of a list, with its selectors and the resourceVersion to resume from. It becomes an
+ordinary watch with the caller's permissions. To change its watches, a browser reopens the stream on any master.
 
-    event: watch      {"index": 0, "event": {"type": ..., "object": ...}}   a refusal is of the type ERROR
-    event: problems   {"problems", "total", "summary"}, as /orchestr8/v1/problems has them, whenever they differ
-    event: pulse      {"time", "revision", "master", "quorum", "ageSeconds"}, so that silence means something
+    event: watch      {"index": 0, "event": {"type": ..., "object": ...}}   a rejected watch has the type ERROR
+    event: problems   {"problems", "total", "summary"}, as in /orchestr8/v1/problems, whenever they change
+    event: pulse      {"time", "revision", "master", "quorum", "ageSeconds"}, a heartbeat that reveals a dead stream
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ from orchestr8.wakeup import next_tick
 
 _LIST_IN_A_GROUP = re.compile(r"/apis/[a-z0-9][a-z0-9.-]*/[a-z0-9]+(/namespaces/[a-z0-9-]+)?/[a-z0-9-]+")
 _PULSE_SECONDS = 2.0
-_PROBLEMS_SECONDS = 0.25  # how often it looks whether the shared list is a new one
+_PROBLEMS_SECONDS = 0.25  # how often to check whether the shared problem list was recomputed
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
-    """Return the stream. Raises BadRequest for too many watches, and for a path that is not that of a list."""
+    """Return the stream. Raises BadRequest if there are too many watches or a path is not a list."""
     if call.rest or call.request.method != "GET":
         raise NotFound(NO_SUCH_RESOURCE)
     watches = [each.partition("?")[::2] for each in call.request.query.values("watch")]
     if len(watches) > limits.LIVE_WATCHES:
-        raise BadRequest(f"one browser may follow {limits.LIVE_WATCHES} lists at once: close some tabs")
+        raise BadRequest(f"a browser can watch at most {limits.LIVE_WATCHES} lists at once: close some tabs")
     for path, _ in watches:
         if _LIST_IN_A_GROUP.fullmatch(path) and is_custom_path(path):
-            continue  # its kind may be gone by now, which is to end this watch and not the others
+            continue  # its CRD may have been deleted, which must fail only this watch
         target = resource_target(path)
         if target is None or target.name:
-            raise BadRequest(f"watch={path}: give the path of a list, such as /api/v1/pods")
+            raise BadRequest(f"watch={path}: must be the path of a list, such as /api/v1/pods")
 
     async def run(send: Send) -> None:
         await _Stream(deps, call, send).run(watches)
@@ -55,7 +55,7 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
 
 
 class _Stream:
-    """Writes to one browser until a part of it ends. The browser then comes again, and is checked again."""
+    """Streams to one browser until any part finishes. The browser then reconnects and is authenticated again."""
 
     def __init__(self, deps: ApiDeps, call: Call, send: Send) -> None:
         self._deps = deps
@@ -68,8 +68,8 @@ class _Stream:
         self._scope.deadline = trio.current_time() + limits.LIVE_SECONDS
         with self._scope:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._pulse)
-                nursery.start_soon(self._problems)
+                nursery.start_soon(self._send_pulses)
+                nursery.start_soon(self._send_problems)
                 for index, (path, query) in enumerate(watches):
                     nursery.start_soon(self._watch, index, path, query)
 
@@ -80,28 +80,28 @@ class _Stream:
             except ClientGone:
                 self._scope.cancel()
 
-    async def _pulse(self) -> None:
+    async def _send_pulses(self) -> None:
         deps = self._deps
         while True:
-            standing = deps.staleness_fn()
+            staleness = deps.staleness_fn()
             pulse = {
                 "time": deps.clock.now(),
                 "revision": deps.store.revision,
-                "master": standing.master,
+                "master": staleness.master,
                 "quorum": deps.quorum_fn(),
-                "ageSeconds": standing.age_seconds,
+                "ageSeconds": staleness.age_seconds,
             }
             await self._send(b"pulse", msgspec.json.encode(pulse))
             await trio.sleep_until(next_tick(_PULSE_SECONDS))
 
-    async def _problems(self) -> None:
-        """Send the caller's problems when they differ. To filter them costs, so that waits for a reason."""
-        recent, seen, sent, check_rights_at = None, None, b"", 0.0
+    async def _send_problems(self) -> None:
+        """Send the caller's problems when they change. Filtering is expensive, so it runs only when needed."""
+        recent, seen, sent, recheck_permissions_at = None, None, b"", 0.0
         while True:
             if (newest := await self._deps.recent_status_fn()) is not recent:
                 recent, state = newest, (newest.problems, _summary(newest.status))
-                if state != seen or trio.current_time() >= check_rights_at:
-                    seen, check_rights_at = state, trio.current_time() + RECHECK_SECONDS
+                if state != seen or trio.current_time() >= recheck_permissions_at:
+                    seen, recheck_permissions_at = state, trio.current_time() + RECHECK_SECONDS
                     own = await visible_problems(self._deps, self._call)
                     shown = {"problems": own["problems"], "total": own["total"], "summary": _summary(own["status"])}
                     if (report := msgspec.json.encode(shown)) != sent:
@@ -124,7 +124,7 @@ class _Stream:
 
 
 def _summary(status: Mapping[str, Any] | None) -> dict[str, Any] | None:
-    """Return as much of the status as the first page shows, without what changes all the time."""
+    """Return the part of the status that the overview page shows, without constantly changing fields."""
     if not status:
         return None
     backup, nodes, masters = status.get("backup"), status["nodes"], status["masters"]

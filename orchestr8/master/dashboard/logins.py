@@ -1,9 +1,9 @@
-"""Say what a browser's login is, and decide whether it still holds. Pure.
+"""Define and validate browser logins and sessions. Pure.
 
-A login stands for the certificate or token with which it began, has exactly that one's rights, and ends with it. A
-session is a login in one browser, and has two halves: a signed cookie, which scripts cannot read, and a key in the
-page's own storage, which goes with each request. The cookie alone is worth nothing, because browsers also send it to
-the other ports of a master's host, where pods may listen.
+A login represents the certificate or token that started it. It has exactly that credential's permissions and expires
+with it. A session is a login in one browser, and has two halves: a signed cookie, which scripts cannot read, and a key
+in the page's own storage, which is sent with each request. The cookie is useless on its own. This matters because
+browsers also send it to other ports on a master's host, where pods may be listening.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Update
 from orchestr8.store.view import View
 
-LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")  # by the login's id: when it may go, and whose it is
+LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")  # login ID -> expiry of the entry and hash of the user
 
 
 class BrowserLogin(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Holds what a credential says, but nothing by which it could be used. ``ends``: when it expires.
+    """The claims of a credential, without its secret. ``ends`` is its expiry time.
 
-    ``signer``: the serial number of the CA that signed ``token``.
+    ``signer`` is the serial number of the CA that signed ``token``.
     """
 
     id: str
@@ -47,7 +47,7 @@ class BrowserLogin(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class BrowserSession(msgspec.Struct, frozen=True):
-    """Holds what the cookie says. ``key``: the digest of the other half. ``expires``: unless it is renewed."""
+    """The content of the cookie. ``key`` is the digest of the session key. Renewal extends ``expires``."""
 
     login: BrowserLogin
     key: str
@@ -59,40 +59,44 @@ def new_session(login: BrowserLogin, key: str, now: dt.datetime) -> BrowserSessi
 
 
 def read_session(authorities: Authorities, cookie: str, key: str, now: dt.datetime) -> BrowserSession:
-    """Return the session of these two halves. Raises Unauthenticated."""
+    """Return the session for a cookie and its key. Raises Unauthenticated."""
     session = _signed_session(authorities.certificates, cookie)
     if session.key != _digest(key) or now.timestamp() >= session.expires:
-        raise Unauthenticated("the session has ended: log in again")
+        raise Unauthenticated("the session has expired: log in again")
     return session
 
 
 def identity_of(login: BrowserLogin, trust: Trust, view: View, now: dt.datetime) -> Identity:
-    """Return whom a login stands for. Raises Unauthenticated after a logout, and when its credential is revoked."""
+    """Return the identity of a login. Raises Unauthenticated after a logout, or if its credential was revoked."""
     logouts = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name)
     if logouts is not None and login.id in logouts.data:
-        raise Unauthenticated("this login was ended by a logout")
+        raise Unauthenticated("this session was logged out")
     if login.certificate is not None:
         trust.check(login.certificate)
         return Identity(login.certificate.common_name, login.certificate.organizations)
     signers = (str(each.serial_number) for each in trust.authorities.certificates)
     if login.token is None or login.signer not in signers:
-        raise Unauthenticated("the token of this login is from a CA that the cluster has replaced")
+        raise Unauthenticated("this login's token was signed by a CA that the cluster has since replaced")
     return service_accounts.identity_of(login.token, view, now)
 
 
 def plan_logout(login: BrowserLogin, user: str, view: View, now: dt.datetime) -> Plan:
-    """Plan to remember the logout for as long as a cookie or link of the login could last. Raises LimitExceeded."""
+    """Plan to record the logout until all cookies and links of the login have expired. Raises LimitExceeded."""
     stored, seconds = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name), now.timestamp()
     entries = stored.data.items() if stored is not None else ()
     kept = {
         id_: text for id_, text in entries if (until := text.partition(" ")[0]).isdecimal() and float(until) > seconds
     }
-    whose = f" {_digest(user)[:12]}"
-    if sum(text.endswith(whose) for text in kept.values()) >= limits.LOGOUTS_PER_USER:
-        raise LimitExceeded(f"the cluster remembers {limits.LOGOUTS_PER_USER} logouts of this user already")
+    user_suffix = f" {_digest(user)[:12]}"
+    if sum(text.endswith(user_suffix) for text in kept.values()) >= limits.LOGOUTS_PER_USER:
+        raise LimitExceeded(
+            f"cannot record the logout: the limit of {limits.LOGOUTS_PER_USER} recent logouts per user was reached"
+        )
     if len(kept) >= limits.LOGOUTS_KEPT:
-        raise LimitExceeded(f"the cluster remembers {limits.LOGOUTS_KEPT} logouts already")
-    kept[login.id] = f"{seconds + limits.SESSION_IDLE_SECONDS + limits.LOGIN_LINK_SECONDS:.0f}{whose}"
+        raise LimitExceeded(
+            f"cannot record the logout: the cluster's limit of {limits.LOGOUTS_KEPT} recent logouts was reached"
+        )
+    kept[login.id] = f"{seconds + limits.SESSION_IDLE_SECONDS + limits.LOGIN_LINK_SECONDS:.0f}{user_suffix}"
     if stored is None:
         return Plan(
             (Create(ConfigMap(metadata=ObjectMeta(namespace=LOGOUTS.namespace, name=LOGOUTS.name), data=kept)),)
@@ -101,16 +105,16 @@ def plan_logout(login: BrowserLogin, user: str, view: View, now: dt.datetime) ->
 
 
 class LoginLinks:
-    """Holds the codes of the links that one master has given out.
+    """The codes of the login links that one master has issued.
 
-    They are in no other place, so a code is spent once, and none of this needs a quorum.
+    They exist only in this master's memory, so each code works once and logging in needs no quorum.
     """
 
     def __init__(self) -> None:
-        self._codes: dict[str, _Link] = {}  # the oldest first
+        self._codes: dict[str, _Link] = {}  # oldest first
 
     def add(self, code: str, login: BrowserLogin, user: str, now: dt.datetime) -> str:
-        """Keep a link to the login, and return its code: the earlier one, if the login has a link here already."""
+        """Store a link to the login and return its code. If the login already has a link here, reuse its code."""
         seconds = now.timestamp()
         self._codes = {each: link for each, link in self._codes.items() if link.expires > seconds}
         code = next((each for each, link in self._codes.items() if link.login.id == login.id), code)

@@ -1,11 +1,11 @@
-"""Log browsers in and out. logins.py says what a session is.
+"""Log browsers in and out. logins.py describes sessions.
 
-POST   /ui/login                       spends the code of a link, and begins a session
-POST   /orchestr8/v1/session           begins one with the request's certificate or token
-GET    /orchestr8/v1/session           renews it, and says whose it is
-DELETE /orchestr8/v1/session           ends the login, on all masters
-POST   /orchestr8/v1/session/link      gives out the code of a link
-GET    /orchestr8/v1/session/masters   gives out a link to each other master, for the day that this one dies
+POST   /ui/login                       redeems the code of a login link and starts a session
+POST   /orchestr8/v1/session           starts a session with the request's certificate or token
+GET    /orchestr8/v1/session           renews the session and returns its user
+DELETE /orchestr8/v1/session           logs out on all masters
+POST   /orchestr8/v1/session/link      issues the code of a login link
+GET    /orchestr8/v1/session/masters   issues a link for each other master, for failover
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
 
 _ADD_LINK, _SPEND_LINK = "dashboard.addLink", "dashboard.spendLink"
-_CODE_HEADER = "orchestr8-login"  # no form can send a header, so no other site can log a browser in
+_CODE_HEADER = "orchestr8-login"  # forms cannot set headers, so another site cannot log a browser in
 _SECRET_BYTES = 18
-_COOKIE_CHARS = 3_900  # browsers drop longer ones without a word
-_LOGOUT_TRIES = 3
+_COOKIE_CHARS = 3_900  # browsers silently drop longer cookies
+_LOGOUT_ATTEMPTS = 3
 
 
 class _Expiry(msgspec.Struct, frozen=True):
@@ -53,7 +53,7 @@ class _NewLink(msgspec.Struct, frozen=True):
 
 
 class BrowserSessions:
-    """Serves the logins of one master. ``server``: its URL. ``ask_masters``: as WorkerSessions.ask_masters."""
+    """Handles logins on one master. ``server`` is its URL. For ``ask_masters``, see WorkerSessions.ask_masters."""
 
     def __init__(
         self, deps: ApiDeps, server: str, chance: random.Random, ask_masters: Callable[[str, Any], Awaitable[list[Any]]]
@@ -61,7 +61,7 @@ class BrowserSessions:
         self._deps = deps
         self._verify_token: TokenVerifier = deps.verifier
         self._server = server
-        self._chance = chance
+        self._random = chance
         self._ask_masters = ask_masters
         self._links = LoginLinks()
 
@@ -80,65 +80,69 @@ class BrowserSessions:
             return None
 
     async def answer_page(self, request: Request) -> Response:
-        """Answer below /ui, where nobody is known yet. Raises Unauthenticated for a link that does not hold."""
+        """Handle an unauthenticated request under /ui. Raises Unauthenticated for an invalid login link."""
         if (request.method, request.path) != ("POST", f"{DASHBOARD_PATH}/login"):
             return files.answer(request)
         code = request.headers.get(_CODE_HEADER, "")
         login = self._links.spend(code, self._deps.clock.now())
-        if login is None and len(code) == len(self._secret()):  # a load balancer may have led to another master
+        if login is None and len(code) == len(self._new_secret()):  # a load balancer may have picked another master
             found = filter(None, await self._ask_masters(_SPEND_LINK, code))
             login = next((msgspec.convert(each, BrowserLogin) for each in found), None)
         if login is None:
-            raise Unauthenticated("this link was used already or is too old: `orchestr8 dashboard` prints a new one")
-        return self._session(request, login, self._secret())
+            raise Unauthenticated(
+                "this link has expired or was already used: run `orchestr8 dashboard` to get a new one"
+            )
+        return self._session(request, login, self._new_secret())
 
     async def answer(self, _deps: ApiDeps, call: Call) -> Response:
-        """Answer below /orchestr8/v1/session. Raises BadRequest, Forbidden and NotFound."""
+        """Handle a request under /orchestr8/v1/session. Raises BadRequest, Forbidden and NotFound."""
         request, login = call.request, self._login_of(call)
         halves = session_halves(request)
         match request.method, call.rest:
             case "POST", []:
-                return self._session(request, login, self._secret())
+                return self._session(request, login, self._new_secret())
             case "GET", [] if halves is not None:
                 return self._session(request, login, halves[0])
             case "DELETE", [] if halves is not None:
                 await self._log_out(login, call.identity.user)
                 return Response(body=b"{}", headers=(_cookie(request, "", 0),))
             case "POST", ["link"]:
-                return _json({"code": self._links.add(self._secret(), login, call.identity.user, self._now())})
+                return _json({"code": self._links.add(self._new_secret(), login, call.identity.user, self._now())})
             case "GET", ["masters"] if halves is not None:
                 wanted = msgspec.to_builtins(_NewLink(login, call.identity.user))
                 return _json({"masters": await self._ask_masters(_ADD_LINK, wanted)})
         raise NotFound(NO_SUCH_RESOURCE)
 
     def _login_of(self, call: Call) -> BrowserLogin:
-        """Return the login of a request's session, or a new one for its credential, which was checked already."""
+        """Return the login of the request's session, or a new login for its already verified credential."""
         request, authorities = call.request, self._deps.trust.authorities
         if "impersonate-user" in request.headers:
-            raise BadRequest("a login stands for your own certificate or token: leave out --as")
+            raise BadRequest("a dashboard login cannot impersonate another user: remove --as")
         if MASTERS in call.identity.groups or NODES in call.identity.groups:
-            raise Forbidden("the dashboard is for people: the certificate of a master or node cannot log in")
+            raise Forbidden(
+                "the certificate of a master or node cannot log in to the dashboard: use a user's credentials"
+            )
         if (halves := session_halves(request)) is not None:
             return logins.read_session(authorities, halves[1], halves[0], self._now()).login
         if token := request.headers.get("authorization", "").partition(" ")[2].strip():
             expiry, ca = bearer_tokens.read_signed(authorities.certificates, token, _Expiry)
             claims = bearer_tokens.verify(authorities.certificates, token, self._now())
-            return BrowserLogin(self._secret(), expiry.exp, token=claims, signer=str(ca.serial_number))
+            return BrowserLogin(self._new_secret(), expiry.exp, token=claims, signer=str(ca.serial_number))
         assert request.certificate is not None
-        return BrowserLogin(self._secret(), request.certificate.not_after, certificate=request.certificate)
+        return BrowserLogin(self._new_secret(), request.certificate.not_after, certificate=request.certificate)
 
     def _session(self, request: Request, login: BrowserLogin, key: str) -> Response:
         identity, now = with_default_group(self._identity(login)), self._now()
         session = logins.new_session(login, key, now)
         cookie = bearer_tokens.sign_claims(self._deps.trust.authorities.signer, session)
         if len(cookie) > _COOKIE_CHARS:
-            raise BadRequest("the names of this user and its groups are too long for a browser's cookie")
+            raise BadRequest("the user and group names are too long to fit in a browser cookie")
         about = {"key": key, "user": identity.user, "time": now, **_namespaces(identity, self._deps.store.view())}
         return _json(about, _cookie(request, cookie, int(session.expires - now.timestamp())))
 
     async def _log_out(self, login: BrowserLogin, user: str) -> None:
         deps = self._deps
-        for _ in range(_LOGOUT_TRIES):
+        for _ in range(_LOGOUT_ATTEMPTS):
             await deps.store.read_barrier()
             view, now = deps.store.view(), self._now()
             with suppress(Conflict):
@@ -146,11 +150,11 @@ class BrowserSessions:
                 for txn in transactions(view, logins.LOGOUTS, plan, now, deps.names):
                     await deps.store.propose(txn)
                 return
-        raise Conflict("many log out at once: try again")
+        raise Conflict("too many logouts are in progress: try again")
 
     async def _add_link(self, _peer: RpcPeer, params: Any) -> dict[str, str]:
         link = msgspec.convert(params, _NewLink)
-        code = self._links.add(self._secret(), link.login, link.user, self._now())
+        code = self._links.add(self._new_secret(), link.login, link.user, self._now())
         return {"name": self._deps.staleness_fn().master, "server": self._server, "code": code}
 
     async def _spend_link(self, _peer: RpcPeer, code: Any) -> Any:
@@ -162,12 +166,12 @@ class BrowserSessions:
     def _now(self) -> dt.datetime:
         return self._deps.clock.now()
 
-    def _secret(self) -> str:
-        return base64url(self._chance.randbytes(_SECRET_BYTES))
+    def _new_secret(self) -> str:
+        return base64url(self._random.randbytes(_SECRET_BYTES))
 
 
 def _namespaces(identity: Identity, view: View) -> dict[str, Any]:
-    """Return the namespaces in which a user may work, without needing the right to list them."""
+    """Return the namespaces that a user can work in. This does not require permission to list namespaces."""
     names = [each.metadata.name for each in view.list(Namespace)]
     everywhere = authorization.is_allowed(identity, Attributes("list", "", "pods"), view)
     if not everywhere:

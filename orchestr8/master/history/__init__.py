@@ -1,5 +1,5 @@
-"""Remember what changed, who did it and what happened then, and bring earlier versions back.
+"""Record what changed, who changed it and what happened next, and restore earlier versions.
 
-Every master derives the same entries from its own log and keeps them beside the store
-(docs/development/design/history.md).
+Every master derives the same entries from its own log and keeps them outside the store. See
+docs/development/design/history.md.
 """

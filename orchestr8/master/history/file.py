@@ -1,6 +1,7 @@
-"""Keep the history in one file of checksummed blocks, which grows at its end and is written anew from time to time.
+"""Store the history in one append-only file of checksummed blocks, which is rewritten from time to time.
 
-Each new file has the next number: a disk may hold a file open by its name, and no part of a key stream is used twice.
+Each rewrite uses the next file number, because a Disk may cache open files by name and an encryption key stream must
+never be reused.
 """
 
 from __future__ import annotations
@@ -20,13 +21,14 @@ _PREFIX = "entries-"
 _READ_BYTES = 4 * limits.MIB
 _BATCH_BYTES = 256 * limits.KIB
 
-Gap = tuple[int, int]  # the revisions after the first number, up to the second
+Gap = tuple[int, int]  # revisions after the first number, up to and including the second
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True):
-    """Hold entries for the file or for another master.
+    """A batch of entries for the file or for another master.
 
-    With this batch everything up to ``revision`` has come, except for ``gaps``; 0 says that more batches follow.
+    With this batch, all entries up to ``revision`` are present, except for ``gaps``. A ``revision`` of 0 means that
+    more batches follow.
     """
 
     revisions: list[HistoryEntry]
@@ -39,7 +41,7 @@ _decoder = msgspec.msgpack.Decoder(Batch)
 
 
 def encoded(whole: Batch) -> Iterator[bytes]:
-    """Yield a batch of any size as small ones."""
+    """Split a batch of any size into small batches, and yield them encoded."""
     for part in _parts(whole.revisions):
         yield msgspec.msgpack.encode(Batch(part, []))
     for part in _parts(whole.notes):
@@ -48,11 +50,11 @@ def encoded(whole: Batch) -> Iterator[bytes]:
 
 
 def decoded(payload: bytes) -> Batch:
-    """Return what ``encoded`` yielded. Raises CorruptState."""
+    """Decode one payload from ``encoded``. Raises CorruptState."""
     try:
         return _decoder.decode(payload)
     except msgspec.MsgspecError as error:
-        raise CorruptState(f"a batch of the history cannot be read: {error}") from error
+        raise CorruptState(f"cannot decode a history batch: {error}") from error
 
 
 def _parts(entries: list[HistoryEntry]) -> Iterator[list[HistoryEntry]]:
@@ -65,9 +67,9 @@ def _parts(entries: list[HistoryEntry]) -> Iterator[list[HistoryEntry]]:
 
 
 class HistoryFile:
-    """Read and write the file in a folder of its own. Every method raises OSError.
+    """Reads and writes the history file in its own directory. Every method can raise OSError.
 
-    ``size_bytes`` is 0 while nothing may be appended: without a file, and when its end is not known to be whole.
+    ``size_bytes`` is 0 when appending is not allowed: there is no file, or its last block may be incomplete.
     """
 
     def __init__(self, disk: Disk) -> None:
@@ -76,14 +78,14 @@ class HistoryFile:
         self._number = 0
 
     async def read(self) -> list[bytes]:
-        """Return the encoded batches up to the last whole one. Raises CorruptState."""
+        """Return the encoded batches up to the last complete one. Raises CorruptState."""
         suffixes = (name.removeprefix(_PREFIX) for name in await self._disk.names())
         self._number = max((int(suffix) for suffix in suffixes if suffix.isdecimal()), default=0)
         await self._remove_others()
-        pieces: list[bytes] = []
-        while self._number and (piece := await self._disk.read(self._name, len(pieces) * _READ_BYTES, _READ_BYTES)):
-            pieces.append(piece)
-        content = b"".join(pieces)
+        chunks: list[bytes] = []
+        while self._number and (chunk := await self._disk.read(self._name, len(chunks) * _READ_BYTES, _READ_BYTES)):
+            chunks.append(chunk)
+        content = b"".join(chunks)
         payloads, end = blocks.read(self._name, content)
         self.size_bytes = end if end == len(content) else 0
         return payloads
@@ -123,7 +125,7 @@ class HistoryFile:
     async def _check_space(self) -> None:
         space = await self._disk.space()
         if space.free_bytes < 2 * reserve_bytes(space.total_bytes):
-            raise OSError("the disk is nearly full, and the log needs the rest")
+            raise OSError("the disk is nearly full, and the remaining space is reserved for the Raft log")
 
 
 def _blocks(offset: int, batch: Batch) -> Iterator[bytes]:
@@ -133,11 +135,11 @@ def _blocks(offset: int, batch: Batch) -> Iterator[bytes]:
         yield block
 
 
-def _joined(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the pieces joined to few larger ones, since each append waits for the disk."""
+def _joined(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Join small chunks into a few large ones, because each append waits for the disk."""
     joined = bytearray()
-    for piece in pieces:
-        joined += piece
+    for chunk in chunks:
+        joined += chunk
         if len(joined) >= _READ_BYTES:
             yield bytes(joined)
             joined.clear()

@@ -1,4 +1,4 @@
-"""Hold the entries of the history in the order of the store's revisions, within bounds. Pure."""
+"""A bounded collection of history entries, ordered by store revision. Pure."""
 
 from __future__ import annotations
 
@@ -14,15 +14,16 @@ from orchestr8 import limits
 from orchestr8.store.command import Key
 
 CREATED, UPDATED, DELETED = "Created", "Updated", "Deleted"
-_NEARLY = 0.9
-_ENTRY_BYTES = 100  # what an entry takes in the file, about, beside its texts
+_FULL_SHARE = 0.9
+_ENTRY_BYTES = 100  # approximate size of an entry in the file, excluding its strings
 
 
 class HistoryEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Hold what the write at ``revision`` meant for the object ``key``: a revision of it, or a note about it.
+    """The effect of the write at ``revision`` on the object ``key``: either a revision or a note.
 
-    ``author`` is "" for the cluster's own work. A revision has the object's JSON ``before`` and ``after``, b"" where
-    there was none. ``owner`` is the workload of a pod or Job, ``node`` where it happened. New fields go to the end.
+    ``author`` is "" for the cluster's own writes. A revision has the object's JSON ``before`` and ``after``, or b"" if
+    the object did not exist. ``owner`` is the workload of a pod or Job, and ``node`` is where the event happened. Add
+    new fields at the end.
     """
 
     revision: int
@@ -50,7 +51,7 @@ class HistoryEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Say how much a ledger holds. The bounds for one object keep a busy one from pushing out all others."""
+    """The capacity of a ledger. The per-object limits stop a busy object from evicting all others."""
 
     entries: int
     size_bytes: int
@@ -65,9 +66,9 @@ NOTE_BOUNDS = Bounds(limits.NOTES_KEPT, limits.NOTES_BYTES, limits.NOTES_PER_OBJ
 
 
 class Ledger:
-    """Keep at most one entry for each revision; the oldest make room for new ones.
+    """Keeps at most one entry per revision, and evicts the oldest entries when full.
 
-    A namespace that has half of a full ledger gives up its own, so that it cannot push out all others.
+    A namespace that occupies half of a full ledger evicts its own entries, so that it cannot evict all others.
     """
 
     def __init__(self, bounds: Bounds) -> None:
@@ -91,14 +92,14 @@ class Ledger:
 
     @property
     def is_full(self) -> bool:
-        """Return whether entries may have gone for lack of room rather than by age."""
+        """Return whether entries may have been evicted for lack of space rather than by age."""
         bounds = self._bounds
-        return len(self._entries) >= _NEARLY * bounds.entries or self.size_bytes >= _NEARLY * bounds.size_bytes
+        return len(self._entries) >= _FULL_SHARE * bounds.entries or self.size_bytes >= _FULL_SHARE * bounds.size_bytes
 
     @property
     def complete_since(self) -> dt.datetime:
-        """Return the time since which a full ledger has lost nothing for lack of room."""
-        return max(self._next_to_go(each, _NEARLY / 2).time for each in self._by_namespace)
+        """Return the time since which a full ledger has evicted nothing for lack of space."""
+        return max(self._next_to_evict(each, _FULL_SHARE / 2).time for each in self._by_namespace)
 
     def of(self, key: Key) -> Sequence[HistoryEntry]:
         """Return the entries of one object, oldest first."""
@@ -126,10 +127,10 @@ class Ledger:
         while len(own) > bounds.entries_per_object or self._bytes_by_key[key] > bounds.bytes_per_object:
             self._remove(own[0])
         while len(self._entries) > bounds.entries or self.size_bytes > bounds.size_bytes:
-            self._remove(self._next_to_go(key.namespace, 0.5))
+            self._remove(self._next_to_evict(key.namespace, 0.5))
 
     def merge(self, entries: Iterable[HistoryEntry]) -> None:
-        """Add entries of any age; those that are here already stay as they are."""
+        """Add entries of any age. Existing entries are left unchanged."""
         missing = {entry.revision: entry for entry in entries if entry.revision not in self._entries}
         newer = self.after(min(missing)) if missing else []
         for entry in newer:
@@ -138,16 +139,18 @@ class Ledger:
             self.add(entry)
 
     def expire(self, before_unix_millis: int) -> bool:
-        """Remove the entries from before that time, and return whether there were any."""
+        """Remove the entries older than the given time, and return whether there were any."""
         expired = [entry for entry in self if entry.unix_millis < before_unix_millis]
         for entry in expired:
             self._remove(entry)
         return bool(expired)
 
-    def _next_to_go(self, namespace: str, share: float) -> HistoryEntry:
+    def _next_to_evict(self, namespace: str, share: float) -> HistoryEntry:
         own, bounds = self._by_namespace.get(namespace) or OrderedDict[int, HistoryEntry](), self._bounds
-        has_most = len(own) > share * bounds.entries or self._bytes_by_namespace[namespace] > share * bounds.size_bytes
-        return next(iter(own.values() if has_most else self))
+        is_over_share = (
+            len(own) > share * bounds.entries or self._bytes_by_namespace[namespace] > share * bounds.size_bytes
+        )
+        return next(iter(own.values() if is_over_share else self))
 
     def _remove(self, entry: HistoryEntry) -> None:
         key, size_bytes = entry.key, entry.size_bytes

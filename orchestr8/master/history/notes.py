@@ -1,6 +1,6 @@
-"""Decide what a write tells for a timeline: placements, readiness, exits, the health of workloads, nodes, events. Pure.
+"""Derive timeline notes from writes: scheduling, readiness, exits, workload health, nodes and events. Pure.
 
-A note follows from the write alone, so that every master makes the same one, also when it replays its log.
+A note depends only on the write, so every master derives the same note, even when it replays its log.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Workload = Deployment | StatefulSet | DaemonSet
 HEALTHY, PROGRESSING, DEGRADED = "Healthy", "Progressing", "Degraded"
 _NOTED = frozenset({"DaemonSet", "Deployment", "Event", "Job", "Node", "Pod", "StatefulSet"})
 _BUILT_IN_GROUPS = frozenset(kind.group for kind in kinds.SERVED)
-# Events that come with every pod, or that say what a note says already.
+# Events that every pod produces, or that duplicate a note.
 _ROUTINE = frozenset(
     {
         *("Completed", "Created", "NodeNotReady", "NodeReady", "Pulled", "Pulling", "SawCompletedJob", "Scheduled"),
@@ -37,7 +37,7 @@ _ROUTINE = frozenset(
     }
 )
 _ROUTINE_STOP = "Stopping container"
-_REPEAT_SECONDS = 600  # an event that comes again after so long is news
+_REPEAT_SECONDS = 600  # an event that recurs after this long is recorded again
 _MESSAGE_CHARS, _NAME_CHARS = 400, 253
 
 
@@ -48,7 +48,7 @@ class _Fact(NamedTuple):
 
 
 def note_of(change: Change) -> HistoryEntry | None:
-    """Return the note that a write makes, if any. Of several facts the first gives the reason."""
+    """Return the note for a write, if any. If there are several facts, the first one supplies the reason."""
     if change.key.kind not in _NOTED:
         return None
     before, after = (side.obj if side is not None else None for side in (change.before, change.after))
@@ -66,7 +66,7 @@ def note_of(change: Change) -> HistoryEntry | None:
 
 
 def place_of(obj: Object) -> tuple[str, Key | None]:
-    """Return the node of a pod, and the workload that an object belongs to. A pod's ReplicaSet is passed over."""
+    """Return the pod's node and the object's owning workload. A ReplicaSet is skipped in favour of its Deployment."""
     node, owner = (obj.spec.node_name or "") if isinstance(obj, Pod) else "", controller_of(obj)
     if owner is None:
         return node, None
@@ -77,18 +77,18 @@ def place_of(obj: Object) -> tuple[str, Key | None]:
 
 
 def is_healthy(workload: Workload) -> bool:
-    """Return whether the workload has pods, and all that it wants are of its template and available."""
-    wanted, updated, available, present = _counts(workload)
-    is_seen = (workload.status.observed_generation or 0) >= (workload.metadata.generation or 0)
-    return is_seen and wanted > 0 and updated == available == present == wanted
+    """Return whether the workload has pods, and all desired pods are up to date and available."""
+    desired, updated, available, present = _counts(workload)
+    is_observed = (workload.status.observed_generation or 0) >= (workload.metadata.generation or 0)
+    return is_observed and desired > 0 and updated == available == present == desired
 
 
 def _counts(workload: Workload) -> tuple[int, int, int, int]:
-    """Return how many pods are wanted, of the template, available, and there at all."""
+    """Return the number of desired, updated, available and existing pods."""
     if isinstance(workload, DaemonSet):
         nodes = workload.status
-        wanted = nodes.desired_number_scheduled or 0
-        return wanted, nodes.updated_number_scheduled or 0, nodes.number_available or 0, wanted
+        desired = nodes.desired_number_scheduled or 0
+        return desired, nodes.updated_number_scheduled or 0, nodes.number_available or 0, desired
     pods = workload.status
     return workload.spec.replicas or 0, pods.updated_replicas or 0, pods.available_replicas or 0, pods.replicas or 0
 
@@ -100,7 +100,7 @@ def _facts(before: Object | None, after: Object | None) -> Iterator[_Fact]:
         case Pod() | None as old, Pod() as pod:
             yield from _pod_facts(old, pod)
         case None, Node():
-            yield _Fact("Joined", "the node has joined the cluster")
+            yield _Fact("Joined", "the node joined the cluster")
         case Node() as old_node, Node() as node:
             yield from _node_facts(old_node, node)
         case Job() as old_job, Job() as job:
@@ -113,7 +113,7 @@ def _facts(before: Object | None, after: Object | None) -> Iterator[_Fact]:
 
 def _pod_facts(old: Pod | None, pod: Pod) -> Iterator[_Fact]:
     if pod.spec.node_name and (old is None or not old.spec.node_name):
-        yield _Fact("Placed", f"placed on {pod.spec.node_name}")
+        yield _Fact("Placed", f"scheduled on {pod.spec.node_name}")
     if old is None or old.metadata.deletion_timestamp is not None:
         return
     if pod.metadata.deletion_timestamp is not None:
@@ -134,15 +134,15 @@ def _pod_facts(old: Pod | None, pod: Pod) -> Iterator[_Fact]:
 
 
 def _container_facts(old: ContainerStatus | None, container: ContainerStatus) -> Iterator[_Fact]:
-    ended = _last_end(container)
-    if ended is not None and (old is None or _identity(_last_end(old)) != _identity(ended)):
+    ended = _last_termination(container)
+    if ended is not None and (old is None or _identity(_last_termination(old)) != _identity(ended)):
         why = f" ({ended.reason})" if ended.reason not in (None, "Completed", "Error") else ""
         yield _Fact("Exited", f"{container.name} exited with code {ended.exit_code}{why}", ended.exit_code != 0)
     if container.restart_count > (old.restart_count if old is not None else 0):
-        yield _Fact("Restarted", f"{container.name} was started again (restart {container.restart_count})")
+        yield _Fact("Restarted", f"{container.name} was restarted (restart {container.restart_count})")
 
 
-def _last_end(container: ContainerStatus) -> ContainerStateTerminated | None:
+def _last_termination(container: ContainerStatus) -> ContainerStateTerminated | None:
     return (container.state.terminated if container.state is not None else None) or container.last_state.terminated
 
 
@@ -152,18 +152,18 @@ def _identity(ended: ContainerStateTerminated | None) -> object:
 
 def _node_facts(old: Node, node: Node) -> Iterator[_Fact]:
     for condition in node.status.conditions:
-        name, is_well = condition.type, _is_well(condition.type, condition.status)
-        if is_well == _is_well(name, condition_status(old, name)):
+        name, is_ok = condition.type, _is_condition_healthy(condition.type, condition.status)
+        if is_ok == _is_condition_healthy(name, condition_status(old, name)):
             continue
         if name == "Ready":
-            yield _Fact("Ready" if is_well else "NotReady", condition.message or "", not is_well)
+            yield _Fact("Ready" if is_ok else "NotReady", condition.message or "", not is_ok)
         else:
             why = f": {condition.message}" if condition.message else ""
-            yield _Fact((condition.reason or name)[:_NAME_CHARS], f"{name} is {condition.status}{why}", not is_well)
+            yield _Fact((condition.reason or name)[:_NAME_CHARS], f"{name} is {condition.status}{why}", not is_ok)
 
 
-def _is_well(condition: str, status: str) -> bool:
-    """Return whether a node's condition is as it should be. Most name a fault, such as DiskPressure."""
+def _is_condition_healthy(condition: str, status: str) -> bool:
+    """Return whether a node condition is healthy. Most conditions name a fault, such as DiskPressure."""
     if condition in ("Ready", "TrafficEncrypted"):
         return status == "True"
     return status != ("False" if condition in (HOST_FITS_PODS, "PathMTUVerified", "RuntimeReady") else "True")
@@ -172,13 +172,13 @@ def _is_well(condition: str, status: str) -> bool:
 def _health_facts(old: Workload, new: Workload) -> Iterator[_Fact]:
     if is_healthy(old) == is_healthy(new):
         return
-    wanted, _, available, _ = _counts(new)
+    desired, _, available, _ = _counts(new)
     if is_healthy(new):
-        yield _Fact(HEALTHY, f"{available} of {wanted} pods are up to date and available")
-    elif old.metadata.generation != new.metadata.generation or _counts(old)[0] != wanted:
-        yield _Fact(PROGRESSING, f"{wanted} pods are wanted")
+        yield _Fact(HEALTHY, f"{available} of {desired} pods are up to date and available")
+    elif old.metadata.generation != new.metadata.generation or _counts(old)[0] != desired:
+        yield _Fact(PROGRESSING, f"{desired} pods desired")
     else:
-        yield _Fact(DEGRADED, f"{available} of {wanted} pods are available", is_warning=True)
+        yield _Fact(DEGRADED, f"{available} of {desired} pods are available", is_warning=True)
 
 
 def _event_note(change: Change, old: Event | None, event: Event) -> HistoryEntry | None:

@@ -1,7 +1,7 @@
-"""Follow the store, keep the history in memory and on disk, and fetch from other masters what this one has missed.
+"""Record the history from the store's changes, persist it, and fetch missed entries from other masters.
 
-No write waits for any of this. The store's own list of recent changes is the queue; what falls out of it before it is
-read, or lies before a snapshot that this master was sent, is a gap.
+Writes never wait for the history. The store's list of recent changes serves as the queue. Changes that drop out of that
+list before they are read, or that precede a snapshot sent to this master, form a gap.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from orchestr8.store.view import Change
 
 _FETCH = "history.entries"
 _GATHER_SECONDS = 0.25
-_CHANGES_AT_ONCE = 256  # some milliseconds
-_WRITE_SECONDS = 1.0  # between two writes; after a crash the log brings back what was not written
-_WRITE_AGAIN_SECONDS = 30.0
+_CHANGES_AT_ONCE = 256  # a few milliseconds of work
+_WRITE_SECONDS = 1.0  # minimum interval between writes; after a crash, unwritten entries are replayed from the log
+_WRITE_RETRY_SECONDS = 30.0
 _EXPIRE_SECONDS = 6 * 3600
 _FETCH_SECONDS = 60.0
-_FETCH_AGAIN_SECONDS_MAX = 60.0
-_GAPS = 16
+_FETCH_BACKOFF_SECONDS_MAX = 60.0
+_MAX_GAPS = 16
 _SLACK_BYTES = 4 * limits.MIB
 
 
@@ -44,9 +44,9 @@ class _FetchParams(msgspec.Struct, frozen=True):
 
 
 class History:
-    """Hold the ``revisions`` and ``notes`` of the writes up to ``revision``, except for those in ``gaps``.
+    """The ``revisions`` and ``notes`` of all writes up to ``revision``, except for those in ``gaps``.
 
-    Without a ``disk`` there is nothing to ``run``: each ``catch_up`` reads what the store still has.
+    Without a ``disk`` there is no need to call ``run``: each ``catch_up`` reads the changes that the store still has.
     """
 
     def __init__(self, store: NodeStore, clock: Clock, disk: Disk | None) -> None:
@@ -57,18 +57,18 @@ class History:
         self._unwritten = trio.Event()
         self._has_gaps = trio.Event()
         self._writing = trio.Lock()
-        self._forget()
+        self._reset()
         if disk is None:
             self._loaded.set()
 
-    def _forget(self) -> None:
+    def _reset(self) -> None:
         self.revisions, self.notes = Ledger(REVISION_BOUNDS), Ledger(NOTE_BOUNDS)
         self.revision = 0
         self.gaps: list[Gap] = []
-        self._written: int | None = None  # the revision that the file has reached; None: it must be written anew
+        self._written: int | None = None  # the last revision in the file, or None if it must be rewritten
 
     async def catch_up(self) -> None:
-        """Take in every write that the store has applied so far."""
+        """Record every write that the store has applied so far."""
         await self._loaded.wait()
         goal = self._store.revision
         while self.revision < min(goal, self._store.revision):
@@ -81,12 +81,12 @@ class History:
             await trio.lowlevel.checkpoint()
 
     async def run(self, others: MasterStreams) -> None:
-        """Keep the history until cancelled."""
+        """Maintain the history until cancelled."""
         await self._load()
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._follow)
-                nursery.start_soon(self._keep_written)
+                nursery.start_soon(self._write_loop)
                 nursery.start_soon(self._expire)
                 await self._drop_if_ahead()
                 await self._fill_gaps(others)
@@ -95,11 +95,11 @@ class History:
                 await self._write()
 
     async def reencrypt(self, outdated: Callable[[], Awaitable[list[str]]]) -> None:
-        """Write the file anew if it is ``outdated``, so that it needs no older key any more. Raises OSError."""
+        """Rewrite the file if it is ``outdated``, so that it no longer needs an older key. Raises OSError."""
         await self._loaded.wait()
-        async with self._writing:  # a file that is being written may have the older key too
+        async with self._writing:  # a write in progress may still be using the older key
             if await outdated():
-                self._write_anew_soon()
+                self._schedule_rewrite()
         await self._write()
 
     def service(self) -> RpcService:
@@ -118,11 +118,11 @@ class History:
     def _record(self, change: Change) -> None:
         self.revision = change.revision
         if not change.unix_millis:
-            return  # a master of an older version proposed it, and nobody knows when or for whom
+            return  # proposed by an older master, so its time and author are unknown
         try:
             entries = (self.revisions, revision_of(change)), (self.notes, note_of(change))
         except Exception as error:  # noqa: BLE001 - every master reads this write, and would at each start again
-            get_logger().error("a write is missing in the history", key=change.key, exc_info=error)
+            get_logger().error("failed to record a write in the history", key=change.key, exc_info=error)
             return
         for ledger, entry in entries:
             if entry is not None:
@@ -130,12 +130,12 @@ class History:
                 self._unwritten.set()
 
     async def _drop_if_ahead(self) -> None:
-        """Start afresh if the file tells of writes that the cluster does not have: it is that of an earlier cluster."""
+        """Discard the history if it is ahead of the cluster, which means that it belongs to an earlier cluster."""
         recorded = self.revision
         while True:
             with suppress(Unavailable):
                 if await self._store.read_barrier() < recorded:
-                    self._forget()
+                    self._reset()
                     self._unwritten.set()
                     await self.catch_up()
                 return
@@ -145,14 +145,14 @@ class History:
         while True:
             oldest = oldest_kept_millis(self._clock.now())
             if self.revisions.expire(oldest) | self.notes.expire(oldest):
-                self._write_anew_soon()
+                self._schedule_rewrite()
             await trio.sleep(_EXPIRE_SECONDS)
 
     # -- the disk -------------------------------------------------------------------------------------
 
     async def _load(self) -> None:
         assert self._file is not None
-        unfinished: list[Batch] = []  # of a write that was interrupted; the log or another master brings them again
+        unfinished: list[Batch] = []  # from an interrupted write; recovered from the log or another master
         try:
             for payload in await self._file.read():
                 unfinished.append(last := decoded(payload))
@@ -164,21 +164,25 @@ class History:
                     self.revision, self.gaps, unfinished = last.revision, last.gaps, []
             self._written = None if unfinished else self.revision
         except (OSError, CorruptState) as error:
-            get_logger().warning("the history on this disk is lost; other masters are asked for it", why=str(error))
-            self._forget()
+            get_logger().warning(
+                "cannot read the history file; fetching the history from other masters", why=str(error)
+            )
+            self._reset()
         self._loaded.set()
 
-    async def _keep_written(self) -> None:
+    async def _write_loop(self) -> None:
         while True:
             await self._unwritten.wait()
             try:
                 await self._write()
                 await trio.sleep(_WRITE_SECONDS)
             except OSError as error:
-                get_logger().warning("the history cannot be written, and is in memory only", why=str(error))
-                await trio.sleep(_WRITE_AGAIN_SECONDS)
+                get_logger().warning(
+                    "cannot write the history file; keeping the history in memory only", why=str(error)
+                )
+                await trio.sleep(_WRITE_RETRY_SECONDS)
 
-    def _write_anew_soon(self) -> None:
+    def _schedule_rewrite(self) -> None:
         self._written = None
         self._unwritten.set()
 
@@ -188,14 +192,14 @@ class History:
                 return
             self._unwritten = trio.Event()
             written, self._written = self._written, self.revision
-            worthwhile_bytes = (self.revisions.size_bytes + self.notes.size_bytes) * 3 // 2 + _SLACK_BYTES
+            compact_at_bytes = (self.revisions.size_bytes + self.notes.size_bytes) * 3 // 2 + _SLACK_BYTES
             try:
-                if written is None or not 0 < self._file.size_bytes <= worthwhile_bytes:
+                if written is None or not 0 < self._file.size_bytes <= compact_at_bytes:
                     await self._file.replace(self._batch(0, self.revision))
                 else:
                     await self._file.append(self._batch(written, self.revision))
             except BaseException:
-                self._write_anew_soon()
+                self._schedule_rewrite()
                 raise
 
     def _batch(self, after: int, until: int) -> Batch:
@@ -208,13 +212,13 @@ class History:
     # -- other masters --------------------------------------------------------------------------------
 
     def _add_gap(self, after: int, until: int) -> None:
-        if len(self.gaps) >= _GAPS:
+        if len(self.gaps) >= _MAX_GAPS:
             after = self.gaps.pop()[0]
         self.gaps.append((after, until))
         self._has_gaps.set()
 
     async def _fill_gaps(self, others: MasterStreams) -> None:
-        """Close each gap when one master had all of it, or when all have given what they had."""
+        """Fill gaps from other masters. A gap closes once one master had all of it, or all masters have responded."""
         asked: dict[Gap, set[str]] = {}
         pause_seconds = _WRITE_SECONDS
         while True:
@@ -233,24 +237,24 @@ class History:
                     self.gaps.remove(gap)
             if self.gaps:
                 await trio.sleep(pause_seconds)
-                pause_seconds = min(2 * pause_seconds, _FETCH_AGAIN_SECONDS_MAX)
+                pause_seconds = min(2 * pause_seconds, _FETCH_BACKOFF_SECONDS_MAX)
 
     async def _fetch(self, master: str, gap: Gap, others: MasterStreams) -> bool:
-        """Take what the master has of the gap, and return whether that is all there is."""
+        """Fetch the master's entries for the gap, and return whether they cover it completely."""
         after, until = gap
         try:
             async with others.open_stream(master, _FETCH, msgspec.to_builtins(_FetchParams(after, until))) as stream:
                 batches = [decoded(payload) async for payload in stream]
         except Forbidden:
-            return False  # it runs an older version, which has never heard of the method
+            return False  # the master runs an older version without this method
         revisions = [entry for batch in batches for entry in batch.revisions]
         notes = [entry for batch in batches for entry in batch.notes]
         if revisions or notes:
             self.revisions.merge(revisions)
             self.notes.merge(notes)
-            self._write_anew_soon()
+            self._schedule_rewrite()
         if batches[-1].revision < until:
-            raise Unavailable(f"master {master} has not come so far")
+            raise Unavailable(f"master {master} has not reached this revision yet")
         return not any(start < until and after < end for start, end in batches[-1].gaps)
 
     async def _serve(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:

@@ -1,4 +1,4 @@
-"""Plan the API requests that bring an earlier version of an object back, with all that was deleted with it. Pure."""
+"""Plan the API requests that restore an earlier version of an object, and anything deleted with it. Pure."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from orchestr8.store.view import View
 
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
 _DEFINITION, _CLAIM = "CustomResourceDefinition", "PersistentVolumeClaim"
-_DEFAULT_ACCOUNT = "ServiceAccount", "default"  # a controller makes an empty one in each new namespace
+_DEFAULT_ACCOUNT = "ServiceAccount", "default"  # a controller creates an empty one in each new namespace
 
 
 @dataclass(frozen=True, slots=True)
 class RevertStep:
-    """Hold one request, which turns ``live`` into ``wanted``; ``body`` is what it sends.
+    """One API request, which sends ``body`` to turn ``live`` into ``wanted``.
 
-    A step that ``waits`` cannot be tried before the first one has brought back its namespace or definition.
+    A step that ``waits`` cannot be attempted until the first step has restored its namespace or CRD.
     """
 
     key: Key
@@ -57,7 +57,7 @@ class RevertStep:
 
 @dataclass(slots=True)
 class RevertPlan:
-    """Hold the steps in their order, and what the user should know before. ``entry`` is the chosen revision."""
+    """The ordered steps of a revert, and notes for the user to read first. ``entry`` is the chosen revision."""
 
     entry: HistoryEntry
     steps: list[RevertStep] = field(default_factory=list)
@@ -65,7 +65,7 @@ class RevertPlan:
 
     @property
     def id(self) -> str:
-        """Return a digest that stays the same while the user would be shown the same."""
+        """Return a digest that changes only if the preview shown to the user would change."""
         shown = [(step.key, step.live and authored_part(step.live), authored_part(step.wanted)) for step in self.steps]
         return hashlib.blake2b(msgspec.json.encode(shown, order="deterministic"), digest_size=12).hexdigest()
 
@@ -73,15 +73,15 @@ class RevertPlan:
 def choose(
     entries: Sequence[HistoryEntry], label: str, *, to: int | None, before: int | None
 ) -> tuple[HistoryEntry, bytes]:
-    """Return the chosen revision and the JSON to bring back. Without a choice it is what the last change replaced.
+    """Return the chosen revision and the JSON to restore. The default is the version before the last change.
 
-    ``entries`` are those of the object ``label``, oldest first. Raises NotFound.
+    ``entries`` are the revisions of the object ``label``, oldest first. Raises NotFound.
     """
     number = to if to is not None else before
     if number is None:
         entry = next((each for each in reversed(entries) if each.before), None)
         if entry is None:
-            raise NotFound(f"{label} has no earlier version: nobody has changed or deleted it in the time that is kept")
+            raise NotFound(f"{label} has no earlier version: it was not changed or deleted within the retention period")
     else:
         entry = find_revision(entries, label, number)
     json = (entry.after or entry.before) if to is not None else entry.before
@@ -95,12 +95,12 @@ def find_revision(entries: Sequence[HistoryEntry], label: str, number: int) -> H
     entry = next((each for each in entries if each.revision == number), None)
     if entry is None:
         known = ", ".join(str(each.revision) for each in entries[-5:]) or "none"
-        raise NotFound(f"{label} has no revision {number}; the newest that are kept: {known}")
+        raise NotFound(f"{label} has no revision {number}; the most recent revisions are: {known}")
     return entry
 
 
 def plan_revert(entry: HistoryEntry, json: bytes, revisions: Ledger, view: View, reader: Reader) -> RevertPlan:
-    """Plan the way from now to ``json``, a version of the entry's object. Raises Conflict when there is none."""
+    """Plan how to restore ``json``, a version of the entry's object. Raises Conflict if that is impossible."""
     plan, key, names = RevertPlan(entry), entry.key, names_of(entry.key.kind, view)
     earlier: Document = msgspec.json.decode(json)
     stored = view.stored(*key)
@@ -126,19 +126,19 @@ def _check_possible(key: Key, earlier: Document, view: View) -> None:
     label = f"{key.kind.partition('.')[0].lower()} {key.name}"
     stored, namespace = view.stored(*key), view.stored("Namespace", "", key.namespace)
     if key.namespace and (namespace is None or namespace.obj.metadata.deletion_timestamp is not None):
-        raise Conflict(f"namespace {key.namespace} was deleted: `orchestr8 revert namespace/{key.namespace}` first")
+        raise Conflict(f"namespace {key.namespace} was deleted: run `orchestr8 revert namespace/{key.namespace}` first")
     if stored is not None and stored.obj.metadata.deletion_timestamp is not None:
         volume = earlier["spec"].get("volumeName") if key.kind == _CLAIM else None
         rescue = f"; to save its data, set spec.persistentVolumeReclaimPolicy of the volume {volume} to Retain now"
         raise Conflict(f"{label} is still being deleted: revert it when it is gone{rescue if volume else ''}")
     if stored is None and key.kind == "Node":
-        raise Conflict(f"{label} comes back with its host: run `orchestr8 join` there")
-    if stored is None and key.kind == "Pod" and any(each.get("controller") for each in _living_owners(earlier, view)):
-        raise Conflict(f"{label} belongs to a workload, which makes new pods by itself")
+        raise Conflict(f"{label} can only be restored by rejoining its host: run `orchestr8 join` there")
+    if stored is None and key.kind == "Pod" and any(each.get("controller") for each in _existing_owners(earlier, view)):
+        raise Conflict(f"{label} belongs to a workload, which replaces its pods automatically")
 
 
 def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reader) -> None:
-    """Add the creation of everything that went with a namespace or a definition and is still missing."""
+    """Add steps that re-create everything that was deleted with a namespace or CRD and is still missing."""
     parent, hidden, finished, unserved = plan.entry, 0, 0, 0
     defined = names_of_definition(codec.decode(_DEFINITION, parent.before)) if parent.key.kind == _DEFINITION else None
     for entry in _deleted_with(parent, defined, revisions):
@@ -161,16 +161,16 @@ def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reade
         else:
             _add_creation(plan, key, names, document, view)
     for count, why in (
-        (hidden, "objects that you may not read"),
+        (hidden, "objects that you do not have permission to read"),
         (finished, "finished Jobs and pods, which would run again"),
-        (unserved, "objects whose definition is gone; revert that, and this again"),
+        (unserved, "objects whose CustomResourceDefinition was deleted; revert it, then repeat this revert"),
     ):
         if count:
-            plan.notes.append(f"Left out ({count}): {why}.")
+            plan.notes.append(f"Skipped ({count}): {why}.")
 
 
 def _deleted_with(parent: HistoryEntry, defined: KindNames | None, revisions: Ledger) -> Iterator[HistoryEntry]:
-    """Yield the deletions of the parent's contents, up to the moment at which the parent was made again."""
+    """Yield the deletions of the parent's contents, up to the point where the parent was re-created."""
     for entry in revisions.after(parent.revision):
         if entry.key == parent.key and entry.reason == CREATED:
             return
@@ -181,34 +181,36 @@ def _deleted_with(parent: HistoryEntry, defined: KindNames | None, revisions: Le
 
 def _add_creation(plan: RevertPlan, key: Key, names: KindNames, earlier: Document, view: View) -> None:
     manifest = _with_last_applied(portable.as_manifest(earlier), earlier)
-    if owners := _living_owners(earlier, view):
+    if owners := _existing_owners(earlier, view):
         manifest["metadata"]["ownerReferences"] = owners
     if key.kind == _CLAIM:
-        _add_data(plan, key, manifest, earlier["spec"].get("volumeName"), view)
+        _rebind_volume(plan, key, manifest, earlier["spec"].get("volumeName"), view)
     elif key.kind == "PersistentVolume":
-        plan.notes.append(f"Only the object of the volume {key.name} comes back, not data that were deleted with it.")
+        plan.notes.append(
+            f"Only the PersistentVolume object {key.name} is restored, not any data that was deleted with it."
+        )
     if (key.kind, key.name) == _DEFAULT_ACCOUNT:
         plan.steps.append(RevertStep(key, names, "PATCH", None, manifest, manifest, APPLY_PATCH))
     else:
         plan.steps.append(RevertStep(key, names, "POST", None, manifest, manifest))
 
 
-def _add_data(plan: RevertPlan, key: Key, claim: Document, volume_name: str | None, view: View) -> None:
-    """Give the claim its volume again if that was kept, and say what became of its data."""
+def _rebind_volume(plan: RevertPlan, key: Key, claim: Document, volume_name: str | None, view: View) -> None:
+    """Rebind the claim to its volume if that was retained, and add a note about what happened to the data."""
     if not volume_name:
         return
     stored = view.stored("PersistentVolume", "", volume_name)
-    if stored is None or not _is_kept_for(stored.obj, key):
+    if stored is None or not _is_retained_for(stored.obj, key):
         claim["spec"].pop("volumeName", None)
         plan.notes.append(
-            f"The claim {key.name} comes back EMPTY: its volume was not kept for it."
-            f" `orchestr8 volume restore {key.name} FILE` brings its data back from a backup."
+            f"The claim {key.name} will be restored EMPTY, because its volume was not retained. Run `orchestr8 "
+            f"volume restore {key.name} FILE` to restore its data from a backup."
         )
         return
     claim["spec"]["volumeName"] = volume_name
-    plan.notes.append(f"The claim {key.name} gets its data back: the volume {volume_name} was kept.")
+    plan.notes.append(f"The claim {key.name} gets its data back: the volume {volume_name} was retained.")
     live = msgspec.json.decode(stored.json)
-    if (live["spec"].get("claimRef") or {}).get("uid"):  # it still waits for the claim that is gone
+    if (live["spec"].get("claimRef") or {}).get("uid"):  # still bound to the deleted claim
         reference = {name: item for name, item in live["spec"]["claimRef"].items() if name != "uid"}
         wanted = {**live, "spec": {**live["spec"], "claimRef": reference}}
         patch = {"spec": {"claimRef": {"uid": None}}}
@@ -217,30 +219,30 @@ def _add_data(plan: RevertPlan, key: Key, claim: Document, volume_name: str | No
         )
 
 
-def _is_kept_for(volume: object, claim: Key) -> bool:
+def _is_retained_for(volume: object, claim: Key) -> bool:
     assert isinstance(volume, PersistentVolume)
     reference = volume.spec.claim_ref
     is_free = reference is None or (reference.namespace, reference.name) == (claim.namespace, claim.name)
-    is_going = (
+    will_be_deleted = (
         volume.metadata.deletion_timestamp is not None or volume.spec.persistent_volume_reclaim_policy == "Delete"
     )
-    return is_free and not is_going
+    return is_free and not will_be_deleted
 
 
 def _with_last_applied(document: Document, earlier: Document) -> Document:
-    """Return the document with the record of the earlier version's file, by which the next `apply` removes fields."""
+    """Copy the earlier version's last-applied annotation, which the next `apply` needs in order to remove fields."""
     text = (earlier["metadata"].get("annotations") or {}).get(LAST_APPLIED)
     if text is not None:
         document["metadata"]["annotations"] = {**document["metadata"].get("annotations", {}), LAST_APPLIED: text}
     return document
 
 
-def _living_owners(document: Document, view: View) -> list[Document]:
-    """Return the references to owners that still exist. With any other the garbage collector would strike again."""
+def _existing_owners(document: Document, view: View) -> list[Document]:
+    """Return the references to owners that still exist. Any other would trigger garbage collection again."""
 
-    def lives(owner: Document) -> bool:
+    def exists(owner: Document) -> bool:
         group, namespace = owner["apiVersion"].rpartition("/")[0], document["metadata"].get("namespace", "")
         keys = product((owner["kind"], f"{owner['kind']}.{group}"), (namespace, ""), (owner["name"],))
         return any((found := view.stored(*key)) is not None and found.obj.metadata.uid == owner["uid"] for key in keys)
 
-    return [owner for owner in document["metadata"].get("ownerReferences") or () if lives(owner)]
+    return [owner for owner in document["metadata"].get("ownerReferences") or () if exists(owner)]

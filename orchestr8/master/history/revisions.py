@@ -1,6 +1,6 @@
-"""Decide which writes are revisions: what somebody changed through the API, and the deletion of what people made. Pure.
+"""Decide which writes are revisions: changes made through the API, and deletions of user-created objects. Pure.
 
-A status, a lease and everything else that the cluster's own work changes is no revision.
+Status updates, leases and the cluster's other own writes are not revisions.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from orchestr8.master.history.notes import place_of
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
 
-_NEVER = frozenset({"Event", "Lease"})
-# Annotations that programs keep for themselves; older ones use the last as their lease.
-_RECORDS = (LAST_APPLIED, DEPLOYMENT_REVISION, "control-plane.alpha.kubernetes.io/leader")
+_IGNORED_KINDS = frozenset({"Event", "Lease"})
+# Annotations that tools use for bookkeeping. Older controllers use the last one as their lease.
+_BOOKKEEPING_ANNOTATIONS = (LAST_APPLIED, DEPLOYMENT_REVISION, "control-plane.alpha.kubernetes.io/leader")
 
 
 def revision_of(change: Change) -> HistoryEntry | None:
-    """Return the revision that a write makes, if any. A deletion counts when it is asked for, not when it ends."""
+    """Return the revision for a write, if any. A deletion counts when it is requested, not when it completes."""
     before, after = change.before, change.after
-    if change.key.kind in _NEVER or (before is None and not change.author):
+    if change.key.kind in _IGNORED_KINDS or (before is None and not change.author):
         return None
     if before is None:
         return _entry(change, CREATED, None, after)
     if before.obj.metadata.deletion_timestamp is not None:
         return None
     if after is None or after.obj.metadata.deletion_timestamp is not None:
-        return _entry(change, DELETED, before, None) if change.author or _is_made_by_people(before) else None
+        return _entry(change, DELETED, before, None) if change.author or _is_user_created(before) else None
     if change.author and _authored(before.obj) != _authored(after.obj):
         return _entry(change, UPDATED, before, after)
     return None
@@ -57,14 +57,14 @@ def _entry(change: Change, reason: str, before: StoredObject | None, after: Stor
     )
 
 
-def _is_made_by_people(stored: StoredObject) -> bool:
+def _is_user_created(stored: StoredObject) -> bool:
     return controller_of(stored.obj) is None and not portable.is_made_by_cluster(msgspec.json.decode(stored.json))
 
 
 def _authored(obj: Object) -> tuple[Any, ...]:
-    """Return what two revisions differ in, without decoding or copying anything large."""
+    """Return the fields that distinguish two revisions, without decoding or copying anything large."""
     meta = obj.metadata
-    annotations = {key: text for key, text in meta.annotations.items() if key not in _RECORDS}
+    annotations = {key: text for key, text in meta.annotations.items() if key not in _BOOKKEEPING_ANNOTATIONS}
     if isinstance(obj, CustomObject):
         return meta.labels, annotations, {name: item for name, item in obj.content.items() if name != "status"}
     return meta.labels, annotations, msgspec.structs.asdict(obj) | {"metadata": None, "status": None}

@@ -1,4 +1,4 @@
-"""Tell who set each pod template of a workload, and for how long the workload was healthy with it. Pure."""
+"""Determine who set each pod template of a workload, and how long the workload was healthy with it. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.master.history.notes import DEGRADED, HEALTHY, PROGRESSING, Workl
 
 @dataclass(slots=True)
 class Rollout:
-    """Hold one stretch of time with one template. Without ``since`` it began before the history, with any author."""
+    """A period with one pod template. If ``since`` is None, it predates the history and its author is unknown."""
 
     template: PodTemplateSpec
     author: str = ""
@@ -23,7 +23,7 @@ class Rollout:
 
 
 def rollouts(revisions: Ledger, notes: Ledger, workload: Workload, now: dt.datetime) -> list[Rollout]:
-    """Return the rollouts of the live workload, oldest first. The last one has its present template."""
+    """Return the rollouts of the live workload, oldest first. The last one has the current template."""
     key, created = key_of(workload), workload.metadata.created_seconds
     own = [entry for entry in revisions.of(key) if entry.reason != DELETED and _is_about(entry, workload)]
     found = [Rollout(_template(key.kind, own[0].before))] if own and own[0].before else []
@@ -34,7 +34,7 @@ def rollouts(revisions: Ledger, notes: Ledger, workload: Workload, now: dt.datet
     if not found or found[-1].template != workload.spec.template:
         found.append(Rollout(workload.spec.template))
 
-    turns = [
+    transitions = [
         (entry.unix_millis / 1000, entry.reason == HEALTHY)
         for entry in notes.of(key)
         if entry.reason in (HEALTHY, PROGRESSING, DEGRADED) and not entry.is_event
@@ -43,12 +43,12 @@ def rollouts(revisions: Ledger, notes: Ledger, workload: Workload, now: dt.datet
     oldest = next(iter(notes), None)
     recorded_since = oldest.unix_millis if oldest is not None else 1000 * now.timestamp()
     begin = max(created, recorded_since / 1000, oldest_kept_millis(now) / 1000)
-    turns.insert(0, (begin, not turns[0][1] if turns else is_healthy(workload)))
-    ends = [moment for moment, _ in turns[1:]] + [now.timestamp()]
-    for (start, is_well), end in zip(turns, ends, strict=True):
-        if is_well:  # a new template ends a healthy stretch, so each stretch belongs to one rollout
-            begun = [each for each in found if each.since is None or each.since.timestamp() <= start]
-            (begun or found)[-1].healthy_seconds += max(0.0, end - start)
+    transitions.insert(0, (begin, not transitions[0][1] if transitions else is_healthy(workload)))
+    ends = [moment for moment, _ in transitions[1:]] + [now.timestamp()]
+    for (start, was_healthy), end in zip(transitions, ends, strict=True):
+        if was_healthy:  # a new template ends a healthy period, so each period belongs to one rollout
+            started = [each for each in found if each.since is None or each.since.timestamp() <= start]
+            (started or found)[-1].healthy_seconds += max(0.0, end - start)
     return found
 
 

@@ -1,4 +1,4 @@
-"""Choose the entries that belong on the timeline of a workload, a pod, a node or a namespace, and word them. Pure."""
+"""Select and describe the entries on the timeline of a workload, pod, node or namespace. Pure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ FILTERS: dict[str, Callable[[HistoryEntry], bool]] = {
 def entries_about(
     subject: Key | None, after: int, revisions: Ledger, notes: Ledger, view: View
 ) -> Iterator[HistoryEntry]:
-    """Yield what concerns the subject since the revision ``after``, newest first; None is the whole cluster."""
+    """Yield the subject's entries after revision ``after``, newest first. A subject of None means the cluster."""
     everything = _merged(reversed(revisions), reversed(notes), revisions)
     recent = takewhile(lambda entry: entry.revision > after, everything)
     if subject is None:
@@ -39,17 +39,17 @@ def entries_about(
     if subject.kind == "Node":
         return (each for each in recent if each.node == subject.name or each.key == subject)
     if next(recent, None) is None:
-        return iter(())  # the usual answer to an open page
+        return iter(())  # the common case when an open page polls
     family = _family(subject, revisions, notes, view)
 
-    def of_family(ledger: Ledger) -> list[HistoryEntry]:
+    def family_entries(ledger: Ledger) -> list[HistoryEntry]:
         return sorted((each for key in family for each in ledger.of(key) if each.revision > after), key=_newest_first)
 
-    return _merged(of_family(revisions), of_family(notes), revisions)
+    return _merged(family_entries(revisions), family_entries(notes), revisions)
 
 
 def deleted_with(entry: HistoryEntry, revisions: Ledger, definition: str) -> HistoryEntry | None:
-    """Return the deletion of the namespace, or of the kind's ``definition``, that made the cluster delete an object."""
+    """Return the deletion of the namespace or CRD (``definition``) that caused an object's deletion, if any."""
     if entry.author or entry.reason != DELETED or not entry.before:
         return None
     for parent in (Key("Namespace", "", entry.key.namespace), Key("CustomResourceDefinition", "", definition)):
@@ -60,7 +60,7 @@ def deleted_with(entry: HistoryEntry, revisions: Ledger, definition: str) -> His
 
 
 def describe(entry: HistoryEntry, names: KindNames, cause: HistoryEntry | None) -> dict[str, Any]:
-    """Return an entry as the API shows it. ``cause`` is what ``deleted_with`` says."""
+    """Return an entry in its API format. ``cause`` is the result of ``deleted_with``."""
     is_revision, message = bool(entry.before or entry.after), entry.message
     if is_revision and entry.reason == UPDATED:
         message = differences.summary(msgspec.json.decode(entry.before), msgspec.json.decode(entry.after))
@@ -68,7 +68,7 @@ def describe(entry: HistoryEntry, names: KindNames, cause: HistoryEntry | None) 
         message = f"on {entry.node}"
     elif cause is not None:
         message = f"with {cause.key.kind.lower()} {cause.key.name}"
-    comes_back_otherwise = entry.key.kind == "Node" or (entry.key.kind == "Pod" and entry.owner is not None)
+    is_recreated_elsewhere = entry.key.kind == "Node" or (entry.key.kind == "Pod" and entry.owner is not None)
     return {
         "revision": entry.revision,
         "time": entry.time,
@@ -81,7 +81,7 @@ def describe(entry: HistoryEntry, names: KindNames, cause: HistoryEntry | None) 
         "namespace": entry.key.namespace,
         "name": entry.key.name,
         "node": entry.node,
-        "canRevert": bool(entry.before) and not (entry.reason == DELETED and comes_back_otherwise),
+        "canRevert": bool(entry.before) and not (entry.reason == DELETED and is_recreated_elsewhere),
     }
 
 
@@ -92,18 +92,18 @@ def _newest_first(entry: HistoryEntry) -> int:
 def _merged(
     own_revisions: Iterable[HistoryEntry], own_notes: Iterable[HistoryEntry], revisions: Ledger
 ) -> Iterator[HistoryEntry]:
-    """Merge both, without the notes of writes that are revisions too: those say the same."""
+    """Merge revisions and notes, dropping notes that duplicate a revision of the same write."""
     return heapq.merge(own_revisions, (each for each in own_notes if each.revision not in revisions), key=_newest_first)
 
 
 def _family(subject: Key, revisions: Ledger, notes: Ledger, view: View) -> set[Key]:
-    """Return the subject and what it owns or has owned."""
-    family, youngest = {subject}, {subject}
+    """Return the subject and everything that it owns or has owned."""
+    family, children = {subject}, {subject}
     for _ in range(_GENERATIONS):
-        owners = youngest
-        youngest = {key for owner in owners for ledger in (revisions, notes) for key in ledger.owned_by(owner)}
+        owners = children
+        children = {key for owner in owners for ledger in (revisions, notes) for key in ledger.owned_by(owner)}
         for owner in owners:
             if owner.kind != "Pod" and (live := view.stored(*owner)) is not None:
-                youngest.update(map(key_of, view.owned_by(live.obj.metadata.uid)))
-        family |= youngest
+                children.update(map(key_of, view.owned_by(live.obj.metadata.uid)))
+        family |= children
     return family

@@ -1,1 +1,1 @@
-"""Serve the merged logs of many pods: route.py reads and authorizes the request, fan_out.py asks the workers."""
+"""Serve the merged logs of many pods. route.py parses and authorises requests; fan_out.py reads from workers."""

@@ -1,7 +1,8 @@
-"""Ask each worker that has a wanted pod for its lines, over one stream a node, and merge the answers by time.
+"""Read logs from every worker that runs a selected pod, one stream per node, and merge them by time.
 
-A worker finds new pods of its own; this master opens a stream when a node gets its first one, and closes it after the
-last. A node that cannot be read becomes a note among the lines, and is asked again for as long as the reader follows.
+Each worker discovers its own new pods. This master opens a stream when a node gets its first selected pod, and closes
+it after the last one. If a node cannot be read, a note is inserted among the lines, and the node is retried for as long
+as the client follows.
 """
 
 from __future__ import annotations
@@ -30,9 +31,9 @@ from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 HOLD_SECONDS = 0.5
-_LOOK_SECONDS = 0.5
+_POLL_SECONDS = 0.5
 _RETRY_SECONDS = 3.0
-_POSITIONS = 1_000  # of one node
+_POSITIONS = 1_000  # per node
 
 
 def chosen_pods(view: View, search: LogSearch) -> list[Pod]:
@@ -45,14 +46,14 @@ def chosen_pods(view: View, search: LogSearch) -> list[Pod]:
 
 
 def expects_more(view: View, pods: Sequence[Pod], workload: StoredObject | None) -> bool:
-    """Return whether following goes on: while a pod has not finished, or the workload exists and will make others."""
+    """Return whether to keep following: a pod has not finished, or the workload exists and will create more."""
     if any(not pod.has_finished for pod in pods):
         return True
     return workload is not None and workload.key.kind != "Job" and view.stored(*workload.key) is not None
 
 
 def _notes_on(pods: Iterable[Pod], search: LogSearch) -> Iterator[LogNote]:
-    """Yield what no worker will say."""
+    """Yield notes about the pods that no worker will report on."""
     for pod in pods:
         if search.container and all(each.name != search.container for each in pod.spec.all_containers):
             yield LogNote(
@@ -64,9 +65,9 @@ def _notes_on(pods: Iterable[Pod], search: LogSearch) -> Iterator[LogNote]:
 
 @dataclass(slots=True)
 class _Node:
-    """Holds what is known of one node's stream. ``wanted_until`` is None while no stream is open.
+    """The state of one node's stream. ``wanted_until`` is None while no stream is open.
 
-    ``positions`` has the time of each container's last line, so that a new stream goes on from there.
+    ``positions`` has the time of each container's last line, so that a new stream can resume from there.
     """
 
     wanted_until: trio.Event | None = None
@@ -78,18 +79,18 @@ class _Node:
 
 @dataclass(frozen=True, slots=True)
 class StreamShare:
-    """Bounds one user's streams to workers. ``open`` counts those of all users of a master."""
+    """Limits one user's streams to workers. ``open`` counts the streams of all users on this master."""
 
     user: str
     open: Counter[str]
 
     @contextmanager
     def one(self, node: str) -> Iterator[None]:
-        """Count a stream for the length of the block. Raises TooManyRequests."""
+        """Count a stream for the duration of the block. Raises TooManyRequests."""
         own, free = self.open[self.user], limits.LOG_WORKER_STREAMS - self.open.total()
         if own >= limits.LOG_STREAMS_PER_FREE * free:
-            whose = f"{self.user} has too many logs open" if own else "too many logs are open"
-            raise TooManyRequests(f"node {node} is not read, since {whose} at this master")
+            reason = f"{self.user} has too many log streams open" if own else "too many log streams are open"
+            raise TooManyRequests(f"cannot read from node {node}: {reason} on this master")
         self.open[self.user] += 1
         try:
             yield
@@ -100,7 +101,7 @@ class StreamShare:
 
 
 class FanOut:
-    """Serves one reader. With ``stays`` following never ends by itself."""
+    """Serves one client. With ``stays``, following continues even when no pods are left."""
 
     def __init__(
         self,
@@ -116,13 +117,13 @@ class FanOut:
         self._workload = workload
         self._worker_streams = worker_streams
         self._stays = stays
-        self._began_at = float(int(deps.clock.now().timestamp()))  # as exact as a creationTimestamp
+        self._started_at = float(int(deps.clock.now().timestamp()))  # same precision as a creationTimestamp
         self._merger = LogMerger(HOLD_SECONDS)
         self._nodes: dict[str, _Node] = {}
         self._out, self._to_send = trio.open_memory_channel[bytes](0)
 
     async def run(self, send: Send) -> None:
-        """Send all that there is to send. Raises only what ``send`` raises."""
+        """Send the whole response. Raises only what ``send`` raises."""
         failure: Exception | None = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._produce)
@@ -145,29 +146,29 @@ class FanOut:
             async with trio.open_nursery() as nursery:
                 for name in sorted(nodes):
                     self._open(nursery, name, is_first=True)
-                await self._tell(*_notes_on(pods, self._search))
+                await self._send_events(*_notes_on(pods, self._search))
                 nursery.start_soon(self._merger.run, self._send_lines, lambda: self._write([{"type": "live"}]))
                 if self._search.follow:
                     await self._follow(nursery)
                 self._merger.finish()
 
     async def _follow(self, nursery: trio.Nursery) -> None:
-        revision, nodes, goes_on = -1, set[str](), True
+        revision, nodes, keep_following = -1, set[str](), True
         while True:
             view = self._deps.store.view()
             if view.revision != revision:
                 revision, pods = view.revision, chosen_pods(view, self._search)
-                nodes, goes_on = _nodes_of(pods), self._stays or expects_more(view, pods, self._workload)
+                nodes, keep_following = _nodes_of(pods), self._stays or expects_more(view, pods, self._workload)
             for name in sorted(nodes):
                 node = self._nodes.get(name, _Node())
                 if node.wanted_until is None and node.retry_at <= trio.current_time():
                     self._open(nursery, name, is_first=False)
             for name, node in self._nodes.items():
-                if node.wanted_until is not None and not (goes_on and name in nodes):
+                if node.wanted_until is not None and not (keep_following and name in nodes):
                     node.wanted_until.set()
-            if not goes_on:
+            if not keep_following:
                 return
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep(_POLL_SECONDS)
 
     def _open(self, nursery: trio.Nursery, name: str, *, is_first: bool) -> None:
         node = self._nodes.setdefault(name, _Node())
@@ -176,19 +177,19 @@ class FanOut:
         if not is_first:
             deleted = search.deleted and not node.was_read and bool(node.failure)
             search = msgspec.structs.replace(
-                search, new_since=self._began_at, after=dict(node.positions), deleted=deleted
+                search, new_since=self._started_at, after=dict(node.positions), deleted=deleted
             )
         nursery.start_soon(self._read_node, name, search, node.wanted_until, self._merger.add(is_behind=is_first))
 
     async def _read_node(self, name: str, search: LogSearch, wanted_until: trio.Event, source: MergeSource) -> None:
         node = self._nodes[name]
         try:
-            asking = ask_worker(self._deps.sessions, name, "pod.log_lines", msgspec.to_builtins(search), LogMessage)
+            request = ask_worker(self._deps.sessions, name, "pod.log_lines", msgspec.to_builtins(search), LogMessage)
             with self._worker_streams.one(name):
-                async with asking as answer:
+                async with request as answer:
                     async with trio.open_nursery() as nursery:
                         nursery.start_soon(_close_half, answer.stream, wanted_until)
-                        error = await self._take_messages(name, answer, source)
+                        error = await self._forward_messages(name, answer, source)
                         nursery.cancel_scope.cancel()
                     if error is not None:
                         raise error
@@ -197,22 +198,22 @@ class FanOut:
             node.retry_at = trio.current_time() + _RETRY_SECONDS
             if node.failure != failure.code:
                 node.failure = failure.code
-                await self._tell(LogNote(f"logs are missing: {failure.message}", failure.code, name))
+                await self._send_events(LogNote(f"logs are missing: {failure.message}", failure.code, name))
         finally:
             node.wanted_until = None
             self._merger.remove(source)
 
-    async def _take_messages(
+    async def _forward_messages(
         self, name: str, answer: WorkerAnswer[LogMessage], source: MergeSource
     ) -> Orchestr8Error | None:
-        """Pass on a node's messages, and return the error that ends them."""
+        """Forward a node's messages, and return the error that ended them, if any."""
         node = self._nodes[name]
         try:
             async for message in answer:
                 if node.failure:
                     node.failure = ""
-                    await self._tell(LogNote(f"node {name} answers again", node=name))
-                await self._tell(*message.events)
+                    await self._send_events(LogNote(f"node {name} is responding again", node=name))
+                await self._send_events(*message.events)
                 for line in message.lines:
                     node.positions[f"{line.pod}/{line.container}"] = line.at
                 if len(node.positions) > _POSITIONS:
@@ -233,12 +234,12 @@ class FanOut:
                 "pod": line.pod,
                 "container": line.container,
                 "level": line.level,
-                "text": line.text.decode(errors="surrogateescape"),  # so that a client can have the very bytes
+                "text": line.text.decode(errors="surrogateescape"),  # lets a client recover the exact bytes
             }
             for line in lines
         )
 
-    async def _tell(self, *events: LogSource | LogNote) -> None:
+    async def _send_events(self, *events: LogSource | LogNote) -> None:
         if events:
             await self._write(msgspec.to_builtins(events))
 
@@ -252,5 +253,5 @@ def _nodes_of(pods: Iterable[Pod]) -> set[str]:
 
 async def _close_half(stream: WorkerStream, wanted_until: trio.Event) -> None:
     await wanted_until.wait()
-    with suppress(Orchestr8Error):  # the reading side learns of it too
+    with suppress(Orchestr8Error):  # the reading side gets the same error
         await stream.send_eof()

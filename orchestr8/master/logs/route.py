@@ -1,7 +1,7 @@
 """Serve /orchestr8/v1/logs/namespaces/NAMESPACE: the logs of a pod, a workload or a selector as one stream.
 
-The answer has one JSON object a line, over HTTP or in the messages of a WebSocket, which does not count among the six
-connections that a browser opens to a host. docs/guide/logs-and-usage.md describes parameters and objects.
+The response has one JSON object per line. It is sent over HTTP or a WebSocket, which does not count towards a browser's
+limit of six connections per host.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _MATCH_CHARS = 1_000
 
 
 class LogsRoute:
-    """Answers the route, and bounds the streams to workers that all its readers have open together."""
+    """Handles log requests, and limits the total number of streams that clients have open to workers."""
 
     def __init__(self) -> None:
         self._worker_streams = Counter[str]()
@@ -51,24 +51,26 @@ class LogsRoute:
         if len(call.rest) != 2 or call.rest[0] != "namespaces" or not call.rest[1]:
             raise NotFound("logs are at /orchestr8/v1/logs/namespaces/NAMESPACE")
         if request.method != "GET":
-            raise HttpError(405, "MethodNotAllowed", "logs can only be read: use GET")
+            raise HttpError(405, "MethodNotAllowed", "logs are read-only: use GET")
         namespace, pod = call.rest[1], query.text("pod")
         needed = Attributes("get", resource="pods", subresource="log", namespace=namespace, name=pod)
         call.require(needed)
         if not pod:
             call.require(Attributes("list", resource="pods", namespace=namespace))
-        search = _search(query, namespace, deps.clock.now())
+        search = _parse_search(query, namespace, deps.clock.now())
         found = await _find(call, deps, "Namespace", "", namespace)
         search = msgspec.structs.replace(search, namespace_uid=found.obj.metadata.uid)
         workload = await _workload(call, deps, namespace) if query.text("workload") else None
         if workload is not None:
-            search = _of_workload(search, workload)
+            search = _restrict_to_workload(search, workload)
         if pod and not search.deleted:
             await _find(call, deps, "Pod", namespace, pod)
         if (count := len(chosen_pods(deps.store.view(), search))) > limits.LOG_PODS:
-            raise LimitExceeded(f"{count} pods match, at most {limits.LOG_PODS} are read at once: narrow the selector")
+            raise LimitExceeded(
+                f"{count} pods match, but at most {limits.LOG_PODS} can be read at once: narrow the selector"
+            )
         if search.tail_lines is None and (shared := query.number("tailShared")) is not None:
-            search = msgspec.structs.replace(search, tail_lines=_share(shared, count, search))
+            search = msgspec.structs.replace(search, tail_lines=_lines_per_pod(shared, count, search))
         share = StreamShare(call.identity.user, self._worker_streams)
         fan_out = FanOut(deps, search, workload, share, stays=query.flag("stay"))
         if request.upgrade:
@@ -77,14 +79,14 @@ class LogsRoute:
         return call.stream(StreamResponse(fan_out.run, content_type=JSON_LINES), needed)
 
 
-def _search(query: Query, namespace: str, now: dt.datetime) -> LogSearch:
-    """Return what the parameters ask for. Raises BadRequest."""
+def _parse_search(query: Query, namespace: str, now: dt.datetime) -> LogSearch:
+    """Parse the query parameters. Raises BadRequest."""
     if sum(bool(query.text(name)) for name in ("pod", "workload", "selector")) > 1:
         raise BadRequest("at most one of pod, workload and selector may be given")
     if query.text("level") not in ("", *LEVELS):
-        raise BadRequest(f"level={query.text('level')[:80]}: give one of {', '.join(LEVELS)}")
+        raise BadRequest(f"level={query.text('level')[:80]}: must be one of {', '.join(LEVELS)}")
     if len(query.text("match")) > _MATCH_CHARS:
-        raise BadRequest(f"match has more than {_MATCH_CHARS} characters: search for a part of it")
+        raise BadRequest(f"match is longer than {_MATCH_CHARS} characters: search for a shorter string")
     return LogSearch(
         namespace=namespace,
         namespace_uid="",
@@ -102,8 +104,8 @@ def _search(query: Query, namespace: str, now: dt.datetime) -> LogSearch:
     )
 
 
-def _share(lines: int, pods: int, search: LogSearch) -> int:
-    """Return each pod's part of the lines that a reader has room for. Only workers know how many were deleted."""
+def _lines_per_pod(lines: int, pods: int, search: LogSearch) -> int:
+    """Divide the client's line budget among the pods. Only workers know how many pods were deleted, so guess."""
     guessed = _DELETED_PODS_GUESSED if search.deleted and not search.pod else 0
     return math.ceil(lines / max(pods + guessed, 1))
 
@@ -125,12 +127,12 @@ async def _workload(call: Call, deps: ApiDeps, namespace: str) -> StoredObject:
     given, _, name = text.partition("/")
     kind = next((kinds.by_name(each) for each in WORKLOAD_KINDS if each.lower() == given.lower()), None)
     if kind is None or not name:
-        raise BadRequest(f"workload={text[:80]}: give KIND/NAME with one of {', '.join(WORKLOAD_KINDS)}")
+        raise BadRequest(f"workload={text[:80]}: must be KIND/NAME, where KIND is one of {', '.join(WORKLOAD_KINDS)}")
     call.require(Attributes("get", kind.group, kind.plural, namespace=namespace, name=name))
     return await _find(call, deps, kind.name, namespace, name)
 
 
-def _of_workload(search: LogSearch, workload: StoredObject) -> LogSearch:
+def _restrict_to_workload(search: LogSearch, workload: StoredObject) -> LogSearch:
     kind, _, name = workload.key
     if kind == "CronJob":
         return msgspec.structs.replace(search, cron_job=name)

@@ -1,3 +1,1 @@
-"""Serve a master's /metrics, with the names that Kubernetes' dashboards and alert rules expect
-(docs/guide/monitoring.md).
-"""
+"""Serve a master's /metrics, using the metric names that Kubernetes dashboards and alert rules expect."""

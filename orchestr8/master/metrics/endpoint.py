@@ -1,7 +1,7 @@
-"""Answer /metrics: this master's own series and, on the leader, those of the cluster's objects.
+"""Serve /metrics: this master's own series and, on the leader, the series of the cluster's objects.
 
-Prometheus scrapes every master, and queries add up what they find. So only the leader tells of objects, and none does
-without a quorum. A scraper that reaches just one master says ``?objects=true``.
+Prometheus scrapes every master, and queries sum the results. Only the leader therefore exports object series, and no
+master does without a quorum. A scraper that reaches only one master can pass ``?objects=true``.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.master.metrics.requests import RequestMetrics
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 
-_OBJECTS_IN_A_STEP = 50  # some milliseconds
+_OBJECTS_PER_CHECKPOINT = 50  # a few milliseconds of work
 
 
 class MetricsEndpoint:
-    """Writes the text. ``requests`` is told of every response."""
+    """Renders the metrics. The API server records every response in ``requests``."""
 
     def __init__(self, deps: ApiDeps) -> None:
         self.requests = RequestMetrics()
         self._deps = deps
-        self._writing_objects = trio.Lock()  # the series of 5,000 pods take some 60 MB while they are made
+        self._writing_objects = trio.Lock()  # rendering the series of 5,000 pods takes about 60 MB
 
     async def answer(self, request: Request, watches: int) -> Response:
         deps, recent = self._deps, await self._deps.recent_status_fn()
@@ -47,7 +47,7 @@ class MetricsEndpoint:
             parts.append(deps.backups.metrics().encode())
         if request.query.flag("objects", leads):
             async with self._writing_objects:
-                parts += await self._of_objects(request.identity)
+                parts += await self._object_series(request.identity)
         else:
             parts.append(b"# The series kube_* come from the leader, and from any master with ?objects=true.\n")
         return Response(body=b"".join(parts), content_type=TEXT)
@@ -64,9 +64,9 @@ class MetricsEndpoint:
             process_resident_memory_bytes=_resident_bytes(),
         )
         series.describe(
-            orchestr8_api_watches="Watches open now.",
-            orchestr8_has_quorum="1 while this master hears a leader, or leads a majority.",
-            orchestr8_is_leader="1 while this master leads.",
+            orchestr8_api_watches="Number of open watches.",
+            orchestr8_has_quorum="1 if this master is in contact with a leader, or leads a majority.",
+            orchestr8_is_leader="1 if this master is the leader.",
             orchestr8_store_revision="Newest revision that this master has applied.",
         )
         series.add({"component": "apiserver", "verb": "WATCH"}, apiserver_longrunning_requests=watches)
@@ -78,8 +78,8 @@ class MetricsEndpoint:
                 resource = f"{kind.plural}.{kind.group}".rstrip(".")
                 series.add({"resource": resource}, apiserver_storage_objects=view.count(kind.name))
 
-    async def _of_objects(self, identity: Identity) -> list[bytes]:
-        """Return the series of the kinds that the caller may list everywhere: they tell as much as a list does."""
+    async def _object_series(self, identity: Identity) -> list[bytes]:
+        """Return the series of the kinds that the caller may list cluster-wide. They reveal as much as a list."""
         parts = []
         for kind in map(kinds.by_name, WRITERS):
             view = self._deps.store.view()
@@ -89,7 +89,7 @@ class MetricsEndpoint:
             series = Exposition("kube-state-metrics")
             for number, stored in enumerate(view.stored_list(kind.name), 1):
                 write_object(series, stored.obj)
-                if number % _OBJECTS_IN_A_STEP == 0:
+                if number % _OBJECTS_PER_CHECKPOINT == 0:
                     await trio.lowlevel.checkpoint()
             for family in series.families():
                 parts.append(family)
@@ -98,7 +98,7 @@ class MetricsEndpoint:
 
 
 def write_problems(series: Exposition, problems: Sequence[Problem]) -> None:
-    """Count all problems, and name as many as `orchestr8 status` shows."""
+    """Export the problem counts, and one series for each problem that `orchestr8 status` shows."""
     for severity in (FAILURE, WARNING):
         series.add({"severity": severity}, orchestr8_problems=sum(each.severity == severity for each in problems))
     named = Counter((each.reason, each.severity, each.hurts, each.subject.namespace) for each in shown(problems))
@@ -107,8 +107,8 @@ def write_problems(series: Exposition, problems: Sequence[Problem]) -> None:
             dict(zip(("reason", "severity", "hurts", "namespace"), values, strict=True)), orchestr8_problem=count
         )
     series.describe(
-        orchestr8_problems="Problems that orchestr8 status lists.",
-        orchestr8_problem="Problems by their reason and by what they hurt.",
+        orchestr8_problems="Number of problems that orchestr8 status lists.",
+        orchestr8_problem="Problems by reason and affected object.",
     )
 
 

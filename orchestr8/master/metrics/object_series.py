@@ -1,4 +1,4 @@
-"""Write the series of one object in the forms that kube-state-metrics has for all kinds. Pure."""
+"""Write one object's series in the formats that kube-state-metrics uses for all kinds. Pure."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from orchestr8.api.meta import Object
 from orchestr8.exposition import Exposition, Labels, label_pairs
 
 Value = float | dt.datetime | None
-SAMPLES_OF_AN_OBJECT = 2_000  # a user's object, such as ports times addresses, must not multiply into millions
+SAMPLES_OF_AN_OBJECT = 2_000  # stops one object (ports times addresses, say) from producing millions of samples
 _QUANTITY_CHARS = 64
-_TRUTHS = ("true", "false", "unknown")
-_NO_NAME = re.compile(r"[^a-zA-Z0-9_]")
+_CONDITION_STATUSES = ("true", "false", "unknown")
+_INVALID_NAME_CHARS = re.compile(r"[^a-zA-Z0-9_]")
 
 
 class TooManySamples(Exception):
-    """Ends the series of an object that has had its share."""
+    """Raised when an object reaches its sample limit."""
 
 
 class ObjectSeries:
-    """Adds samples whose names begin with ``prefix`` and whose labels begin with ``pairs``."""
+    """Adds samples whose names start with ``prefix`` and whose labels start with ``pairs``."""
 
     __slots__ = ("_left", "_pairs", "_prefix", "_series")
 
@@ -44,12 +44,12 @@ class ObjectSeries:
                 self._put(name, pairs, value + 0)  # True is 1
 
     def add_plain(self, labels: Labels, value: float | None) -> None:
-        """Add a sample to the family that is named after the kind alone."""
+        """Add a sample to the metric family whose name is just the prefix."""
         if value is not None:
             self._put("", f"{self._pairs},{label_pairs(labels)}", value)
 
     def one_of(self, name: str, label: str, choices: Iterable[str], actual: str | None, **labels: str | None) -> None:
-        """Add 1 for the ``actual`` choice and 0 for the others; nothing while there is none."""
+        """Add 1 for the ``actual`` choice and 0 for the others. Add nothing if ``actual`` is empty."""
         if actual:
             pairs = f"{self._pairs},{label_pairs(labels)}" if labels else self._pairs
             for choice in choices:
@@ -57,12 +57,13 @@ class ObjectSeries:
 
     def truth(self, name: str, label: str, status: str, **labels: str | None) -> None:
         """Add the three samples of a condition's status."""
-        self.one_of(name, label, _TRUTHS, status.lower(), **labels)
+        self.one_of(name, label, _CONDITION_STATUSES, status.lower(), **labels)
 
     def resources(self, name: str, amounts: Mapping[str, str], **labels: str | None) -> None:
         for resource, text in amounts.items():
             self.add(
-                {**labels, "resource": _NO_NAME.sub("_", resource), "unit": _unit(resource)}, **{name: amount(text)}
+                {**labels, "resource": _INVALID_NAME_CHARS.sub("_", resource), "unit": _unit(resource)},
+                **{name: amount(text)},
             )
 
     def owners(self, obj: Object) -> None:
@@ -84,7 +85,7 @@ def word(flag: bool | None) -> str:
 
 
 def amount(text: str | None) -> float | None:
-    """Return a quantity as a number, or None for what is none: nothing checks those in a status."""
+    """Return a quantity as a number, or None if it is invalid. Quantities in a status are not validated."""
     return _parsed(text) if text and len(text) <= _QUANTITY_CHARS else None
 
 

@@ -1,6 +1,6 @@
-"""Write kube-state-metrics' stable series for the kinds that it knows. Pure; workloads.py has pods and their owners.
+"""Write the stable series of kube-state-metrics. Pods and their owners are in workloads.py. Pure.
 
-Labels and annotations of objects are not exported, as by its default.
+As in its default configuration, object labels and annotations are not exported.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from orchestr8.exposition import Exposition, Labels, label_pairs
 from orchestr8.master.metrics import workloads
 from orchestr8.master.metrics.object_series import ObjectSeries, TooManySamples, amount, word
 
-_NAME_LABELS = {"Job": "job_name", "Endpoints": "endpoint"}  # "job" is Prometheus' own
+_NAME_LABELS = {"Job": "job_name", "Endpoints": "endpoint"}  # Prometheus reserves the "job" label
 
 
 def write_object(series: Exposition, obj: Object) -> None:

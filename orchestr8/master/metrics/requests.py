@@ -1,4 +1,4 @@
-"""Count the API's requests as kube-apiserver does. A request costs one look-up; labels are made for /metrics only."""
+"""Count API requests as kube-apiserver does. Counting costs one dict lookup; labels are built on scrape."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from orchestr8.exposition import Exposition, Histogram, Labels
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.routes import ResourceTarget
 
-# kube-apiserver's buckets: the rules of its service levels select some of them by their bound.
+# These match kube-apiserver's buckets, because its SLO rules select buckets by their upper bound.
 _BOUNDS_SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"})
 _NAMED_PATHS = frozenset({"/healthz", "/livez", "/metrics", "/readyz", "/version"})
 _CONNECTING = frozenset({"attach", "exec", "log", "portforward", "proxy"})
-_LASTING = ("WATCH", "CONNECT")  # the time to their first byte says little
-_KEPT = 2_000  # kinds of requests; custom kinds come and go, and beyond this they are counted without their names
+_LONG_RUNNING = ("WATCH", "CONNECT")  # long-running verbs, whose time to first byte is not meaningful
+_MAX_KEYS = 2_000  # distinct request keys; beyond this (CRDs come and go), requests are counted without resource labels
 
 # method, verb, status, dry run, group, version, resource, subresource, scope
 _Key = tuple[str, str, int, bool, str, str, str, str, str]
@@ -37,7 +37,7 @@ class RequestMetrics:
             scope = "resource" if target.name or verb == "POST" else "namespace" if target.namespace else "cluster"
             key = (method, verb, status, is_dry, kind.group, kind.version, kind.plural, target.subresource, scope)
         if (durations := self._durations.get(key)) is None:
-            if len(self._durations) >= _KEPT:
+            if len(self._durations) >= _MAX_KEYS:
                 key = (*key[:4], "", "", "", "", "")
             durations = self._durations.setdefault(key, Histogram(_BOUNDS_SECONDS))
         durations.observe(seconds)
@@ -49,7 +49,7 @@ class RequestMetrics:
             values = (verb, "All" if is_dry else "", *about)
             by_method[method, status] += sum(durations.counts)
             by_code[values, status] += sum(durations.counts)
-            if verb not in _LASTING:
+            if verb not in _LONG_RUNNING:
                 total = totals.setdefault(values, Histogram(_BOUNDS_SECONDS))
                 total.counts = [sum(pair) for pair in zip(total.counts, durations.counts, strict=True)]
                 total.sum_seconds += durations.sum_seconds
@@ -64,8 +64,8 @@ class RequestMetrics:
                 series.add_histogram(labels, "apiserver_request_sli_duration_seconds", total)
         series.add({}, orchestr8_api_unforeseen_errors_total=self.internal_errors)
         series.describe(
-            orchestr8_api_requests_total="Requests answered, by method and HTTP status.",
-            orchestr8_api_unforeseen_errors_total="Requests that met a bug.",
+            orchestr8_api_requests_total="Requests served, by method and HTTP status.",
+            orchestr8_api_unforeseen_errors_total="Requests that failed with an unexpected error.",
         )
 
 

@@ -1,4 +1,4 @@
-"""Write kube-state-metrics' series of pods and of what makes them. Pure."""
+"""Write the kube-state-metrics series of pods and workloads. Pure."""
 
 from __future__ import annotations
 
@@ -79,8 +79,8 @@ def _containers(
         info = {"image_spec": container.image, "image": status.image, "image_id": status.image_id}
         if role == "init_container":
             info["restart_policy"] = container.restart_policy
-        elif begun := state.running or state.terminated:
-            series.add(named, container_state_started=begun.started_at)
+        elif started := state.running or state.terminated:
+            series.add(named, container_state_started=started.started_at)
         series.add({**named, **info, "container_id": status.container_id}, **{f"{role}_info": 1})
         values = {
             f"{role}_status_waiting": state.waiting is not None,
@@ -206,7 +206,7 @@ def cron_job(series: ObjectSeries, obj: CronJob) -> None:
         status_last_successful_time=status.last_successful_time,
     )
     if not spec.suspend and (last := status.last_schedule_time or obj.metadata.creation_timestamp):
-        with contextlib.suppress(ValueError, OverflowError):  # this host lacks the zone, or the year is 9999
+        with contextlib.suppress(ValueError, OverflowError):  # the time zone is not installed, or the year is 9999
             series.add(next_schedule_time=schedule.parse(spec.schedule).after(last, schedule.zone(spec.time_zone)))
 
 

@@ -1,1 +1,1 @@
-"""Tell people of problems that open and close, by webhook and by mail (docs/guide/notifications.md)."""
+"""Send alerts by webhook and email when problems open and close."""

@@ -1,7 +1,7 @@
-"""Decide what a channel is told next. Pure.
+"""Decide which notification a channel receives next. Pure.
 
-A problem is told once, when it has lasted a moment, and once more when it has been gone for a minute. One that comes
-back is flapping: it is told again, but then counts as open until it has stayed away for an hour.
+A problem is reported once after it has lasted 30 seconds, and again after it has been resolved for a minute. A problem
+that comes back is flapping. It is reported again, but then stays open until it has been absent for an hour.
 """
 
 from __future__ import annotations
@@ -19,15 +19,17 @@ OPEN_AFTER = dt.timedelta(seconds=30)
 CLOSE_AFTER = dt.timedelta(minutes=1)
 CLOSE_FLAPPING_AFTER = dt.timedelta(hours=1)
 _FLAPS_WITHIN = dt.timedelta(hours=6)
-_OPEN_MAX = 300  # of applications, and as many of the cluster itself, so that these cannot crowd those out
-_NAME_CHARS = 400  # with _OPEN_MAX this keeps a record within the size of a ConfigMap
+# Applies separately to application problems and cluster problems, so that neither crowds out the other.
+_OPEN_MAX = 300
+_NAME_CHARS = 400  # together with _OPEN_MAX, keeps a record within the size limit of a ConfigMap
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds one message's content, problems by their ids.
+    """The content of one notification, with problems keyed by ID.
 
-    ``untold``: how many more are open for which the record has no room. ``failed_since``: until this message, the
-    channel has been failing.
+    ``untold``: the number of further open problems that do not fit in the record.
+
+    ``failed_since``: when deliveries to the channel started failing, if they failed before this notification.
     """
 
     opened: Mapping[str, Problem] = {}
@@ -40,22 +42,22 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
 def absences(
     before: Mapping[str, dt.datetime], record: NotificationRecord, problems: Mapping[str, Problem], now: dt.datetime
 ) -> dict[str, dt.datetime]:
-    """Return since when each problem that was told is gone. A new leader begins with none, and so waits anew."""
+    """Return when each reported problem disappeared. A new leader has no such times, so it restarts the wait."""
     return {id_: before.get(id_, now) for id_ in record.open if id_ not in problems}
 
 
 def next_notice(
     record: NotificationRecord, problems: Mapping[str, Problem], gone_since: Mapping[str, dt.datetime], now: dt.datetime
 ) -> Notice | None:
-    """Return what is due. ``problems``: those that the channel wants, worst first."""
+    """Return the notice that is due, if any. ``problems`` are those that the channel subscribes to, worst first."""
     closed = {
-        id_: told
-        for id_, told in record.open.items()
-        if now - gone_since.get(id_, now) >= (CLOSE_FLAPPING_AFTER if told.is_back else CLOSE_AFTER)
+        id_: reported
+        for id_, reported in record.open.items()
+        if now - gone_since.get(id_, now) >= (CLOSE_FLAPPING_AFTER if reported.is_back else CLOSE_AFTER)
     }
-    staying = [told for id_, told in record.open.items() if id_ not in closed]
-    alike = Counter((_namespace(told), told.reason) for told in staying)
-    of_side = Counter(bool(_namespace(told)) for told in staying)
+    still_open = [reported for id_, reported in record.open.items() if id_ not in closed]
+    per_reason = Counter((_namespace(reported), reported.reason) for reported in still_open)
+    per_scope = Counter(bool(_namespace(reported)) for reported in still_open)
     opened, untold = {}, 0
     for id_, problem in problems.items():
         if id_ in record.open:
@@ -63,14 +65,14 @@ def next_notice(
                 opened[id_] = problem
         elif problem.since is None or abs(now - problem.since) >= OPEN_AFTER:  # a node's clock may be ahead
             namespace = problem.subject.namespace
-            if of_side[bool(namespace)] >= _OPEN_MAX or (
-                namespace and alike[namespace, problem.reason] >= PROBLEMS_SHOWN
+            if per_scope[bool(namespace)] >= _OPEN_MAX or (
+                namespace and per_reason[namespace, problem.reason] >= PROBLEMS_SHOWN
             ):
                 untold += 1
                 continue
             opened[id_] = problem
-            alike[namespace, problem.reason] += 1
-            of_side[bool(namespace)] += 1
+            per_reason[namespace, problem.reason] += 1
+            per_scope[bool(namespace)] += 1
     if not (opened or closed or record.failure):
         return None
     failed_since = record.failure.since if record.failure is not None else None
@@ -78,20 +80,22 @@ def next_notice(
 
 
 def after_delivery(record: NotificationRecord, notice: Notice, now: dt.datetime) -> NotificationRecord:
-    """Return the record of a channel that has taken the notice."""
-    lately = {id_: at for id_, at in record.closed.items() if now - at < _FLAPS_WITHIN}
-    still_open = {id_: told for id_, told in record.open.items() if id_ not in notice.closed}
+    """Return the channel's record after the notice has been delivered."""
+    recently_closed = {id_: at for id_, at in record.closed.items() if now - at < _FLAPS_WITHIN}
+    still_open = {id_: reported for id_, reported in record.open.items() if id_ not in notice.closed}
     for id_, problem in notice.opened.items():
         still_open[id_] = Told(
             reason=problem.reason[:64],
             hurts=problem.hurts[:_NAME_CHARS],
             severity=problem.severity,
             since=problem.since or now,
-            is_back=id_ in lately,
+            is_back=id_ in recently_closed,
         )
-    closed = [(id_, at) for id_, at in lately.items() if id_ not in notice.closed] + [(e, now) for e in notice.closed]
+    closed = [(id_, at) for id_, at in recently_closed.items() if id_ not in notice.closed] + [
+        (e, now) for e in notice.closed
+    ]
     return NotificationRecord(open=still_open, closed=dict(closed[-2 * _OPEN_MAX :]), sent_at=now)
 
 
-def _namespace(told: Told) -> str:
-    return subject_of(told.hurts).namespace
+def _namespace(reported: Told) -> str:
+    return subject_of(reported.hurts).namespace

@@ -1,8 +1,8 @@
-"""Hand one message to a webhook or a mail server, within limits of time and size.
+"""Deliver one message to a webhook or a mail server, with time and size limits.
 
-The host's name is resolved once, and the connection goes to an address that the guard has seen, also through an HTTP
-proxy. Redirects are not followed, and only the status of a response is reported, so that a namespace's user cannot read
-what only the master can reach.
+The hostname is resolved once, and the connection goes to an address that the guard has checked, even through an HTTP
+proxy. Redirects are not followed and only the response status is reported. A namespace user therefore cannot read from
+servers that only the master can reach.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from orchestr8.outbound.proxies import HttpProxy, ProxyError
 from orchestr8.version import VERSION
 
 Deliver = Callable[[Settings, bytes, AddressGuard | None], Awaitable[None]]
-_CONNECT_SECONDS = 5  # for each address of the host
+_CONNECT_SECONDS = 5  # per IP address
 _REPLY_BYTES = 64 * limits.KIB
 
 
 async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None) -> None:
-    """Send the message. Raises Unavailable, whose text has no part of the address: that may be a credential."""
+    """Send the message. Raises Unavailable, whose text never includes the URL, because that may be a credential."""
     try:
         with trio.fail_after(limits.NOTIFICATION_SECONDS):
             address = settings.address
@@ -47,31 +47,31 @@ async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None
                 connection = await _connect(settings, guard, proxy)
             with connection:
                 try:
-                    speak = _send_mail if address.is_mail else functools.partial(_post, forwarder)
+                    send = _send_mail if address.is_mail else functools.partial(_post, forwarder)
                     await trio.to_thread.run_sync(
-                        _blocking, speak, connection.dup(), settings, message, abandon_on_cancel=True
+                        _send_blocking, send, connection.dup(), settings, message, abandon_on_cancel=True
                     )
                 finally:
                     with contextlib.suppress(OSError):
-                        connection.shutdown(socket.SHUT_RDWR)  # which also ends a thread that still waits
+                        connection.shutdown(socket.SHUT_RDWR)  # also unblocks the thread if it is still waiting
     except AddressRefused as refusal:
         raise Unavailable(refusal_text(str(refusal))) from refusal
     except trio.TooSlowError as error:
-        raise Unavailable(f"it has not answered within {limits.NOTIFICATION_SECONDS} s") from error
-    except (OSError, ValueError, http.client.HTTPException) as error:  # a ValueError: the host is no valid name
-        raise Unavailable(_words(error)) from error
+        raise Unavailable(f"the server did not respond within {limits.NOTIFICATION_SECONDS} s") from error
+    except (OSError, ValueError, http.client.HTTPException) as error:  # ValueError: invalid hostname
+        raise Unavailable(_describe_error(error)) from error
 
 
 async def _connect(settings: Settings, guard: AddressGuard | None, proxy: HttpProxy | None) -> socket.socket:
     host, port = settings.address.host, settings.address.port
     if proxy is not None:
-        hosts = [host] if guard is None else [place[0] for _, place in await resolve(host, port, guard)]
+        hosts = [host] if guard is None else [sockaddr[0] for _, sockaddr in await resolve(host, port, guard)]
         return _detach(await open_tunnel(proxy, hosts, port))
     failure: OSError = TimeoutError()
-    for family, place in await resolve(host, port, guard):
+    for family, sockaddr in await resolve(host, port, guard):
         try:
             with trio.move_on_after(_CONNECT_SECONDS), trio.socket.socket(family) as attempt:
-                await attempt.connect(place)
+                await attempt.connect(sockaddr)
                 return socket.socket(fileno=os.dup(attempt.fileno()))
         except OSError as error:
             failure = error
@@ -82,27 +82,27 @@ def _detach(stream: trio.SocketStream) -> socket.socket:
     return socket.socket(fileno=stream.socket.detach())
 
 
-def _blocking(
-    speak: Callable[[socket.socket, Settings, bytes], None], plain: socket.socket, settings: Settings, message: bytes
+def _send_blocking(
+    send: Callable[[socket.socket, Settings, bytes], None], plain: socket.socket, settings: Settings, message: bytes
 ) -> None:
     with plain:
         plain.settimeout(limits.NOTIFICATION_SECONDS)
         if settings.address.scheme not in (HTTPS, SMTPS):
-            speak(plain, settings, message)
+            send(plain, settings, message)
             return
-        with _tls(settings).wrap_socket(plain, server_hostname=settings.address.host) as secured:
-            speak(secured, settings, message)
+        with _tls_context(settings).wrap_socket(plain, server_hostname=settings.address.host) as secured:
+            send(secured, settings, message)
 
 
-def _tls(settings: Settings) -> ssl.SSLContext:
+def _tls_context(settings: Settings) -> ssl.SSLContext:
     try:
         return ssl.create_default_context(cadata=settings.authorities or None)
     except ssl.SSLError as error:
-        raise Unavailable("ca.crt: its certificates cannot be read") from error
+        raise Unavailable("ca.crt: the certificates cannot be parsed") from error
 
 
 def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, body: bytes) -> None:
-    """Post the message. With a ``forwarder``, the connection leads to that proxy instead of the server."""
+    """POST the message. With a ``forwarder``, the connection goes to that proxy instead of the server."""
     address = settings.address
     client = http.client.HTTPConnection(address.host, address.port)
     client.default_port = 443 if address.scheme == HTTPS else 80
@@ -115,22 +115,22 @@ def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Sett
     with client.getresponse() as response:
         if not 200 <= response.status < 300:
             hint = ", and redirects are not followed" if 300 <= response.status < 400 else ""
-            raise Unavailable(f"it answers with the status {response.status}{hint}")
+            raise Unavailable(f"the server responded with status {response.status}{hint}")
 
 
 def _send_mail(connection: socket.socket, settings: Settings, message: bytes) -> None:
     with contextlib.closing(_MailClient(connection, settings.address.host)) as client:
         if settings.address.scheme == SMTP:
-            client.starttls(context=_tls(settings))
+            client.starttls(context=_tls_context(settings))
         if settings.username:
             client.login(settings.username, settings.password)
-        client.sendmail(settings.sender, settings.recipients, message)  # it counts if one of the recipients takes it
+        client.sendmail(settings.sender, settings.recipients, message)  # succeeds if any recipient is accepted
         with contextlib.suppress(OSError):
             client.quit()
 
 
 class _MailClient(smtplib.SMTP):
-    """Speaks over a connection that is open already, and reads no reply without an end."""
+    """An SMTP client that uses an existing connection and limits the size of replies."""
 
     def __init__(self, connection: socket.socket, host: str) -> None:
         self._connection = connection
@@ -153,42 +153,45 @@ class _BoundedLines:
         self._left_bytes = _REPLY_BYTES
         self.close = file.close
 
-    def readline(self, most_bytes: int) -> bytes:
-        line = self._file.readline(min(most_bytes, self._left_bytes))
+    def readline(self, max_bytes: int) -> bytes:
+        line = self._file.readline(min(max_bytes, self._left_bytes))
         self._left_bytes -= len(line)
         return line
 
 
-def _words(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     match error:
         case ProxyError():
             return str(error)
         case socket.gaierror():
-            return "its host's name is not found"
+            return "the hostname cannot be resolved"
         case ssl.SSLCertVerificationError(verify_code=code) if code in (62, 64):  # OpenSSL: host, address mismatch
-            return "its certificate is for another host"
+            return "the server's certificate is for another host"
         case ssl.SSLCertVerificationError():
-            return f"its certificate is not accepted ({error.verify_message}); ca.crt can name its authority"
+            return f"the server's certificate is not trusted ({error.verify_message}); put its CA in ca.crt"
         case ssl.SSLError():
-            return "it does not speak TLS at this port"
+            return "the server does not use TLS on this port"
         case smtplib.SMTPAuthenticationError():
-            return f"it refuses username and password ({error.smtp_code})"
+            return f"the server rejected the username and password ({error.smtp_code})"
         case smtplib.SMTPNotSupportedError():
             return (
-                "it offers no STARTTLS; without TLS, write smtp+plain://"
+                "the server does not support STARTTLS; to send without TLS, use smtp+plain://"
                 if "STARTTLS" in str(error)
-                else "it offers no login"
+                else "the server does not support authentication"
             )
         case smtplib.SMTPSenderRefused():
-            return f"it refuses the sender ({error.smtp_code}); it may want a login"
+            return f"the server rejected the sender ({error.smtp_code}); it may require a username and password"
         case smtplib.SMTPRecipientsRefused():
-            return f"it refuses every recipient ({', '.join(sorted({str(e[0]) for e in error.recipients.values()}))})"
+            return (
+                "the server rejected every recipient "
+                f"({', '.join(sorted({str(e[0]) for e in error.recipients.values()}))})"
+            )
         case smtplib.SMTPResponseException(smtp_code=code) if code >= 400:
-            return f"it answers with the code {code}"
+            return f"the server responded with code {code}"
         case smtplib.SMTPException() | http.client.HTTPException():
-            return "it hangs up, or speaks another protocol at this port"
+            return "the server closed the connection, or uses another protocol on this port"
         case ValueError():
-            return "its host's name is not valid"
+            return "the hostname is invalid"
         case OSError(errno=int(number)):
-            return f"it cannot be reached: {os.strerror(number).lower()}"
-    return "it cannot be reached: no answer"
+            return f"the server is unreachable: {os.strerror(number).lower()}"
+    return "the server is unreachable: no response"

@@ -1,7 +1,7 @@
-"""Put a notice into words: JSON for a webhook, or a mail. Pure.
+"""Format a notice as JSON for a webhook, or as an email. Pure.
 
-A cause may quote whatever a container has printed. Chat services obey ``@channel``, ``<!everyone>`` and Markdown, so
-such text stands in a block of code, in which the characters that could end the block or call people are replaced.
+A problem's cause may quote container output. Chat services interpret ``@channel``, ``<!everyone>`` and Markdown, so
+such text goes in a code block, and characters that could close the block or mention users are replaced.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from orchestr8.master.notifications.channels import Settings
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.problems import problem_json, subject_of
 
-_CHAT_CHARS = 1_500  # of problems; some services take 2,000 in all
+_CHAT_CHARS = 1_500  # for the problem list; some services accept only 2,000 characters in total
 _MAIL_CHARS = 50_000
 _LINE_CHARS = 600
 _CAUSE_CHARS = 2_000
@@ -29,7 +29,7 @@ _DEFUSED = str.maketrans({"`": "'", "<": "\u2039", ">": "\u203a", "@": "@\u200b"
 
 
 class Envelope(msgspec.Struct, frozen=True, kw_only=True):
-    """Says which master sends a message, and when. ``page``: where its dashboard shows the problems."""
+    """The sender and time of a message. ``page`` is the URL of the sending master's problems page."""
 
     id: str
     master: str
@@ -49,7 +49,7 @@ def webhook_body(settings: Settings, notice: Notice, envelope: Envelope) -> byte
 
 
 def mail(settings: Settings, notice: Notice, envelope: Envelope) -> bytes:
-    """Return the mail as plain text. No header has anything from a problem."""
+    """Return a plain-text email. Headers never contain text from a problem."""
     message, headline = EmailMessage(SMTP), _headline(notice, envelope)
     message["From"] = settings.sender
     message["To"] = ", ".join(settings.recipients)
@@ -65,33 +65,33 @@ def mail(settings: Settings, notice: Notice, envelope: Envelope) -> bytes:
 def _headline(notice: Notice, envelope: Envelope) -> str:
     count = len(notice.opened)
     parts = [
-        "this is a test, and the channel works" if notice.is_test else "",
+        "this is a test notification" if notice.is_test else "",
         f"{count} new problem{'s' if count > 1 else ''}" if count else "",
-        f"{len(notice.closed)} mended" if notice.closed else "",
-        f"this channel works again after failing since {notice.failed_since:%Y-%m-%d %H:%M} UTC"
+        f"{len(notice.closed)} resolved" if notice.closed else "",
+        f"this channel is working again after failing since {notice.failed_since:%Y-%m-%d %H:%M} UTC"
         if notice.failed_since
         else "",
     ]
     return f"orchestr8 on {envelope.master}: {', '.join(filter(None, parts))}"
 
 
-def _listing(notice: Notice, now: dt.datetime, room_chars: int) -> str:
-    """Return a line for each problem as long as there is room, and then how many are left."""
+def _listing(notice: Notice, now: dt.datetime, max_chars: int) -> str:
+    """Return one line per problem up to the size limit, followed by the number of omitted problems."""
     lines = []
     for line in _lines(notice, now):
-        if (room_chars := room_chars - len(line) - 1) < 0:
+        if (max_chars := max_chars - len(line) - 1) < 0:
             break
         lines.append(line)
-    left = len(notice.opened) + len(notice.closed) - len(lines) + notice.untold
-    return "\n".join([*lines, f"and {left} more"] if left else lines)
+    omitted = len(notice.opened) + len(notice.closed) - len(lines) + notice.untold
+    return "\n".join([*lines, f"and {omitted} more"] if omitted else lines)
 
 
 def _lines(notice: Notice, now: dt.datetime) -> Iterator[str]:
     for problem in notice.opened.values():
         cause = textwrap.shorten(problem.cause[:_CAUSE_CHARS], _LINE_CHARS // 2, placeholder=" ...")
         yield _one_line(f"{problem.severity}: {msgspec.structs.replace(problem, cause=cause).text(now)}")
-    for told in notice.closed.values():
-        yield _one_line(f"mended: {told.hurts} ({told.reason})")
+    for reported in notice.closed.values():
+        yield _one_line(f"resolved: {reported.hurts} ({reported.reason})")
 
 
 def _one_line(text: str) -> str:

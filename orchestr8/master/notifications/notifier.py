@@ -1,7 +1,7 @@
-"""Tell each channel what is due, and try again when it fails.
+"""Send due notifications to each channel, and retry failed deliveries.
 
-The leader tells of all problems, and keeps in the store what it has told. Without a quorum there is no leader, so each
-master then says that itself, to the channels of the whole cluster. A cluster without channels computes nothing.
+The leader reports all problems and records in the store what it has sent. Without a quorum there is no leader, so each
+master reports the lost quorum itself, to the cluster-wide channels. If there are no channels, no problems are computed.
 """
 
 from __future__ import annotations
@@ -32,15 +32,16 @@ from orchestr8.store.command import Delete, Txn
 from orchestr8.wakeup import next_tick
 
 LOOK_SECONDS = 10
-_BETWEEN_TRIES_SECONDS = (5, 15, 45, 120)  # so there are five
+_RETRY_DELAYS_SECONDS = (5, 15, 45, 120)  # five attempts in total
 _BETWEEN_MESSAGES_SECONDS = 30
 _WHILE_FAILING_SECONDS = 300
-_AT_ONCE = 3  # for the cluster's channels, and as many for those of namespaces, which thus cannot hold them up
+# Applies separately to cluster-wide and namespace channels, so that the latter cannot delay the former.
+_CONCURRENT_SENDS = 3
 
 
 @dataclass(slots=True)
-class _Progress:
-    """Holds where one channel stands. Its ``record`` is ahead of the store's while that cannot be written."""
+class _ChannelState:
+    """The delivery state of one channel. ``record`` is newer than the stored copy while the store is not writable."""
 
     channel: Channel
     settings: Settings
@@ -51,7 +52,7 @@ class _Progress:
 
 
 class Notifier:
-    """Sends the notifications of one master. ``server`` is its API's address, ``ranges`` are of pods and Services."""
+    """Sends one master's notifications. ``server`` is its API URL; ``ranges`` are the pod and Service CIDRs."""
 
     def __init__(self, deps: ApiDeps, deliver: Deliver, me: str, server: str, ranges: Sequence[str]) -> None:
         self.me = me
@@ -59,16 +60,17 @@ class Notifier:
         self._deliver = deliver
         self._page = page_address(server, "problems")
         self._ranges = ranges
-        self._senders = {is_trusted: trio.CapacityLimiter(_AT_ONCE) for is_trusted in (True, False)}
-        self._turns = WeakValueDictionary[str, trio.Lock]()  # slow receivers of one namespace take one place, not all
+        self._senders = {is_trusted: trio.CapacityLimiter(_CONCURRENT_SENDS) for is_trusted in (True, False)}
+        # Slow receivers in one namespace occupy only one sender slot.
+        self._namespace_locks = WeakValueDictionary[str, trio.Lock]()
 
     def guard(self) -> AddressGuard:
         return cluster_guard(self._deps.store.view(), self._deps.masters.host_names(), self._ranges)
 
     async def send(self, channel: Channel, settings: Settings, notice: Notice, id_: str) -> None:
-        """Try once. Raises Unavailable."""
-        turn = trio.Lock() if channel.is_trusted else self._turns.setdefault(channel.namespace, trio.Lock())
-        async with turn, self._senders[channel.is_trusted]:
+        """Make one delivery attempt. Raises Unavailable."""
+        lock = trio.Lock() if channel.is_trusted else self._namespace_locks.setdefault(channel.namespace, trio.Lock())
+        async with lock, self._senders[channel.is_trusted]:
             envelope = message.Envelope(id=id_, master=self.me, page=self._page, at=self._deps.clock.now())
             write = message.mail if settings.address.is_mail else message.webhook_body
             guard = None if channel.is_trusted else self.guard()
@@ -76,12 +78,13 @@ class Notifier:
                 await self._deliver(settings, write(settings, notice, envelope), guard)
             except Unavailable:
                 raise
-            except Exception as error:  # users choose the receiver, whose answer must not end leader after leader
-                get_logger().error("unforeseen error", channel=channel.typed, exc_info=error)
+            # Users choose the receiver, so its response must not be able to crash one leader after another.
+            except Exception as error:
+                get_logger().error("unexpected error", channel=channel.typed, exc_info=error)
                 raise Unavailable("an internal error occurred; the master's log has the details") from error
 
     async def lead(self, leadership: Leadership) -> None:
-        """Tell of all problems, until cancelled."""
+        """Report all problems until cancelled."""
 
         async def problems() -> Mapping[str, Problem]:
             return (await self._deps.recent_status_fn()).problems
@@ -89,7 +92,7 @@ class Notifier:
         await self._run(problems, leadership)
 
     async def watch_quorum(self, quorum_problem: Callable[[], Problem | None]) -> None:
-        """Tell when this master has no quorum, until cancelled."""
+        """Report when this master has no quorum, until cancelled."""
         since: dt.datetime | None = None
 
         async def problems() -> Mapping[str, Problem]:
@@ -104,95 +107,96 @@ class Notifier:
         await self._run(problems, None)
 
     async def _run(self, find: Callable[[], Awaitable[Mapping[str, Problem]]], leadership: Leadership | None) -> None:
-        """Look at the problems again and again. Without a ``leadership`` the records are in memory only."""
-        progress: dict[str, _Progress] = {}
+        """Poll for problems and send notifications. Without ``leadership``, records are kept only in memory."""
+        progress: dict[str, _ChannelState] = {}
         async with trio.open_nursery() as nursery:
             while True:
                 await trio.sleep_until(next_tick(LOOK_SECONDS))
-                progress = self._of_channels(progress, is_on_record=leadership is not None)
+                progress = self._channel_states(progress, is_persistent=leadership is not None)
                 try:
                     problems = _by_namespace(await find() if progress else {})
                 except Exception as error:  # noqa: BLE001 - it reads users' objects, and so would the next leader
-                    get_logger().error("the problems cannot be listed, so nobody is notified", exc_info=error)
+                    get_logger().error("cannot list problems, so no notifications are sent", exc_info=error)
                     continue
-                for own in progress.values():
-                    if notice := self._due(own, problems):
-                        own.sending = trio.CancelScope()
-                        nursery.start_soon(self._tell, own, notice, own.sending, leadership)
+                for state in progress.values():
+                    if notice := self._due_notice(state, problems):
+                        state.sending = trio.CancelScope()
+                        nursery.start_soon(self._send_with_retries, state, notice, state.sending, leadership)
                     await trio.lowlevel.checkpoint()
                 if leadership is not None:
                     await self._save(leadership, list(progress.values()))
 
-    def _of_channels(self, before: Mapping[str, _Progress], *, is_on_record: bool) -> dict[str, _Progress]:
-        """Return the progress of each usable channel by its uid. One that was changed is tried again at once."""
+    def _channel_states(self, before: Mapping[str, _ChannelState], *, is_persistent: bool) -> dict[str, _ChannelState]:
+        """Return the state of each usable channel by UID. A channel that was edited is retried immediately."""
         view, progress = self._deps.store.view(), {}
         for channel in channels(view):
             old = before.get(channel.uid)
             if old is not None and old.channel == channel:
                 progress[channel.uid] = old
             elif channel.settings is not None:
-                told = (
+                last_record = (
                     old.record
                     if old is not None
                     else record.read(view, channel)
-                    if is_on_record
+                    if is_persistent
                     else NotificationRecord()
                 )
-                progress[channel.uid] = _Progress(channel, channel.settings, told)
+                progress[channel.uid] = _ChannelState(channel, channel.settings, last_record)
         for uid, old in before.items():
             if progress.get(uid) is not old and old.sending is not None:
-                old.sending.cancel()  # its address gets no further try
+                old.sending.cancel()  # stop retrying the old address
         return progress
 
-    def _due(self, own: _Progress, problems: Mapping[str | None, Mapping[str, Problem]]) -> Notice | None:
-        now, settings = self._deps.clock.now(), own.settings
+    def _due_notice(self, state: _ChannelState, problems: Mapping[str | None, Mapping[str, Problem]]) -> Notice | None:
+        now, settings = self._deps.clock.now(), state.settings
         wanted = {
             id_: each
             for namespace in settings.namespaces or (None,)
             for id_, each in problems.get(namespace, {}).items()
-            if each.hurts != own.channel.hurts and (each.severity == FAILURE or not settings.failures_only)
+            if each.hurts != state.channel.hurts and (each.severity == FAILURE or not settings.failures_only)
         }
-        own.gone_since = decide.absences(own.gone_since, own.record, wanted, now)
-        if own.sending is not None or trio.current_time() < own.send_at:
+        state.gone_since = decide.absences(state.gone_since, state.record, wanted, now)
+        if state.sending is not None or trio.current_time() < state.send_at:
             return None
-        return decide.next_notice(own.record, wanted, own.gone_since, now)
+        return decide.next_notice(state.record, wanted, state.gone_since, now)
 
-    async def _tell(
-        self, own: _Progress, notice: Notice, scope: trio.CancelScope, leadership: Leadership | None
+    async def _send_with_retries(
+        self, state: _ChannelState, notice: Notice, scope: trio.CancelScope, leadership: Leadership | None
     ) -> None:
-        """Send the notice. What cannot be delivered stays due, and goes with the next one."""
-        failure, id_ = own.record.failure, self._deps.names.uid()
+        """Send the notice with retries. Undelivered problems stay due and are included in the next notice."""
+        failure, id_ = state.record.failure, self._deps.names.uid()
         with scope:
-            for wait_seconds in (0, *(_BETWEEN_TRIES_SECONDS if failure is None else ())):
+            for wait_seconds in (0, *(_RETRY_DELAYS_SECONDS if failure is None else ())):
                 await trio.sleep(wait_seconds)
                 try:
-                    await self.send(own.channel, own.settings, notice, id_)
+                    await self.send(state.channel, state.settings, notice, id_)
                 except Unavailable as error:
                     failure = ChannelFailure(failure.since if failure else self._deps.clock.now(), error.message)
-                    get_logger().warning("could not notify", channel=own.channel.typed, reason=error.message)
+                    get_logger().warning("notification failed", channel=state.channel.typed, reason=error.message)
                 else:
-                    own.record = decide.after_delivery(own.record, notice, self._deps.clock.now())
-                    own.send_at = trio.current_time() + _BETWEEN_MESSAGES_SECONDS
+                    state.record = decide.after_delivery(state.record, notice, self._deps.clock.now())
+                    state.send_at = trio.current_time() + _BETWEEN_MESSAGES_SECONDS
                     break
             else:
-                own.record = msgspec.structs.replace(own.record, failure=failure)
-                own.send_at = trio.current_time() + _WHILE_FAILING_SECONDS
-            if leadership is not None:  # at once: a new leader repeats what is not on record
-                await self._save(leadership, [own])
-        own.sending = None
+                state.record = msgspec.structs.replace(state.record, failure=failure)
+                state.send_at = trio.current_time() + _WHILE_FAILING_SECONDS
+            if leadership is not None:  # save now, because a new leader resends anything that is not recorded
+                await self._save(leadership, [state])
+        state.sending = None
 
-    async def _save(self, leadership: Leadership, progress: Sequence[_Progress]) -> None:
-        """Write the records that differ from the stored ones, and delete those of channels that are no more."""
+    async def _save(self, leadership: Leadership, progress: Sequence[_ChannelState]) -> None:
+        """Write the records that have changed, and delete the records of removed channels."""
         deps = self._deps
-        with contextlib.suppress(Orchestr8Error):  # a full store must not end notifications; the next look tries again
-            for own in progress:
-                if own.record != record.read(view := deps.store.view(), own.channel):
-                    write = record.put(view, own.channel, own.record, deps.names.uid(), deps.clock.now())
+        # A full store must not stop notifications. The next poll retries the write.
+        with contextlib.suppress(Orchestr8Error):
+            for state in progress:
+                if state.record != record.read(view := deps.store.view(), state.channel):
+                    write = record.put(view, state.channel, state.record, deps.names.uid(), deps.clock.now())
                     await leadership.propose(Txn(deps.names.uid(), (), (write,)))
             view = deps.store.view()
             kept = set(map(record.key_of, channels(view)))
-            if gone := [Delete(key) for key in record.stored_keys(view) if key not in kept]:
-                await leadership.propose(Txn(deps.names.uid(), (), tuple(gone[: limits.TXN_WRITES])))
+            if orphans := [Delete(key) for key in record.stored_keys(view) if key not in kept]:
+                await leadership.propose(Txn(deps.names.uid(), (), tuple(orphans[: limits.TXN_WRITES])))
 
 
 def _by_namespace(problems: Mapping[str, Problem]) -> dict[str | None, dict[str, Problem]]:

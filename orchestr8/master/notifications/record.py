@@ -1,7 +1,7 @@
-"""Define the record of what a channel was told, from which any master that comes to lead goes on. Pure.
+"""The record of what was sent to a channel, which lets a new leader continue where the old one stopped. Pure.
 
-It is JSON in a ConfigMap of kube-system, and holds nothing of the channel's Secret but its name. Masters of two
-versions read and write it: add fields, but change none.
+The record is JSON in a ConfigMap in kube-system, and contains nothing from the channel's Secret except its name.
+Masters of different versions read and write it, so add fields but never change existing ones.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 
 
 class Told(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """Holds one problem that was told. ``is_back``: it had been mended shortly before."""
+    """A problem that was reported. ``is_back`` means that it had been resolved shortly before."""
 
     reason: str
     hurts: str
@@ -41,7 +41,7 @@ class ChannelFailure(msgspec.Struct, frozen=True):
 
 
 class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """Holds by their ids the problems that a channel knows as ``open``, and when the last ones were ``closed``."""
+    """The problems that were reported to a channel as ``open``, and when recent ones were ``closed``, by ID."""
 
     open: dict[str, Told] = {}
     closed: dict[str, _Time] = {}
@@ -58,7 +58,7 @@ def stored_keys(view: View) -> list[Key]:
 
 
 def read(view: View, channel: Channel) -> NotificationRecord:
-    """Return the channel's record. One that somebody has garbled counts as empty."""
+    """Return the channel's record. A corrupt record counts as empty."""
     return view.derived(frozenset({"ConfigMap"}), _records).get(key_of(channel)) or NotificationRecord()
 
 

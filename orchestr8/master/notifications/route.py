@@ -1,7 +1,8 @@
-"""Serve /orchestr8/v1/notifications, with the caller's rights on the Secrets that channels are.
+"""Serve /orchestr8/v1/notifications. Channels are Secrets, so the caller's permissions on Secrets apply.
 
-``GET`` lists the channels, of one ``?namespace=`` or of all. ``POST /NAMESPACE/NAME`` adds one with the body's keys,
-``DELETE`` there removes it, and ``POST /NAMESPACE/NAME/test`` sends a message at once. No answer has a credential.
+``GET`` lists the channels of one ``?namespace=`` or of all namespaces. ``POST /NAMESPACE/NAME`` adds a channel with the
+keys in the body, and ``DELETE`` removes it. ``POST /NAMESPACE/NAME/test`` sends a test message. Responses never contain
+credentials.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ from orchestr8.store.view import View
 
 
 class NotificationRoute:
-    """Answers the requests of `orchestr8 notify` and of the dashboard's page."""
+    """Handles requests from `orchestr8 notify` and from the dashboard's notifications page."""
 
     def __init__(self, notifier: Notifier) -> None:
         self._notifier = notifier
@@ -50,11 +51,11 @@ class NotificationRoute:
             case "POST", [namespace, name]:
                 return await self._add(deps, call, namespace, name)
             case "DELETE", [namespace, name]:
-                channel = await _channel(deps, call, "delete", namespace, name)
+                channel = await _find_channel(deps, call, "delete", namespace, name)
                 options = msgspec.json.encode({"preconditions": {"uid": channel.uid}})
-                return _without_secret(await call.api("DELETE", f"{_secrets(namespace)}/{name}", body=options))
+                return _without_secret(await call.api("DELETE", f"{_secrets_path(namespace)}/{name}", body=options))
             case "POST", [namespace, name, "test"]:
-                return await self._test(deps, await _channel(deps, call, "update", namespace, name))
+                return await self._test(deps, await _find_channel(deps, call, "update", namespace, name))
         raise NotFound(NO_SUCH_RESOURCE)
 
     async def _add(self, deps: ApiDeps, call: Call, namespace: str, name: str) -> AnyResponse:
@@ -63,18 +64,18 @@ class NotificationRoute:
             raise BadRequest(f"name: {why}")
         texts = {key: text for key, text in call.request.json(dict[str, str]).items() if text}
         settings = parse_settings(namespace, {key: text.encode() for key, text in texts.items()})
-        with contextlib.suppress(ValueError):  # a host's name is checked each time that it is resolved
+        with contextlib.suppress(ValueError):  # a hostname is checked each time it is resolved
             what = self._notifier.guard().refusal(parse_address(settings.address.host))
             if what and namespace != CLUSTER_NAMESPACE:
                 raise BadRequest(refusal_text(what))
         check_room(Counter(each.namespace for each in channels(deps.store.view())), namespace)
         secret = {"metadata": {"name": name}, "type": SECRET_TYPE, "stringData": texts}
-        return _without_secret(await call.api("POST", _secrets(namespace), body=msgspec.json.encode(secret)))
+        return _without_secret(await call.api("POST", _secrets_path(namespace), body=msgspec.json.encode(secret)))
 
     async def _test(self, deps: ApiDeps, channel: Channel) -> Response:
-        """Answer with ``error``, which is "" if the channel took the message: the request itself has succeeded."""
+        """Send a test message. The request itself succeeds; ``error`` in the response is "" if delivery worked."""
         if channel.namespace in self._testing:
-            raise TooManyRequests("another test of this namespace's channels is under way")
+            raise TooManyRequests("another channel test is in progress in this namespace")
         error = channel.unusable
         self._testing.add(channel.namespace)
         try:
@@ -92,45 +93,45 @@ async def _list(deps: ApiDeps, call: Call, namespace: str) -> Response:
     if not accepts_stale(call.request):
         await deps.store.read_barrier()
     view = deps.store.view()
-    listed = [_described(view, each) for each in channels(view) if namespace in ("", each.namespace)]
+    listed = [_describe_channel(view, each) for each in channels(view) if namespace in ("", each.namespace)]
     return json_response({"channels": listed})
 
 
-def _described(view: View, channel: Channel) -> dict[str, Any]:
-    settings, told = channel.settings, record.read(view, channel)
+def _describe_channel(view: View, channel: Channel) -> dict[str, Any]:
+    settings, state = channel.settings, record.read(view, channel)
     described = {
         "namespace": channel.namespace,
         "name": channel.name,
         "state": "Unusable"
         if settings is None
         else "Failing"
-        if told.failure
+        if state.failure
         else "Working"
-        if told.sent_at
+        if state.sent_at
         else "Idle",
-        "error": channel.unusable or (told.failure.error if told.failure else ""),
-        "sentAt": told.sent_at,
+        "error": channel.unusable or (state.failure.error if state.failure else ""),
+        "sentAt": state.sent_at,
         "target": "",
         "hears": "",
     }
     if settings is not None:
         address = settings.address
         described["target"] = f"{', '.join(settings.recipients) or 'webhook'} at {address.host}:{address.port}"
-        everything = "failures of the cluster" if settings.failures_only else "the whole cluster"
+        everything = "cluster failures" if settings.failures_only else "the whole cluster"
         described["hears"] = ", ".join(settings.namespaces) or everything
     return described
 
 
-async def _channel(deps: ApiDeps, call: Call, verb: str, namespace: str, name: str) -> Channel:
+async def _find_channel(deps: ApiDeps, call: Call, verb: str, namespace: str, name: str) -> Channel:
     call.require(Attributes(verb, "", "secrets", namespace=namespace, name=name))
     await deps.store.read_barrier()
     for each in channels(deps.store.view()):
         if (each.namespace, each.name) == (namespace, name):
             return each
-    raise NotFound(f'there is no channel "{name}" in {namespace}: orchestr8 notify list shows those that there are')
+    raise NotFound(f'channel "{name}" not found in namespace {namespace}: see `orchestr8 notify list`')
 
 
-def _secrets(namespace: str) -> str:
+def _secrets_path(namespace: str) -> str:
     return f"/api/v1/namespaces/{namespace}/secrets"
 
 

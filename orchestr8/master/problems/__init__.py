@@ -1,1 +1,1 @@
-"""Find what is wrong in the cluster, as problems of orchestr8/problems.py. Pure."""
+"""Detect problems in the cluster. orchestr8/problems.py defines the Problem type. Pure."""

@@ -1,4 +1,4 @@
-"""Find what grows old unnoticed: hosts that an upgrade has left behind, and loaded images that nothing uses. Pure."""
+"""Detect hosts that an upgrade left behind, and loaded images that are no longer used. Pure."""
 
 from __future__ import annotations
 
@@ -22,50 +22,53 @@ from orchestr8.release.manifest import version_order
 from orchestr8.store.view import View
 
 _UNUSED_AFTER = dt.timedelta(days=30)
-_NAME_IMAGES = frozenset({"CronJob", "DaemonSet", "Job", "Pod", "ReplicaSet", "StatefulSet"})
+_KINDS_WITH_IMAGES = frozenset({"CronJob", "DaemonSet", "Job", "Pod", "ReplicaSet", "StatefulSet"})
 
 
-def version_skew(view: View, of_masters: Mapping[str, str]) -> Iterator[Problem]:
-    """Yield a problem when hosts run different versions outside of an upgrade. Builds of one version are the same."""
+def version_skew(view: View, master_versions: Mapping[str, str]) -> Iterator[Problem]:
+    """Yield a problem if hosts run different versions outside an upgrade. Builds of one version count as equal."""
     upgrade, _ = record.read(view)
     if upgrade is not None and upgrade.state != record.DONE:
         return
-    of_nodes = ((each.metadata.name, each.status.node_info) for each in view.list(Node))
+    node_infos = ((each.metadata.name, each.status.node_info) for each in view.list(Node))
     hosts: dict[tuple[int, ...], set[str]] = defaultdict(set)
-    for name, version in (*of_masters.items(), *((name, info.kubelet_version) for name, info in of_nodes if info)):
+    for name, version in (
+        *master_versions.items(),
+        *((name, info.kubelet_version) for name, info in node_infos if info),
+    ):
         if numbers := version_order(version):
             hosts[numbers].add(name)
     if len(hosts) > 1:
-        told = (f"{'.'.join(map(str, numbers))} on {listed(sorted(hosts[numbers]))}" for numbers in sorted(hosts))
+        versions = (f"{'.'.join(map(str, numbers))} on {listed(sorted(hosts[numbers]))}" for numbers in sorted(hosts))
         yield Problem(
             reason="VersionSkew",
-            cause=f"hosts run different versions: {'; '.join(told)}",
+            cause=f"hosts run different versions: {'; '.join(versions)}",
             hurts=CLUSTER,
-            remedy="orchestr8 upgrade FILE  # with the newest one's file",
+            remedy="orchestr8 upgrade FILE  # with the binary of the newest version",
             lasting=True,
         )
 
 
 def unused_images(view: View, now: dt.datetime) -> Iterator[Problem]:
-    """Yield the old images from files that no pod and no workload names. Nodes remove pulled images by themselves."""
+    """Yield old loaded images that no pod or workload references. Nodes clean up pulled images themselves."""
     for image in view.list(LoadedImage):
         loaded_at, spec = image.metadata.creation_timestamp, image.spec
         if loaded_at is None or now - loaded_at < _UNUSED_AFTER or not spec.names:
             continue
         names = (*spec.normalized_names, *(each.digest for each in spec.blobs[:1]))
-        if view.derived(_NAME_IMAGES, _named_images).isdisjoint(names):
+        if view.derived(_KINDS_WITH_IMAGES, _referenced_images).isdisjoint(names):
             size = f"{sum(blob.size_bytes for blob in spec.blobs) / 1e6:.0f} MB"
             yield Problem(
                 reason="ImageUnused",
-                cause=f"it was loaded on {loaded_at:%Y-%m-%d}, takes {size} on every node, and nothing uses it",
+                cause=f"the image is unused, but takes up {size} on every node (loaded on {loaded_at:%Y-%m-%d})",
                 hurts=f"image {spec.names[0]}",
                 remedy=f"orchestr8 image remove {' '.join(spec.names)}",
                 lasting=True,
             )
 
 
-def _named_images(view: View) -> set[str]:
-    """Return the complete names and the digests of images in use. Old ReplicaSets count: a rollback needs theirs."""
+def _referenced_images(view: View) -> set[str]:
+    """Return the full names and digests of images in use. Old ReplicaSets count, because a rollback needs them."""
     workloads: list[ReplicaSet | StatefulSet | DaemonSet | Job] = [
         *view.list(ReplicaSet),
         *view.list(StatefulSet),

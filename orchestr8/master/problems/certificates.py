@@ -1,4 +1,4 @@
-"""Report a running rotation of the CA, and a CA that ends soon. Pure."""
+"""Report a CA rotation in progress, or a CA that expires soon. Pure."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ def certificate_problems(
             reason="CARotating",
             cause=f"the cluster's CA is being rotated: {rotation.describe(running, hosts)}",
             hurts="cluster",
-            remedy="orchestr8 cert status  # names who needs a new kubeconfig",
+            remedy="orchestr8 cert status  # lists the users who need a new kubeconfig",
             since=running.started_at,
         )
-    # From then on new kubeconfigs end early, with their CA.
-    elif (ends := own.newest.certificate.not_valid_after_utc) - now < PERSON_LIFE:
-        cause = f"the cluster's CA ends on {ends:%Y-%m-%d}, and with it every certificate"
+    # From this point on, new kubeconfigs expire early, together with their CA.
+    elif (expires := own.newest.certificate.not_valid_after_utc) - now < PERSON_LIFE:
+        cause = f"the cluster's CA, and with it every certificate, expires on {expires:%Y-%m-%d}"
         remedy = "orchestr8 cert rotate-ca"
-        yield Problem(reason="CAEnds", cause=cause, hurts="cluster", remedy=remedy, since=ends - PERSON_LIFE)
+        yield Problem(reason="CAEnds", cause=cause, hurts="cluster", remedy=remedy, since=expires - PERSON_LIFE)

@@ -1,4 +1,4 @@
-"""Find what of Gateway API is not served, by the conditions that its controller has written. Pure."""
+"""Detect Gateway API resources that are not served, using the conditions that their controller wrote. Pure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _BAD = ("PartiallyInvalid", HOST_CONFLICT)
 
 
 def unserved_gateways(view: View, now: dt.datetime) -> list[Problem]:
-    """Return a problem for each Gateway, ListenerSet, route and policy of ours that is not served whole."""
+    """Return a problem for each of our Gateways, ListenerSets, routes and policies that is not fully served."""
     return view.derived(objects.KINDS | {"ClusterSettings"}, _unserved)
 
 
@@ -38,23 +38,25 @@ def _unserved(view: View) -> list[Problem]:
             since=min(filter(None, map(_since, faults)), default=None),
         )
         for each in resources
-        if (faults := list(_faults(each)))
+        if (faults := list(_failing_conditions(each)))
     ]
 
 
 def _since(condition: dict[str, Any]) -> dt.datetime | None:
     try:
         return dt.datetime.fromisoformat(condition.get("lastTransitionTime", "")).astimezone(dt.UTC)
-    except (TypeError, ValueError, OverflowError):  # whoever may write the status may have written it
+    except (TypeError, ValueError, OverflowError):  # any client with write access to the status can set this field
         return None
 
 
-def _faults(resource: Parsed[Any]) -> Iterator[dict[str, Any]]:
+def _failing_conditions(resource: Parsed[Any]) -> Iterator[dict[str, Any]]:
     status = resource.obj.status or {}
     entries = [*status.get("parents", ()), *status.get("ancestors", ())]
     for part in (*status.get("listeners", ()), status, *(e for e in entries if e.get("controllerName") == CONTROLLER)):
         for condition in part.get("conditions", ()):
-            # What only sums up the listeners has been told by them.
-            is_sum = condition.get("reason", "").startswith("ListenersNot")
-            if not is_sum and condition.get("type") in {"True": _BAD, "False": _GOOD}.get(condition.get("status"), ()):
+            # Skip summary conditions: the listeners have already reported the details.
+            is_summary = condition.get("reason", "").startswith("ListenersNot")
+            if not is_summary and condition.get("type") in {"True": _BAD, "False": _GOOD}.get(
+                condition.get("status"), ()
+            ):
                 yield condition

@@ -1,4 +1,4 @@
-"""List every problem that the cluster's state shows. Pure."""
+"""List every problem that can be derived from the cluster's state. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from orchestr8.master.problems import (
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
-# In the order in which they are shown: a cause before what follows from it.
+# In display order: causes come before their consequences.
 _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     upgrade.upgrade_problems,
     nodes.node_problems,

@@ -1,4 +1,4 @@
-"""Find what is wrong with nodes, from the conditions that they and their controller report. Pure."""
+"""Detect node problems from the conditions that workers and the node controller report. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from orchestr8.master import settings
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity, from_message
 from orchestr8.store.view import View
 
-_HARMLESS = ("LowLimit",)  # a node names the gravest reason of its host; this one stops no pod by itself
+_HARMLESS = ("LowLimit",)  # a node reports its most severe reason; this one alone does not stop pods
 
 
 def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
@@ -29,22 +29,22 @@ def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
     for node in nodes:
         yield from _slow_runtime(node)
         yield from _under_pressure(node)
-        yield from _of_network(node, encrypted)
+        yield from _network_problems(node, encrypted)
 
 
 def _not_ready(node: Node) -> Problem:
     name, ready, runtime = node.metadata.name, find_condition(node, "Ready"), find_condition(node, "RuntimeReady")
     since = ready.last_transition_time if ready is not None else node.metadata.creation_timestamp
-    is_heard = ready is not None and ready.status == "False"
-    if is_heard and runtime is not None and runtime.status == "False":
-        podmans_words = (runtime.message or "").partition(": ")[2]
-        return msgspec.structs.replace(podman_silent(name, podmans_words, of_systemd=True), since=since)
-    why = ready.message if is_heard and ready is not None and ready.message else "its worker is silent"
+    is_reporting = ready is not None and ready.status == "False"
+    if is_reporting and runtime is not None and runtime.status == "False":
+        podman_error = (runtime.message or "").partition(": ")[2]
+        return msgspec.structs.replace(podman_silent(name, podman_error, of_systemd=True), since=since)
+    why = ready.message if is_reporting and ready is not None and ready.message else "its worker is not responding"
     return Problem(
         reason="NodeNotReady",
         cause=f"node {name} is not ready: {why}",
         hurts=f"node {name}",
-        remedy="orchestr8 doctor  # says whether its worker runs and reaches the masters",
+        remedy="orchestr8 doctor  # checks that the worker is running and can reach the masters",
         severity=FAILURE,
         hosts=(name,),
         since=since,
@@ -56,7 +56,7 @@ def _slow_runtime(node: Node) -> Iterator[Problem]:
     if node.is_ready and runtime is not None and runtime.reason == "PodmanSlow":
         yield Problem(
             reason="RuntimeSlow",
-            cause=f"node {name} keeps its pods but gets no new ones: {runtime.message}",
+            cause=f"node {name} keeps its running pods but accepts no new ones: {runtime.message}",
             hurts=f"node {name}",
             remedy="top  # shows whether the host is overloaded",
             hosts=(name,),
@@ -70,25 +70,25 @@ def _under_pressure(node: Node) -> Iterator[Problem]:
         if each.status == "True" and "Pressure" in each.type:
             yield Problem(
                 reason=each.type,
-                cause=f"node {name} is under pressure ({each.type}), new pods are kept off",
+                cause=f"node {name} is under pressure ({each.type}) and accepts no new pods",
                 hurts=f"node {name}",
                 remedy=f"orchestr8 describe node {name}",
                 since=each.last_transition_time,
             )
 
 
-def _of_network(node: Node, encrypted: bool) -> Iterator[Problem]:
+def _network_problems(node: Node, encrypted: bool) -> Iterator[Problem]:
     for each in node.status.conditions:
         if (each.type, each.status) in (("NetworkUnavailable", "True"), ("PathMTUVerified", "False")):
-            yield from _reported(node, each, FAILURE)
+            yield from _condition_problems(node, each, FAILURE)
         elif (each.type, each.status) == (HOST_FITS_PODS, "False"):
-            yield from _reported(node, each, WARNING if each.reason in _HARMLESS else FAILURE)
+            yield from _condition_problems(node, each, WARNING if each.reason in _HARMLESS else FAILURE)
         elif each.type == "TrafficEncrypted" and encrypted and each.status != "True":
-            yield from _reported(node, each, WARNING)
+            yield from _condition_problems(node, each, WARNING)
 
 
-def _reported(node: Node, condition: NodeCondition, severity: Severity) -> Iterator[Problem]:
-    """Yield a problem for each line of the condition's message. Its reason is that of the first."""
+def _condition_problems(node: Node, condition: NodeCondition, severity: Severity) -> Iterator[Problem]:
+    """Yield a problem for each line of the condition's message. The condition's reason describes the first line."""
     name = node.metadata.name
     for number, line in enumerate((condition.message or "").splitlines()):
         cause, remedy = from_message(line)

@@ -1,4 +1,4 @@
-"""Find the channels that do not get their notifications. Pure."""
+"""Detect notification channels that are misconfigured or failing. Pure."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ def failing_channels(view: View, now: dt.datetime) -> Iterator[Problem]:
         if channel.unusable:
             yield Problem(
                 reason="ChannelUnusable",
-                cause=f"this channel gets no notifications: {channel.unusable}",
+                cause=f"the channel is misconfigured and receives no notifications: {channel.unusable}",
                 hurts=channel.hurts,
-                remedy=f"orchestr8 notify remove {channel.typed}  # then add it anew",
+                remedy=f"orchestr8 notify remove {channel.typed}  # then add it again",
                 lasting=True,
             )
         elif (failure := record.read(view, channel).failure) is not None:
             yield Problem(
                 reason="NotificationsFail",
-                cause=f"notifications do not reach this channel: {failure.error}",
+                cause=f"notifications cannot be delivered to this channel: {failure.error}",
                 hurts=channel.hurts,
                 remedy=f"orchestr8 notify test {channel.typed}",
                 since=failure.since,

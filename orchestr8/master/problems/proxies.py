@@ -1,7 +1,7 @@
-"""Find what goes wrong at the proxies: Ingresses not served, a refused configuration, old certificates. Pure.
+"""Detect ingress problems: unserved Ingresses, rejected proxy configurations and expiring certificates. Pure.
 
-A proxy goes on with the old configuration if it cannot use the new one, and only its log tells: HAProxy's supervisor
-writes a line for each version, Caddy's logger ``watcher`` one for each new file and an error behind it.
+A proxy that cannot use a new configuration keeps the old one and reports this only in its log. HAProxy's supervisor
+logs one line per configuration version. Caddy's ``watcher`` logger logs one line per new file, followed by any error.
 """
 
 from __future__ import annotations
@@ -25,20 +25,22 @@ from orchestr8.pki.ca import certificate_from_pem
 from orchestr8.problems import CLUSTER, FAILURE, Problem
 from orchestr8.store.view import View
 
-_ENDS_SOON = dt.timedelta(days=14)
-_ENDS_SOON_SHARE = 0.2  # of a short life; ACME renews when a third is left
+_EXPIRY_WARNING = dt.timedelta(days=14)
+_EXPIRY_WARNING_SHARE = 0.2  # of the lifetime, for short-lived certificates; ACME renews when a third is left
 _REFUSAL_CHARS_MAX = 300
 _SUPERVISOR_LINE = re.compile(rb"proxy: (?:serves \w+|refuses \w+ since (\d{1,10}): (.*))")
 _NO_SIGNALS_LINE = re.compile(rb"proxy: cannot signal its processes since (\d{1,10})")
-_SWITCHED_ON = '{"spec":{"ingress":{"enabled":true}}}'
+_ENABLE_PATCH = '{"spec":{"ingress":{"enabled":true}}}'
 _KINDS = routing.KINDS | hosts.KINDS
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a proxy has said of a configuration. ``refusal``: "" if it serves it.
+    """A proxy's verdict on a configuration. ``refusal`` is "" if the proxy accepted it.
 
-    ``final``: only a new pod mends it, as Caddy may go on serving on one port what it has refused for the other.
-    ``signals_denied``: it serves the configuration, but cannot retire old processes by a signal.
+    ``final``: only a new pod fixes the problem, because Caddy may keep serving on one port a configuration that it
+    rejected for the other.
+
+    ``signals_denied``: the proxy serves the configuration, but cannot signal its old processes to stop.
     """
 
     refusal: str = ""
@@ -57,12 +59,12 @@ class _WatcherLine(msgspec.Struct, frozen=True):
 
 def last_verdict(log: bytes) -> Verdict | None:
     for text in reversed(log.splitlines()):
-        if said := _NO_SIGNALS_LINE.fullmatch(text):
-            return Verdict(signals_denied=True, since_seconds=int(said[1]))
-        if said := _SUPERVISOR_LINE.fullmatch(text):
-            return Verdict(refusal=(said[2] or b"").decode(errors="replace"), since_seconds=int(said[1] or 0))
+        if match := _NO_SIGNALS_LINE.fullmatch(text):
+            return Verdict(signals_denied=True, since_seconds=int(match[1]))
+        if match := _SUPERVISOR_LINE.fullmatch(text):
+            return Verdict(refusal=(match[2] or b"").decode(errors="replace"), since_seconds=int(match[1] or 0))
         if text.startswith(b"{") and b'"watcher"' in text:
-            with contextlib.suppress(msgspec.DecodeError):  # it was cut, or is not Caddy's own
+            with contextlib.suppress(msgspec.DecodeError):  # the line is truncated, or is not from Caddy
                 line = msgspec.json.decode(text, type=_WatcherLine)
                 if line.logger == "watcher":
                     refusal = line.error or line.msg if line.level == "error" else ""
@@ -79,13 +81,15 @@ def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None
         return None
     node, pod = proxy.spec.node_name or "", f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
     is_taken = _port_is_taken(verdict.refusal)
-    remedy = f"orchestr8 logs {pod}  # correct or remove the route that it names"
+    remedy = f"orchestr8 logs {pod}  # fix or remove the route named in the log"
     if is_taken:
-        remedy = "ss -ltnp  # stop what has the port" + (f", then: orchestr8 delete pod {pod}" if verdict.final else "")
-    meanwhile = "serves the old one" if proxy.is_ready else "has no other"
+        remedy = "ss -ltnp  # stop the process that is using the port" + (
+            f", then: orchestr8 delete pod {pod}" if verdict.final else ""
+        )
+    meanwhile = "is still serving the old one" if proxy.is_ready else "has no previous one"
     return Problem(
         reason="ProxyRefusedConfiguration",
-        cause=f"its proxy has refused the new configuration and {meanwhile}: {verdict.refusal[:_REFUSAL_CHARS_MAX]}",
+        cause=f"the proxy rejected the new configuration and {meanwhile}: {verdict.refusal[:_REFUSAL_CHARS_MAX]}",
         hurts=f"node {node}",
         remedy=remedy,
         severity=FAILURE,
@@ -101,8 +105,8 @@ def denied_signals(proxy: Pod, verdict: Verdict | None) -> Problem | None:
     pod = f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
     return Problem(
         reason="ProxyCannotSignal",
-        cause="its proxy is not allowed to signal old HAProxy processes, so each change of routes closes connections"
-        " that stay open for another 30 s",
+        cause="the proxy is not allowed to signal old HAProxy processes, so each route change closes "
+        "connections that stay open for another 30 s",
         hurts=f"node {proxy.spec.node_name}",
         remedy=f"orchestr8 doctor  # fix the node's AppArmor profile, then: orchestr8 delete pod {pod}",
         since=_since(verdict),
@@ -120,8 +124,9 @@ def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
         if not pods.has_haproxy(node):
             yield Problem(
                 reason="HAProxyMissing",
-                cause="it lacks the package haproxy or runs an older orchestr8, and serves Ingresses by Caddy if it has"
-                " that: changes close WebSockets, annotations have no effect, and Gateways are not served",
+                cause="the haproxy package is missing or orchestr8 is outdated. Ingresses fall back to "
+                "Caddy if it is installed: route changes close WebSockets, annotations have no "
+                "effect, and Gateways are not served",
                 hurts=f"node {node.metadata.name}",
                 remedy="apt install haproxy",
                 hosts=(node.metadata.name,),
@@ -130,12 +135,12 @@ def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def ingress_problems(view: View) -> list[Problem]:
-    """Return what is not served."""
+    """Return a problem for each Ingress that is not fully served."""
     return view.derived(_KINDS, _unserved)
 
 
 def _unserved(view: View) -> list[Problem]:
-    problems = [] if _is_on(view) else _without_a_controller(view)
+    problems = [] if _is_enabled(view) else _without_a_controller(view)
     served = list(filter(None, (controller.node_routes(view), addresses.pool_routes(view))))
     try:
         for data in (controller.caddy_data(view) or {}, *(secret.fitted(routes).data for routes in served)):
@@ -147,7 +152,7 @@ def _unserved(view: View) -> list[Problem]:
     problems += [
         Problem(
             reason="TooMuch",
-            cause=f"{count} of its hosts and certificates are left out: {secret.NO_ROOM}",
+            cause=f"{count} of its hosts and certificates are not served: {secret.NO_ROOM}",
             hurts=f"namespace {namespace}",
             remedy=f"orchestr8 events -n {namespace}",
             severity=FAILURE,
@@ -161,20 +166,23 @@ def _unserved(view: View) -> list[Problem]:
             hurts=f"ingress {name}",
             remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
         )
-        for name, texts in sorted(controller.problems(view).items() if _is_on(view) else ())
+        for name, texts in sorted(controller.problems(view).items() if _is_enabled(view) else ())
     ]
 
 
 def _without_a_controller(view: View) -> list[Problem]:
-    """Return the Ingresses that wait for ingress to be switched on. Any other controller has an IngressClass."""
+    """Return the Ingresses that are waiting for ingress to be enabled.
+
+    Any other ingress controller would have an IngressClass.
+    """
     if any(each.spec.controller != CONTROLLER for each in view.list(IngressClass)):
         return []
     return [
         Problem(
             reason="IngressIsOff",
-            cause="nothing serves it: ingress is switched off, and no other controller is installed",
+            cause="not served: ingress is disabled, and no other ingress controller is installed",
             hurts=f"ingress {routing.full_name(each)}",
-            remedy=f"orchestr8 patch clustersettings cluster --type merge -p '{_SWITCHED_ON}'",
+            remedy=f"orchestr8 patch clustersettings cluster --type merge -p '{_ENABLE_PATCH}'",
             since=each.metadata.creation_timestamp,
             lasting=True,
         )
@@ -183,27 +191,29 @@ def _without_a_controller(view: View) -> list[Problem]:
     ]
 
 
-def _is_on(view: View) -> bool:
+def _is_enabled(view: View) -> bool:
     return bool(settings.cluster_settings(view).spec.ingress.enabled)
 
 
-def _lives(view: View) -> list[tuple[str, dt.datetime, dt.datetime]]:
-    served = {*(routing.ingress_routes(view).certificates if _is_on(view) else ()), *survey(view).certificates()}
+def _validity_periods(view: View) -> list[tuple[str, dt.datetime, dt.datetime]]:
+    served = {*(routing.ingress_routes(view).certificates if _is_enabled(view) else ()), *survey(view).certificates()}
     read = sorted({each.secret: certificate_from_pem(each.chain.encode()) for each in served}.items())
     return [(name, each.not_valid_before_utc, each.not_valid_after_utc) for name, each in read]
 
 
 def ending_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
-    """Yield the certificates of Ingresses and Gateways that have ended or soon will."""
-    for full_name, begins, ends in view.derived(_KINDS, _lives):
-        if ends - now < min(_ENDS_SOON, (ends - begins) * _ENDS_SOON_SHARE):
+    """Yield the Ingress and Gateway certificates that have expired or will expire soon."""
+    for full_name, not_before, not_after in view.derived(_KINDS, _validity_periods):
+        if not_after - now < min(_EXPIRY_WARNING, (not_after - not_before) * _EXPIRY_WARNING_SHARE):
             namespace, _, name = full_name.partition("/")
-            anew = f"orchestr8 create secret tls {name} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o yaml"
+            recreate = (
+                f"orchestr8 create secret tls {name} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o yaml"
+            )
             yield Problem(
                 reason="IngressCertificateEnds",
-                cause=f"its certificate for Ingresses {'has ended' if ends < now else 'ends'} on {ends:%Y-%m-%d}",
+                cause=f"the Ingress certificate {'expired' if not_after < now else 'expires'} on {not_after:%Y-%m-%d}",
                 hurts=f"secret {full_name}",
-                remedy=f"{anew} | orchestr8 apply -f -  # with ACME: orchestr8 events -n {namespace}",
-                since=ends if ends < now else None,
+                remedy=f"{recreate} | orchestr8 apply -f -  # with ACME: orchestr8 events -n {namespace}",
+                since=not_after if not_after < now else None,
                 lasting=True,
             )

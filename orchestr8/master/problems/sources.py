@@ -1,4 +1,4 @@
-"""Find the git sources whose last run has failed. Pure."""
+"""Detect git sources whose last sync failed. Pure."""
 
 from __future__ import annotations
 

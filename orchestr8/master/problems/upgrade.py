@@ -1,4 +1,4 @@
-"""Find an upgrade that does not go on by itself. Pure."""
+"""Detect an upgrade that is paused or has stopped. Pure."""
 
 from __future__ import annotations
 

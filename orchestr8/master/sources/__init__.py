@@ -1,5 +1,5 @@
-"""Keep objects as a folder of a git repository has them.
+"""Keep cluster objects in sync with a directory of a git repository.
 
-record.py says what a source is, route.py adds and removes them, and the leader (leader.py) reads each repository
-(git.py) and applies what it finds (sync.py).
+record.py defines a source, and route.py adds and removes sources. The leader (leader.py) fetches each repository
+(git.py) and applies its manifests (sync.py).
 """

@@ -1,4 +1,4 @@
-"""Run each source while this master leads: at its interval, and when somebody has asked for it."""
+"""Sync each source while this master is the leader, at the source's interval and on request."""
 
 from __future__ import annotations
 
@@ -34,36 +34,36 @@ class _Task:
 async def run_sources(
     leadership: TransactionProposer, deps: ApiDeps, read_commit: ReadCommit, ranges: Sequence[str]
 ) -> None:
-    """Keep a task for each source, until cancelled. One that is removed or added anew is stopped at once.
+    """Run one task per source until cancelled. A task stops immediately if its source is removed or replaced.
 
-    ``ranges`` are those of pods and Services.
+    ``ranges`` are the pod and Service CIDRs.
     """
-    tasks: dict[str, _Task] = {}  # by the source's id
+    tasks: dict[str, _Task] = {}  # by source ID
     running = trio.CapacityLimiter(limits.SOURCES_AT_ONCE)
-    turns = WeakValueDictionary[str, trio.Lock]()  # slow servers of one namespace take one place, not all
+    namespace_locks = WeakValueDictionary[str, trio.Lock]()  # Slow servers in one namespace occupy only one slot.
 
     async def follow(source: Source, task: _Task) -> None:
         runner = _Runner(leadership, deps, source, read_commit, ranges)
         with task.scope:
             while True:
-                async with turns.setdefault(source.namespace, trio.Lock()), running:
+                async with namespace_locks.setdefault(source.namespace, trio.Lock()), running:
                     await runner.run_once()
                 await trio.sleep(limits.SOURCE_PAUSE_SECONDS)
                 task.woken = trio.Event()
                 with trio.move_on_after(source.spec.every_seconds - limits.SOURCE_PAUSE_SECONDS):
-                    if not _is_asked_for(record.read(deps.store.view(), source.key)):
+                    if not _is_sync_requested(record.read(deps.store.view(), source.key)):
                         await task.woken.wait()
 
     async with trio.open_nursery() as nursery:
         while True:
             view = deps.store.view()
             sources = {each.id: each for each in record.all_sources(view)}
-            for gone in [each for each in tasks if each not in sources]:
-                tasks.pop(gone).scope.cancel()
+            for removed in [each for each in tasks if each not in sources]:
+                tasks.pop(removed).scope.cancel()
             for source in sources.values():
                 if source.id not in tasks:
                     nursery.start_soon(follow, source, tasks.setdefault(source.id, _Task()))
-                elif _is_asked_for(source):
+                elif _is_sync_requested(source):
                     tasks[source.id].woken.set()
             with contextlib.suppress(Expired):
                 async with deps.store.watch(view.revision, record.TOPIC) as changes:
@@ -72,12 +72,12 @@ async def run_sources(
                             break
 
 
-def _is_asked_for(source: Source | None) -> bool:
+def _is_sync_requested(source: Source | None) -> bool:
     return source is not None and source.requested > source.status.answered
 
 
 class _Runner:
-    """Runs one source, and writes its status."""
+    """Syncs one source and writes its status."""
 
     def __init__(
         self,
@@ -94,29 +94,32 @@ class _Runner:
         self._synchronizer = Synchronizer(deps, source, read_commit)
 
     async def run_once(self) -> None:
-        """Run the source. Users write repositories, so what triggers a bug here must not end leader after leader."""
+        """Sync the source. Users control repositories, so a bug triggered here must not crash leader after leader."""
         source = self._current()
         if source is None:
             return
         try:
-            status = await self._outcome(source)
+            status = await self._sync(source)
         except SourceFailure as failure:
             status = self._failed(failure)
         except Exception as error:  # noqa: BLE001 - see the docstring
-            get_logger().error("source not run", source=source.full_name, exc_info=error)
+            get_logger().error("source sync failed", source=source.full_name, exc_info=error)
             cause = error.message if isinstance(error, Orchestr8Error) else "an internal error occurred"
-            status = self._failed(SourceFailure(cause, "journalctl -u orchestr8-master  # on the leading master"))
+            status = self._failed(SourceFailure(cause, "journalctl -u orchestr8-master  # on the leader"))
         since = (status.failing_since or to_seconds(self._deps.clock.now())) if status.error else None
         answered = min(source.requested, source.status.answered + 1)
-        with contextlib.suppress(Orchestr8Error):  # the next run finds the same, and writes it
+        with contextlib.suppress(Orchestr8Error):  # the next sync gets the same result and retries the write
             await self._save(lambda _: msgspec.structs.replace(status, failing_since=since, answered=answered))
 
-    async def _outcome(self, source: Source) -> SourceStatus:
+    async def _sync(self, source: Source) -> SourceStatus:
         view, owner = self._deps.store.view(), source.owner
         if view.stored("Namespace", "", source.namespace) is None:
-            cause, remedy = "its namespace is gone", f"orchestr8 source remove {source.name} -n {source.namespace}"
+            cause, remedy = (
+                "the source's namespace was deleted",
+                f"orchestr8 source remove {source.name} -n {source.namespace}",
+            )
         elif source.status.stopped or self._has_lost_access(view):
-            cause = f"{owner.user}, who has added it, has lost access to the cluster"
+            cause = f"{owner.user}, who added the source, has lost access to the cluster"
             remedy = f"orchestr8 source add --help  # add {source.name} again with --replace"
         else:
             return await self._synchronizer.run(
@@ -142,7 +145,7 @@ class _Runner:
         return source if source is not None and source.id == self._source.id else None
 
     async def _save(self, change: Callable[[SourceStatus], SourceStatus]) -> None:
-        """Write the changed status, unless it says the same. A request for a run may come in between."""
+        """Write the status if it has changed. Retry on conflict, since a sync request may update the record too."""
         while (source := self._current()) is not None and (status := change(source.status)) != source.status:
             changed = msgspec.structs.replace(source, status=status)
             with contextlib.suppress(Conflict):

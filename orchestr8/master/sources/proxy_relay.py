@@ -1,8 +1,8 @@
-"""Let git reach exactly the addresses that the guard has checked, through an HTTP proxy.
+"""Restrict git to the addresses that the guard has checked, even behind an HTTP proxy.
 
-git sends an HTTP proxy the server's name, which the proxy could resolve to another address than the guard saw. So git
-gets this relay on loopback as its proxy instead. The relay ignores the requested destination and opens a tunnel to the
-checked addresses. It speaks SOCKS4a, which carries both http and https, and its user id is a secret that keeps other
+git sends the server's name to an HTTP proxy, which could resolve it to an address that the guard never saw. Instead,
+git uses this relay on loopback as its proxy. The relay ignores the requested destination and opens a tunnel to the
+checked addresses. It uses SOCKS4a, which carries both http and https. The SOCKS user ID is a secret that keeps other
 local processes out.
 """
 
@@ -21,7 +21,7 @@ from orchestr8.outbound.proxies import HttpProxy, ProxyError
 _CONNECTIONS = 8
 _REQUEST_SECONDS = 5.0
 _REQUEST_BYTES = 1024
-_HEADER_BYTES = 8  # version, command, port and IPv4 address; the user id and the host name follow, each ended by zero
+_HEADER_BYTES = 8  # version, command, port and IPv4 address; the user ID and hostname follow, NUL-terminated
 _GRANTED = b"\x00\x5a" + bytes(6)
 
 
@@ -53,7 +53,7 @@ class _Relay:
         self._slots = trio.Semaphore(_CONNECTIONS)
 
     async def serve(self, listener: trio.SocketListener, nursery: trio.Nursery) -> None:
-        with contextlib.suppress(OSError):  # without file descriptors git gets no answer, and its run times out
+        with contextlib.suppress(OSError):  # out of file descriptors: git gets no response and the sync times out
             while True:
                 await self._slots.acquire()
                 nursery.start_soon(self._serve_client, await listener.accept())
@@ -85,7 +85,7 @@ async def _read_user_id(client: trio.SocketStream) -> bytes:
     """Read a SOCKS4a request and return its user id, or b"" if the request is incomplete."""
     request = b""
     with trio.fail_after(_REQUEST_SECONDS):
-        # An address that begins with 0.0.0 announces a host name.
+        # An address that starts with 0.0.0 means that a hostname follows.
         while request[_HEADER_BYTES:].count(0) < (2 if request[4:7] == bytes(3) else 1):
             data = await client.receive_some(_REQUEST_BYTES)
             request += data

@@ -1,8 +1,8 @@
-"""Define a git source and how its last run went, and check what users give of one. Pure.
+"""The stored form of a git source and its sync status, and validation of user input. Pure.
 
-Each is JSON in a ConfigMap of kube-system, which only administrators may write, because it names the user with whose
-rights the leader acts. A kind of its own would need a feature level. Masters of two versions read it: add fields, but
-change none.
+Each source is JSON in a ConfigMap in kube-system. Only administrators may write there, which matters because the record
+names the user whose permissions the leader uses. A dedicated kind would have needed a feature level. Masters of
+different versions read the record, so add fields but never change existing ones.
 """
 
 from __future__ import annotations
@@ -39,16 +39,16 @@ Text = Annotated[str, msgspec.Meta(max_length=512)]
 
 
 class SourceFailure(Exception):
-    """Says why a run of a source failed, and what mends that."""
+    """A failed sync, with its cause and the suggested fix."""
 
     def __init__(self, cause: str, remedy: str) -> None:
         super().__init__(cause)
-        self.cause = cause[:_CAUSE_CHARS]  # it may quote a repository, and is stored
+        self.cause = cause[:_CAUSE_CHARS]  # may quote repository content, and is stored
         self.remedy = remedy
 
 
 class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Says what to read. Without ``branch`` it is the repository's default; ``secret`` is in the source's namespace."""
+    """What to fetch. An empty ``branch`` means the default branch. ``secret`` is in the source's namespace."""
 
     url: Text
     branch: Text = ""
@@ -62,7 +62,7 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def server(self) -> tuple[str, int]:
-        """Return host and port. Raises ValueError."""
+        """Return the host and port. Raises ValueError."""
         parts = urlsplit(self.url if _SCHEME.match(self.url) else "ssh://" + _SHORT_PATH.sub("", self.url))
         if parts.port == 0:
             raise ValueError("port 0")
@@ -70,7 +70,7 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Owner(msgspec.Struct, frozen=True):
-    """Names who has added a source, and when."""
+    """The user who added a source, and when."""
 
     user: str
     groups: tuple[str, ...]
@@ -79,7 +79,7 @@ class Owner(msgspec.Struct, frozen=True):
 
 
 class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):
-    """Names an object that the source has written, or is about to."""
+    """An object that the source has applied or is about to apply."""
 
     api_version: str
     kind: str
@@ -88,7 +88,7 @@ class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):
 
 
 class Drift(msgspec.Struct, frozen=True):
-    """Says how somebody had changed an object, which was put back ``at`` that time."""
+    """A change made outside git, which the source reverted ``at`` the given time."""
 
     kind: str
     namespace: str
@@ -98,10 +98,10 @@ class Drift(msgspec.Struct, frozen=True):
 
 
 class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Holds what the leader has found. It is written only when it changes, so it has no time of the last look.
+    """The result of the last sync. It is written only when it changes, so it has no "last checked" time.
 
-    ``commit`` is the last one that was applied whole. ``answered`` counts the requests for a run that were followed.
-    ``stopped``: the owner's access was withdrawn.
+    ``commit`` is the last commit that was applied in full. ``answered`` counts the sync requests that were handled.
+    ``stopped`` means that the owner's access was revoked.
     """
 
     commit: str = ""
@@ -117,7 +117,7 @@ class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Source(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Holds one source. ``id`` changes when it is added anew; ``requested`` counts the requests for a run."""
+    """A git source. ``id`` changes when the source is replaced. ``requested`` counts sync requests."""
 
     namespace: str
     name: str
@@ -138,24 +138,28 @@ class Source(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def checked(name: str, spec: SourceSpec) -> SourceSpec:
-    """Return the spec with its path in one spelling. Raises BadRequest for what git could take for more than text."""
+    """Validate the spec and normalise its path. Raises BadRequest for values that git could misinterpret."""
     if not _NAME.fullmatch(name):
-        raise BadRequest(f"name {name[:80]!r}: give up to 40 lower-case letters, digits and hyphens")
+        raise BadRequest(f"name {name[:80]!r}: must be at most 40 lower-case letters, digits and hyphens")
     if re.match(r"https?://[^/]*@|ssh://[^/@]*:[^/@]*@", spec.url):
-        raise BadRequest("url: it names a user or a password, which others could read: put them into a Secret")
+        raise BadRequest(
+            "url: must not contain a username or password, which other users could read: put them in a Secret"
+        )
     if not _URL.fullmatch(spec.url):
-        raise BadRequest(f"url {spec.url[:80]!r}: give https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH")
+        raise BadRequest(f"url {spec.url[:80]!r}: must be https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH")
     try:
         _ = spec.server
     except ValueError as error:
-        raise BadRequest(f"url {spec.url[:80]!r}: its host or port cannot be read") from error
+        raise BadRequest(f"url {spec.url[:80]!r}: invalid host or port") from error
     if spec.branch and not _BRANCH.fullmatch(spec.branch):
-        raise BadRequest(f"branch {spec.branch[:80]!r}: give the name of a branch, such as main")
+        raise BadRequest(f"branch {spec.branch[:80]!r}: must be a branch name, such as main")
     parts = [part for part in spec.path.split("/") if part not in ("", ".")]
     if ".." in parts or not spec.path.isprintable():
-        raise BadRequest(f"path {spec.path[:80]!r}: give a folder or file within the repository, such as k8s")
+        raise BadRequest(f"path {spec.path[:80]!r}: must be a directory or file inside the repository, such as k8s")
     if spec.secret and (not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", spec.secret) or spec.url.startswith("http://")):
-        raise BadRequest("secret: give the name of a Secret, and a URL of https or ssh: http would show it to others")
+        raise BadRequest(
+            "secret: must be the name of a Secret, and requires an https or ssh URL, because http would expose it"
+        )
     if spec.is_ssh and not spec.secret:
         raise BadRequest("secret: ssh needs a Secret with the keys ssh-privatekey and known_hosts")
     return msgspec.structs.replace(spec, path="/".join(parts))
@@ -166,7 +170,7 @@ def key_of(namespace: str, name: str) -> Key:
 
 
 def read(view: View, key: Key) -> Source | None:
-    """Return a source. One that somebody has garbled, or copied to another name, counts as none."""
+    """Return a source, or None if its record is missing, corrupt or was copied from another name."""
     config_map = view.get(ConfigMap, key.namespace, key.name)
     try:
         source = msgspec.json.decode(config_map.data.get(_FIELD, "") if config_map else "", type=Source)
@@ -189,7 +193,7 @@ def _keys(view: View) -> Iterator[Key]:
 
 
 def write(view: View, source: Source, uid: str) -> Txn:
-    """Return the transaction that stores ``source`` if its record is still as ``view`` has it."""
+    """Return a transaction that stores ``source`` if its record has not changed since ``view``."""
     key, stored = source.key, view.stored(*source.key)
     new = ObjectMeta(name=key.name, namespace=key.namespace, uid=uid, creation_timestamp=source.owner.since)
     record = ConfigMap(

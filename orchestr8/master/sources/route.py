@@ -1,10 +1,10 @@
-"""Serve the git sources. The rights for them are those for ConfigMaps in their namespaces.
+"""Serve the git source API. The caller's permissions on ConfigMaps in the source's namespace apply.
 
 GET    /orchestr8/v1/sources[/NAMESPACE]          -> {items}
-PUT    /orchestr8/v1/sources/NAMESPACE/NAME       a SourceSpec: it runs with the caller's rights from now on
-DELETE /orchestr8/v1/sources/NAMESPACE/NAME       its objects stay
-POST   /orchestr8/v1/sources/NAMESPACE/NAME/sync  -> the source; the run is over when status.answered >= requested
-POST   /orchestr8/v1/wake/NAMESPACE/NAME?token=   the same for a git server's webhook, which has no login
+PUT    /orchestr8/v1/sources/NAMESPACE/NAME       takes a SourceSpec; syncs use the caller's permissions
+DELETE /orchestr8/v1/sources/NAMESPACE/NAME       keeps the source's objects
+POST   /orchestr8/v1/sources/NAMESPACE/NAME/sync  -> the source; the sync is done when status.answered >= requested
+POST   /orchestr8/v1/wake/NAMESPACE/NAME?token=   the same for a git server's webhook, which cannot log in
 """
 
 from __future__ import annotations
@@ -35,51 +35,53 @@ _ATTEMPTS = 8
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
-    """Raises BadRequest, Conflict, Forbidden, LimitExceeded and NotFound."""
+    """Handle a request. Raises BadRequest, Conflict, Forbidden, LimitExceeded and NotFound."""
     match call.request.method, call.rest:
         case "GET", [] | [_]:
-            return json_response({"items": _visible(deps, call)})
+            return json_response({"items": _visible_sources(deps, call)})
         case "PUT", [namespace, name]:
-            call.require(_right("create", namespace))
-            call.require(_right("update", namespace))
+            call.require(_permission("create", namespace))
+            call.require(_permission("update", namespace))
             return json_response(await _add(deps, call, namespace, name))
         case "DELETE", [namespace, name]:
-            call.require(_right("delete", namespace))
+            call.require(_permission("delete", namespace))
             await deps.store.read_barrier()
             source = _existing(record.read(deps.store.view(), record.key_of(namespace, name)), namespace, name)
             await deps.store.propose(Txn(deps.names.uid(), (), (Delete(source.key),)))
-            return json_response(_shown(source))
+            return json_response(_to_json(source))
         case "POST", [namespace, name, "sync"]:
-            call.require(_right("update", namespace))
-            return json_response(_shown(await _request_run(deps, namespace, name)))
+            call.require(_permission("update", namespace))
+            return json_response(_to_json(await _request_run(deps, namespace, name)))
     raise NotFound(NO_SUCH_RESOURCE)
 
 
 async def wake(deps: ApiDeps, call: Call) -> Response:
-    """Ask for a run, and read nothing of what the webhook says. Raises Forbidden, whatever is wrong."""
+    """Request a sync, ignoring the webhook's body. Raises Forbidden for every kind of error."""
     source = record.read(deps.store.view(), record.key_of(*call.rest)) if len(call.rest) == 2 else None
     digest = _digest(call.request.query.text("token"))
     if call.request.method != "POST" or source is None or not hmac.compare_digest(source.webhook_digest, digest):
-        raise Forbidden("no source has this webhook: `orchestr8 source add` prints its address")
+        raise Forbidden("unknown webhook: use the URL that `orchestr8 source add` prints")
     await _request_run(deps, source.namespace, source.name)
     return Response(202, b"{}")
 
 
-def _visible(deps: ApiDeps, call: Call) -> list[dict[str, Any]]:
+def _visible_sources(deps: ApiDeps, call: Call) -> list[dict[str, Any]]:
     for namespace in call.rest:
-        call.require(_right("list", namespace))
+        call.require(_permission("list", namespace))
     sources = (each for each in record.all_sources(deps.store.view()) if call.rest in ([], [each.namespace]))
-    return [_shown(each) for each in sources if call.may(_right("list", each.namespace))]
+    return [_to_json(each) for each in sources if call.may(_permission("list", each.namespace))]
 
 
 async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str, Any]:
     spec = record.checked(name, call.request.json(SourceSpec))
     if unknown := sorted(call.request.json(dict[str, Any]).keys() - set(SourceSpec.__struct_encode_fields__)):
-        raise BadRequest(f"unknown field {unknown[0][:80]!r}: a source has {', '.join(spec.__struct_encode_fields__)}")
+        raise BadRequest(
+            f"unknown field {unknown[0][:80]!r}: valid fields are {', '.join(spec.__struct_encode_fields__)}"
+        )
     if spec.secret:
         call.require(Attributes("get", resource="secrets", namespace=namespace, name=spec.secret))
     caller, token = call.identity, deps.names.uid().replace("-", "")
-    named = account_named(caller.user)  # --as names it without its uid
+    named = account_named(caller.user)  # --as supplies the name but not the UID
     account = deps.store.view().stored("ServiceAccount", *named) if named else None
     uid = caller.uid or (account.obj.metadata.uid if account is not None else "")
     owner = Owner(caller.user, caller.groups, uid, to_seconds(deps.clock.now()))
@@ -91,10 +93,10 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
         namespaces = [each.namespace for each in record.all_sources(view)]
         is_full = len(namespaces) >= limits.SOURCES or namespaces.count(namespace) >= limits.SOURCES_PER_NAMESPACE
         if before is None and is_full:
-            most = f"{limits.SOURCES_PER_NAMESPACE} sources in a namespace and {limits.SOURCES} in all"
-            raise LimitExceeded(f"there may be {most}: remove one first")
+            limit = f"{limits.SOURCES_PER_NAMESPACE} sources per namespace and {limits.SOURCES} in total"
+            raise LimitExceeded(f"the limit is {limit}: remove one first")
         if before is not None and not call.request.query.flag("replace"):
-            raise Conflict(f'source "{name}" already exists: give another name, or replace it (--replace)')
+            raise Conflict(f'source "{name}" already exists: choose another name, or use --replace')
         return Source(
             namespace=namespace,
             name=name,
@@ -107,11 +109,11 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
         )
 
     source = await _change(deps, namespace, name, added)
-    return _shown(source) | {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
+    return _to_json(source) | {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
 
 
 async def _request_run(deps: ApiDeps, namespace: str, name: str) -> Source:
-    """Count a request. One run may be under way and one wait: further requests are met by that one."""
+    """Record a sync request. One sync can be running and one queued; the queued sync covers further requests."""
 
     def requested(before: Source | None) -> Source:
         source = _existing(before, namespace, name)
@@ -130,22 +132,22 @@ async def _change(deps: ApiDeps, namespace: str, name: str, change: Callable[[So
                 await deps.store.propose(record.write(deps.store.view(), source, deps.names.uid()))
                 await deps.store.read_barrier()  # so that the caller's next list shows it
             return source
-    raise Conflict(f'source "{name}" is being changed by others: try again')
+    raise Conflict(f'source "{name}" is being modified concurrently: try again')
 
 
 def _existing(source: Source | None, namespace: str, name: str) -> Source:
     if source is None:
-        raise NotFound(f'there is no source "{name}" in namespace "{namespace}": see `orchestr8 source list -A`')
+        raise NotFound(f'source "{name}" not found in namespace "{namespace}": see `orchestr8 source list -A`')
     return source
 
 
-def _shown(source: Source) -> dict[str, Any]:
-    shown: dict[str, Any] = msgspec.to_builtins(source)
-    del shown["webhookDigest"]
-    return shown | {"owner": source.owner.user}
+def _to_json(source: Source) -> dict[str, Any]:
+    document: dict[str, Any] = msgspec.to_builtins(source)
+    del document["webhookDigest"]
+    return document | {"owner": source.owner.user}
 
 
-def _right(verb: str, namespace: str) -> Attributes:
+def _permission(verb: str, namespace: str) -> Attributes:
     return Attributes(verb, resource="configmaps", namespace=namespace)
 
 

@@ -69,7 +69,7 @@ def _comparable(project: str, model: dict[str, Any]) -> dict[str, Any]:
         service["environment"] = {key: text for key, text in service.get("environment", {}).items() if text is not None}
         service["labels"] = {key: text or "" for key, text in service.get("labels", {}).items()}
         service["extra_hosts"] = sorted(service.get("extra_hosts", ()))
-        for section, folder in (("secrets", keys.SECRETS_FOLDER), ("configs", keys.CONFIGS_FOLDER)):
+        for section, folder in (("secrets", keys.SECRETS_DIR), ("configs", keys.CONFIGS_DIR)):
             service[section] = [each | {"target": keys.target_of(each, folder)} for each in service.get(section, ())]
         for mount in service.get("volumes", ()):
             mount["source"] = posixpath.normpath(mount.get("source") or ".")

@@ -169,13 +169,13 @@ def test_the_projects_files_are_mounted_from_their_node_or_else_copied(folder) -
     items = mounted(copied, "web", "/conf")["configMap"]["items"]
     assert {each["path"]: data[each["key"]] for each in items} == {"a.conf": "a", "sub/b.conf": "b"}
     assert "secret" in mounted(copied, "web", "/key.pem") and "nodeSelector" not in pod(copied, "web")
-    assert [each.partition(": say")[0] for each in copied.warnings] == [
+    assert [each.partition(": add")[0] for each in copied.warnings] == [
         "services.web.volumes: /conf is a read-only copy"
     ]
 
 
 @pytest.mark.parametrize(
-    ("source", "why"), [("missing", "No such file"), ("big", "more than 1 MB"), ("pipe", "no plain")]
+    ("source", "why"), [("missing", "No such file"), ("big", "more than 1 MB"), ("pipe", "not a regular file")]
 )
 def test_what_cannot_be_copied_is_refused(folder, source: str, why: str) -> None:
     Path("big").write_bytes(bytes(1 << 20))
@@ -208,13 +208,13 @@ def test_a_key_that_is_not_carried_out_is_named(folder, key: str) -> None:
 @pytest.mark.parametrize(
     ("keys", "warning"),
     [
-        ("build: .", "services.web.build: nothing is built"),
-        ("command: a && b", "services.web.command: it ends before '&& b'"),
+        ("build: .", "services.web.build: images are not built"),
+        ("command: a && b", "services.web.command: the command is cut off before '&& b'"),
         ("hostname: '${UNSET}'", "the variable UNSET is not set"),
-        ("restart: on-failure", "services.web.restart: it is restarted whenever it ends"),
+        ("restart: on-failure", "services.web.restart: the container is restarted whenever it exits"),
         ("healthcheck: {interval: 5s}", "services.web.healthcheck: has no effect"),
         ("labels: {traefik.enable: true}", "services.web.labels: no proxy"),
-        ("volumes: [/srv:/srv]", "services.web.volumes: /srv is that of whichever node"),
+        ("volumes: [/srv:/srv]", "services.web.volumes: /srv is mounted from whichever node"),
         ("volumes: ['/etc/localtime:/l:z']", "services.web.volumes[0].bind.selinux: has no effect"),
         ("networks: {default: {ipv4_address: 10.0.0.2}}", "services.web.networks.default.ipv4_address: has no effect"),
         ("extra_hosts: ['host.docker.internal:host-gateway']", "services.web.extra_hosts: has no effect"),

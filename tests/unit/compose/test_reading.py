@@ -81,31 +81,31 @@ def test_commands_are_split_as_by_docker(folder) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (one_service("enviroment: {}"), "services.web.enviroment: Compose has no such key: did you mean environment"),
-        ("web: {image: a}", "web: .* belongs below `services:`"),
+        (one_service("enviroment: {}"), "services.web.enviroment: unknown Compose key: did you mean environment"),
+        ("web: {image: a}", "web: .* belongs under `services:`"),
         ("apiVersion: v1\nkind: Pod", "`orchestr8 apply -f`"),
-        ("- a", "no Compose file"),
-        ("services:\n  web:\n    image: a\n    image: b", "compose.yaml:4: the key 'image' is given twice"),
+        ("- a", "not a Compose file"),
+        ("services:\n  web:\n    image: a\n    image: b", "compose.yaml:4: duplicate key 'image'"),
         ("services:\n\tweb: {}", "compose.yaml:2: a tab"),
-        (one_service("ports: ['80:eighty']"), "services.web.ports: 'eighty' is no port"),
+        (one_service("ports: ['80:eighty']"), "services.web.ports: 'eighty' is not a port"),
         (one_service("ports: ['1-3:4-5']"), "the same length"),
-        (one_service("ports: [{published: 80}]"), r"ports\[0\].target: it is missing"),
+        (one_service("ports: [{published: 80}]"), r"ports\[0\].target: this key is required"),
         (one_service("mem_limit: much"), "mem_limit: 'much' is not a size"),
-        (one_service("healthcheck: {test: [curl, x]}"), "healthcheck.test: write"),
+        (one_service("healthcheck: {test: [curl, x]}"), "healthcheck.test: expected"),
         (one_service("healthcheck: {interval: soon}"), "healthcheck.interval: 'soon' is not a duration"),
-        (one_service("environment: [{A: b}]"), "environment: text is expected, not a map"),
+        (one_service("environment: [{A: b}]"), "environment: expected a string, not a map"),
         (one_service("command: 'a \"b'"), "command: a quotation mark is not closed"),
-        (one_service("command: '${A:?say who}'"), "command: the variable A needs a value.*: say who"),
-        (one_service("command: '${A'"), "is not closed"),
-        (one_service("command: '${A/x/y}'"), "is no variable"),
-        (one_service("volumes: ['${UNSET}:/data']"), "is a variable in it empty"),
+        (one_service("command: '${A:?say who}'"), "command: the variable A must be set.*: say who"),
+        (one_service("command: '${A'"), "unclosed"),
+        (one_service("command: '${A/x/y}'"), "is not a valid variable"),
+        (one_service("volumes: ['${UNSET}:/data']"), "check for an empty variable"),
         (one_service("volumes: ['data:/data']"), "volumes: 'data' is not in the top-level volumes"),
         (one_service("networks: [back]"), "'back' is not in the top-level networks"),
         (one_service("secrets: [key]"), "'key' is not in the top-level secrets"),
         (one_service("secrets: ['${UNSET}']"), "'' is not in the top-level secrets"),
-        (one_service("depends_on: [db]"), "depends_on: there is no service 'db'"),
+        (one_service("depends_on: [db]"), "depends_on: unknown service 'db'"),
         (one_service("depends_on: [db]", "  db: {image: a, profiles: [p]}"), "db needs --profile p"),
-        (one_service("depends_on: [db]", "  db: {image: a, depends_on: [web]}"), "depend on each other"),
+        (one_service("depends_on: [db]", "  db: {image: a, depends_on: [web]}"), "dependency cycle"),
         (one_service("extends: web"), "extends itself"),
         (one_service("extends: db"), "has no service 'db'"),
         (one_service("env_file: no.env"), "no.env: No such file"),
@@ -126,7 +126,7 @@ def test_what_grows_without_bound_is_refused(folder) -> None:
     write({"compose.yaml": aliases, "big.env": "A=a\n" + "A=$A$A\n" * 60})
     with pytest.raises(ManifestError, match="aliases"):
         load(PLAIN)
-    with pytest.raises(ManifestError, match=r"big\.env: line \d+: .* more than"):
+    with pytest.raises(ManifestError, match=r"big\.env: line \d+: .* longer than"):
         load(replace(PLAIN, env_files=["big.env"]))
 
 

@@ -96,7 +96,7 @@ def test_a_warning_stops_no_command_and_a_failure_does(monkeypatch, capsys):
     host = replace(HOST, worker=replace(WORKER, cgroups=OLD_CGROUPS))
     monkeypatch.setattr(facts, "gather", lambda *_, **__: host)
     checks.require_fit_host(["worker"])
-    assert "warning: node h1: it has control groups of version 1" in capsys.readouterr().err
+    assert "warning: node h1: the host uses cgroup v1" in capsys.readouterr().err
     host = worker(podman_version=None)
     with pytest.raises(Failure) as refused:
         checks.require_fit_host(["worker"])

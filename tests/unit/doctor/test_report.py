@@ -35,7 +35,7 @@ def test_a_dropped_port_is_one_problem_of_its_host_whoever_has_tried():
     answers = [probing("w1", "dropped", "open"), probing("w2", "dropped", "open"), probing("w3", "open", "open")]
     report = doctor_report(answers, PORTS, [])
     (problem,) = report.problems
-    assert problem.text().startswith("master m2 is not reached at port 6443/tcp (its API) from w1, w2: a firewall")
+    assert problem.text().startswith("master m2 is not reachable on port 6443/tcp (its API) from w1, w2: a firewall")
     assert problem.hosts == ("m2",)
     assert [(each.source, each.check) for each in report.pairs if not each.passed] == [
         ("w1", "tcp 6443"),

@@ -173,7 +173,7 @@ async def test_who_cannot_log_in():
     for how, status, words in (
         ({"who": None}, 401, "Unauthorized"),
         ({"who": ROOT, "impersonate_user": "jo"}, 400, "--as"),
-        ({"who": certificate("system:node:w1", "system:nodes")}, 403, "for people"),
+        ({"who": certificate("system:node:w1", "system:nodes")}, 403, "master or node cannot log in"),
         ({"who": certificate("jo", *(f"group-{number:060}" for number in range(60)))}, 400, "too long"),
     ):
         answer = await m1.call("POST", SESSION, **how)

@@ -96,14 +96,14 @@ async def test_nothing_is_written_but_what_was_shown(api):
     ("what", "subject", "query", "status", "words"),
     [
         ("revert", WEB, {}, 404, "no earlier version"),
-        ("revert", WEB, {"to": 999}, 404, "no revision 999; the newest that are kept: 3"),
+        ("revert", WEB, {"to": 999}, 404, "no revision 999; the most recent revisions are: 3"),
         ("revert", WEB, {"before": 3}, 404, "nothing before it"),
         ("revert", WEB, {"before": 3, "to": 3}, 400, "either"),
         ("diff", WEB, {"revision": "x"}, 400, "whole number"),
-        ("diff", WEB, {}, 400, "number of a revision"),
-        ("revisions", "", {}, 400, "name an object"),
+        ("diff", WEB, {}, 400, "a revision number"),
+        ("revisions", "", {}, 400, "specify an object"),
         ("revisions", "pods//web", {}, 400, "namespace and name"),
-        ("revisions", "cats/default/tom", {}, 404, "no kind 'cats'"),
+        ("revisions", "cats/default/tom", {}, 404, "unknown resource type 'cats'"),
         ("timeline", "", {"limit": 1001}, 400, "at most 1000"),
         ("timeline", "", {"only": "x"}, 400, "changes, deletions or warnings"),
         ("other", "", {}, 404, "timeline, revisions"),
@@ -152,7 +152,7 @@ async def test_a_viewer_sees_the_plan_and_cannot_carry_it_out(api):
     await api.made("POST", DEPLOYMENTS, deployment())
     await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
     plan = await api.read("revert", WEB, who=VIEWER)
-    assert plan["steps"][0]["problem"] == "you may not update deployments.apps here"
+    assert plan["steps"][0]["problem"] == "you do not have permission to update deployments.apps here"
     done = await api.read("revert", WEB, who=VIEWER, method="POST", plan=plan["plan"])
     assert "forbidden" in done["steps"][0]["problem"] and await image(api) == "nginx:2"
 
@@ -216,8 +216,8 @@ async def test_a_namespace_comes_back_with_what_was_in_it_and_says_what_became_o
     ]
     assert [note.partition(":")[0] for note in plan["notes"]] == [
         "The claim kept gets its data back",
-        "The claim lost comes back EMPTY",
-        "Left out (1)",
+        "The claim lost will be restored EMPTY",
+        "Skipped (1)",
     ]
     assert "uid" not in (await api.made("GET", "/api/v1/persistentvolumes/kept"))["spec"]["claimRef"]
     assert "volumeName" not in (await api.made("GET", f"{core}/persistentvolumeclaims/lost"))["spec"]

@@ -58,18 +58,18 @@ async def test_timelines_tell_the_story_of_a_workload_a_node_and_a_namespace(api
     api.write(node(Ready="Unknown", DiskPressure="True", PIDPressure="False", HostFitsPods="True"))
     api.remove("Pod", "default", "web-5f-x")
 
-    created, joined = ("change", "Created", "web", ""), ("normal", "Joined", "w1", "the node has joined the cluster")
+    created, joined = ("change", "Created", "web", ""), ("normal", "Joined", "w1", "the node joined the cluster")
     of_pod = [
-        ("normal", "Placed", "web-5f-x", "placed on w1"),
+        ("normal", "Placed", "web-5f-x", "scheduled on w1"),
         ("normal", "Ready", "web-5f-x", "ready"),
         ("warning", "Unhealthy", "web-5f-x", "Liveness probe failed"),
         ("warning", "Unhealthy", "web-5f-x", "Liveness probe failed (2 times)"),
         ("warning", "Unhealthy", "web-5f-x", "Liveness probe failed (4 times)"),
         ("warning", "Exited", "web-5f-x", "web exited with code 137 (OOMKilled); not ready"),
-        ("normal", "Restarted", "web-5f-x", "web was started again (restart 1)"),
+        ("normal", "Restarted", "web-5f-x", "web was restarted (restart 1)"),
     ]
     deleted, lost = ("normal", "Deleted", "web-5f-x", ""), ("warning", "NotReady", "w1", "DiskPressure is True")
-    other = ("normal", "Placed", "other-5f-y", "placed on w2")
+    other = ("normal", "Placed", "other-5f-y", "scheduled on w2")
     assert await api.lines("timeline", WEB, SHOWN) == [created, *of_pod, deleted]
     assert await api.lines("timeline", "pod/default/web-5f-x", SHOWN) == [*of_pod, deleted]
     assert await api.lines("timeline", "node//w1", SHOWN, who=VIEWER) == [joined, *of_pod, lost, deleted]

@@ -107,7 +107,7 @@ async def test_a_node_that_comes_back_goes_on_where_it_stopped(autojump_clock):
         await until(lambda: "4" in read.texts)
         assert read.texts == ["1", "2", "3", "4"]
         missing, back = read.of("note", "message")
-        assert missing.startswith("logs are missing") and back == "node w1 answers again"
+        assert missing.startswith("logs are missing") and back == "node w1 is responding again"
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ async def test_one_user_leaves_streams_for_the_others(autojump_clock, monkeypatc
         await s.start("a", "w1", "echo a; serve")
         readers = [await s.follow("pod=a") for _ in range(4)]
         assert [each.texts for each in readers] == [["a"]] * 3 + [[]]
-        assert "kubernetes-admin has too many logs open" in str(readers[-1].events)
+        assert "kubernetes-admin has too many log streams open" in str(readers[-1].events)
         assert (await s.read("pod=a", who=s.user("other", rule("pods/log", "get")))).texts == ["a"]
         readers[0].scope.cancel()
         await until(lambda: readers[-1].texts)
@@ -215,7 +215,7 @@ async def test_bad_input_is_refused_with_the_name_of_the_parameter(autojump_cloc
             "sinceTime=yesterday": "sinceTime 'yesterday'",
             "sinceTime=2026-01-01T00:00:00": "is not a time such as",
             "sinceTime=2026-01-01T00:00:00Z&sinceSeconds=1": "at most one of sinceTime",
-            "workload=Secret/a": "give KIND/NAME",
+            "workload=Secret/a": "must be KIND/NAME",
             "match=" + "x" * 1001: "more than 1000 characters",
         }.items():
             answer = await s.api.call("GET", f"{LOGS}?{query}")

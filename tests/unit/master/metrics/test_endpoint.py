@@ -174,7 +174,7 @@ async def test_requests_are_counted_with_the_labels_of_kube_apiserver(monkeypatc
     for path in (f"{CONFIG_MAPS}/none", f"{CONFIG_MAPS}/none", CONFIG_MAPS, "/apis/apps/v1/deployments", "/no/such"):
         await api.call("GET", path)
     await api.ask("GET", f"{CONFIG_MAPS}?watch=true")
-    monkeypatch.setattr(requests, "_KEPT", 1)
+    monkeypatch.setattr(requests, "_MAX_KEYS", 1)
     await api.call("GET", "/api/v1/pods")
     found = await scraped(api)
     names = ("verb", "code", "dry_run", "group", "resource", "scope")

@@ -47,20 +47,20 @@ def notice_of(*causes):
 @pytest.mark.parametrize(
     ("keys", "start"),
     [
-        ({}, "url: write https://"),
-        ({"url": "file:///KEY"}, "url: write https://"),
-        ({"url": "https://example.org/KEY\r\nHost: other"}, "url: write https://"),
-        ({"url": "https://example.org:99999/KEY"}, "url: its host or port"),
-        ({"url": "https://jo:KEY@example.org"}, "url: leave the login out"),
-        (HOOK | {"to": "ops@example.org"}, "to: leave it out"),
-        (HOOK | {"severty": "failure"}, "severty: there is no such key"),
-        (HOOK | {"severity": "all"}, "severity: write warning or failure"),
-        (HOOK | {"severity": "failure"}, "severity: leave it out"),
-        (HOOK | {"namespaces": "bank"}, "namespaces: leave it out"),
-        (HOOK | {"ca.crt": "KEY"}, "ca.crt: give certificates"),
-        (MAIL | {"to": "ops"}, "to: give 1 to 20"),
-        (MAIL | {"from": "a@example.org\nBcc: b@example.org"}, "from: give one"),
-        (MAIL | {"password": "KEY"}, "username: a login needs both"),
+        ({}, "url: use https://"),
+        ({"url": "file:///KEY"}, "url: use https://"),
+        ({"url": "https://example.org/KEY\r\nHost: other"}, "url: use https://"),
+        ({"url": "https://example.org:99999/KEY"}, "url: invalid host or port"),
+        ({"url": "https://jo:KEY@example.org"}, "url: must not contain credentials"),
+        (HOOK | {"to": "ops@example.org"}, "to: not allowed"),
+        (HOOK | {"severty": "failure"}, "severty: unknown key"),
+        (HOOK | {"severity": "all"}, "severity: must be warning or failure"),
+        (HOOK | {"severity": "failure"}, "severity: not allowed"),
+        (HOOK | {"namespaces": "bank"}, "namespaces: not allowed"),
+        (HOOK | {"ca.crt": "KEY"}, "ca.crt: must contain PEM certificates"),
+        (MAIL | {"to": "ops"}, "to: must be 1 to 20"),
+        (MAIL | {"from": "a@example.org\nBcc: b@example.org"}, "from: must be a single"),
+        (MAIL | {"password": "KEY"}, "username: username and password must be set"),
         (MAIL | {"url": "smtp+plain://a", "username": "jo", "password": "KEY"}, "url: a password is never sent"),
     ],
 )
@@ -82,7 +82,7 @@ def test_a_channel_that_is_unusable_or_beyond_the_limit_is_a_problem_of_its_name
     assert sum(each.settings is not None for each in channels(view)) == limits.CHANNELS_PER_NAMESPACE
     assert [(each.hurts, each.cause.split(": ")[1]) for each in state_problems(view, NOW)] == [
         ("secret bank/odd", "url"),
-        ("secret shop/c10", "shop has 10 channels already"),
+        ("secret shop/c10", "shop already has 10 channels"),
     ]
 
 

@@ -40,9 +40,9 @@ async def outcome(url, guard=None, **keys):
 async def test_a_webhook_gets_the_message_and_no_redirect_is_followed():
     with Webhook().serving() as hook:
         assert await outcome(f"http://{hook.place}/KEY?a=b") == ""
-        assert await outcome(f"http://{hook.place}/404") == "it answers with the status 404"
+        assert await outcome(f"http://{hook.place}/404") == "the server responded with status 404"
         assert "redirects are not followed" in await outcome(f"http://{hook.place}/307")
-        assert "does not speak TLS" in await outcome(f"https://{hook.place}/KEY")
+        assert "does not use TLS" in await outcome(f"https://{hook.place}/KEY")
     assert [path for path, _ in hook.got] == ["/KEY?a=b", "/404", "/307"]
     assert "pod a/p0: it is odd" in hook.got[0][1]["text"]
     assert "connection refused" in await outcome(f"http://127.0.0.1:{free_port()}/KEY")
@@ -51,8 +51,8 @@ async def test_a_webhook_gets_the_message_and_no_redirect_is_followed():
 async def test_a_webhook_over_tls_must_prove_its_name(tls):
     context, trusted = tls[0], {"ca.crt": tls[1]}
     with Webhook().serving(context) as hook, Webhook("127.0.0.2").serving(context) as other:
-        assert "ca.crt can name its authority" in await outcome(f"https://{hook.place}/KEY")
-        assert await outcome(f"https://{other.place}/KEY", **trusted) == "its certificate is for another host"
+        assert "put its CA in ca.crt" in await outcome(f"https://{hook.place}/KEY")
+        assert await outcome(f"https://{other.place}/KEY", **trusted) == "the server's certificate is for another host"
         assert await outcome(f"https://{hook.place}/KEY", **trusted) == ""
     assert (len(hook.got), other.got) == (1, [])
 
@@ -76,10 +76,12 @@ async def test_mail_goes_over_tls_after_a_login(tls, scheme):
     options = {"tls_context": context} if scheme == "smtp" else {"ssl_context": context, "auth_require_tls": False}
     with Mailbox().serving(auth_required=True, **options) as box:
         url = f"{scheme}://127.0.0.1:{box.port}"
-        assert "certificate is not accepted" in await outcome(url, **LOGIN)
-        assert "may want a login" in await outcome(url, **trusted)
-        assert "refuses username and password" in await outcome(url, **trusted, **LOGIN | {"password": "KEY"})
-        assert await outcome(url, **trusted, **LOGIN, to="ops@example.com") == "it refuses every recipient (550)"
+        assert "certificate is not trusted" in await outcome(url, **LOGIN)
+        assert "may require a username" in await outcome(url, **trusted)
+        assert "rejected the username and password" in await outcome(url, **trusted, **LOGIN | {"password": "KEY"})
+        assert (
+            await outcome(url, **trusted, **LOGIN, to="ops@example.com") == "the server rejected every recipient (550)"
+        )
         assert await outcome(url, **trusted, **LOGIN) == ""
     ((envelope, is_encrypted, has_logged_in),) = box.got
     assert is_encrypted and has_logged_in
@@ -91,7 +93,7 @@ async def test_mail_goes_over_tls_after_a_login(tls, scheme):
 
 async def test_mail_goes_in_the_clear_only_when_the_address_says_so():
     with Mailbox().serving() as box:
-        assert "offers no STARTTLS" in await outcome(f"smtp://127.0.0.1:{box.port}", **LOGIN)
+        assert "does not support STARTTLS" in await outcome(f"smtp://127.0.0.1:{box.port}", **LOGIN)
         assert box.got == []
         assert await outcome(f"smtp+plain://127.0.0.1:{box.port}") == ""
     assert len(box.got) == 1
@@ -100,7 +102,7 @@ async def test_mail_goes_in_the_clear_only_when_the_address_says_so():
 @pytest.mark.parametrize(("scheme", "line"), [("smtp+plain", b"220-KEY and more\r\n"), ("http", b"KEY\r\n")])
 async def test_a_server_that_babbles_is_left_and_not_quoted(scheme, line):
     with babbler(line) as (port, gone):
-        assert "speaks another protocol" in await outcome(f"{scheme}://127.0.0.1:{port}")
+        assert "uses another protocol" in await outcome(f"{scheme}://127.0.0.1:{port}")
         assert await trio.to_thread.run_sync(gone.wait, 30)
 
 
@@ -110,5 +112,5 @@ async def test_a_silent_server_keeps_no_connection(monkeypatch):
         socket.socket, "settimeout", lambda self, _: self.setblocking(True)
     )  # as if it sent a byte now and then
     with babbler(b"") as (port, gone):
-        assert "has not answered within" in await outcome(f"http://127.0.0.1:{port}")
+        assert "did not respond within" in await outcome(f"http://127.0.0.1:{port}")
         assert await trio.to_thread.run_sync(gone.wait, 30)

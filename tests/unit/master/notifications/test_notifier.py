@@ -43,7 +43,7 @@ class Outside:
         await trio.lowlevel.checkpoint()
         self.tries.append(settings.address.path)
         if settings.address.path in self.refused:
-            raise Unavailable("it answers with the status 500")
+            raise Unavailable("the server responded with status 500")
         self.got.append((settings.address.path, json.loads(message), guard is not None))
 
     def story(self, path):
@@ -139,7 +139,7 @@ async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_mi
         assert leader.outside.tries.count("/own") == 5
         (failing,) = state_problems(leader.api.store.view(), NOW)
         assert failing.text() == (
-            "secret default/own: notifications do not reach this channel: it answers with the status 500."
+            "secret default/own: notifications cannot be delivered to this channel: the server responded with status 500."
             " Next: orchestr8 notify test own -n default"
         )
         assert [each["state"] for each in (await leader.api.made("GET", PATH))["channels"]] == ["Working", "Failing"]

@@ -66,16 +66,16 @@ NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "s
     [
         (
             [job("web", "Failed", message="too many tries")],
-            "job shop/web: it has failed: too many tries, for 5 m. Next: orchestr8 logs job/web -n shop --deleted",
+            "job shop/web: the Job failed: too many tries, for 5 m. Next: orchestr8 logs job/web -n shop --deleted",
         ),
         (
             [job("run-1", "Complete", RUN), job("run-2", "Failed", {**RUN, "creationTimestamp": JUST_NOW})],
-            "cronjob shop/tidy: its last run has failed",
+            "cronjob shop/tidy: the last run failed",
         ),
-        ([made("Ingress")], "ingress shop/web: nothing serves it: ingress is switched off"),
+        ([made("Ingress")], "ingress shop/web: not served: ingress is disabled"),
         (
             [made("Deployment", spec={"replicas": 3}, status=STUCK)],
-            "deployment shop/web: its rollout is stuck: 1 of 3 pods are new, 2 are available, for 5 m."
+            "deployment shop/web: the rollout is stuck: 1 of 3 pods are updated, 2 are available, for 5 m."
             " Next: orchestr8 rollout undo deployment/web -n shop",
         ),
         (
@@ -87,23 +87,23 @@ NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "s
                     status={"conditions": [condition("ReplicaFailure", "True", message=QUOTA)]},
                 )
             ],
-            f"deployment shop/web: its pods are refused: {QUOTA}, for 5 m. Next: orchestr8 describe resourcequota",
+            f"deployment shop/web: cannot create pods: {QUOTA}, for 5 m. Next: orchestr8 describe resourcequota",
         ),
         (
             [made("StatefulSet", spec={"replicas": 3}, status={"replicas": 2}), REFUSED],
-            f"statefulset shop/web: its pods are refused: {QUOTA}, for 5 m.",
+            f"statefulset shop/web: cannot create pods: {QUOTA}, for 5 m.",
         ),
         (
             [made("Job"), event("Job", "FailedCreate", "Error creating: violates PodSecurity")],
-            "job shop/web: its pods are refused: violates PodSecurity, for 5 m. Next: orchestr8 describe job/web",
+            "job shop/web: cannot create pods: violates PodSecurity, for 5 m. Next: orchestr8 describe job/web",
         ),
         (
             [made("PersistentVolumeClaim", status={"phase": "Pending"}), NO_CLASS],
-            'persistentvolumeclaim shop/web: it gets no volume: storageclass "ssd" not found, for 5 m.',
+            'persistentvolumeclaim shop/web: no volume is available: storageclass "ssd" not found, for 5 m.',
         ),
         (
             [made("PersistentVolumeClaim", spec={"volumeName": "pv1"}, status={"phase": "Lost"})],
-            "persistentvolumeclaim shop/web: its volume pv1 is no more",
+            "persistentvolumeclaim shop/web: its volume pv1 no longer exists",
         ),
         (
             [
@@ -113,19 +113,19 @@ NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "s
                     status={"nodes": [{"node": "w1", "state": "Failed", "message": "full"}]},
                 )
             ],
-            "image localhost/a:1: it is not loaded on w1: full",
+            "image localhost/a:1: failed to load on w1: full",
         ),
         (
             [node(condition("Ready", "False"), condition("RuntimeReady", "False"))],
-            "node w1 is not ready for pods: Podman's service does not answer, for 5 m. Next, on w1: systemctl restart",
+            "node w1 is not ready for pods: Podman's service is not responding, for 5 m. Next, on w1: systemctl restart",
         ),
         (
             [node(condition("Ready", "False"), condition("RuntimeReady", "False", message="no answer: it is locked"))],
-            "node w1 is not ready for pods: Podman's service does not answer (it is locked), for 5 m",
+            "node w1 is not ready for pods: Podman's service is not responding (it is locked), for 5 m",
         ),
         (
             [node(condition("Ready", "True"), condition("RuntimeReady", "False", reason="PodmanSlow", message="slow"))],
-            "node w1 keeps its pods but gets no new ones: slow, for 5 m",
+            "node w1 keeps its running pods but accepts no new ones: slow, for 5 m",
         ),
         (
             [node(condition("Ready", "False", message="the host is shutting down"), condition("RuntimeReady", "True"))],
@@ -165,7 +165,7 @@ def test_ingresses_that_do_not_fit_into_the_proxies_configuration_are_told(monke
 
 
 @pytest.mark.parametrize(
-    ("age_days", "told"), [(70, []), (80, ["ends on 2026-12-04"]), (91, ["has ended on 2026-11-23"])]
+    ("age_days", "told"), [(70, []), (80, ["expires on 2026-12-04"]), (91, ["expired on 2026-11-23"])]
 )
 def test_the_certificate_of_an_ingress_is_told_before_it_ends(age_days: int, told: list[str]) -> None:
     key, issued = ca.new_key(), NOW - dt.timedelta(days=age_days)
@@ -178,7 +178,7 @@ def test_the_certificate_of_an_ingress_is_told_before_it_ends(age_days: int, tol
     )
     assert len(found) == len(told)
     assert all(
-        line.startswith(f"secret shop/tls: its certificate for Ingresses {words}")
+        line.startswith(f"secret shop/tls: the Ingress certificate {words}")
         for line, words in zip(found, told, strict=True)
     )
 

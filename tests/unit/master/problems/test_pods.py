@@ -69,56 +69,64 @@ JUST_RUNNING = ContainerState(running=ContainerStateRunning(started_at=NOON))
 @pytest.mark.parametrize(
     ("ill", "cause", "remedy"),
     [
-        (placed(waiting("ImagePullBackOff", "manifest unknown")), "image cannot be fetched: manifest unknown", "name"),
-        (placed(waiting("ErrImagePull", "401 unauthorized")), "image cannot be fetched", "imagePullSecrets"),
-        (placed(waiting("ErrImagePull", "dial tcp: connection refused")), "refused", "let node w1 reach the registry"),
-        (placed(waiting("ErrImageNeverPull")), "its image is not on the node", "orchestr8 image load FILE"),
-        (placed(waiting("CreateContainerConfigError", 'secret "a" not found')), 'missing: secret "a" not', "describe"),
+        (placed(waiting("ImagePullBackOff", "manifest unknown")), "failed to pull the image: manifest unknown", "name"),
+        (placed(waiting("ErrImagePull", "401 unauthorized")), "failed to pull the image", "imagePullSecrets"),
+        (placed(waiting("ErrImagePull", "dial tcp: connection refused")), "refused", "node w1 can reach the registry"),
+        (placed(waiting("ErrImageNeverPull")), "the image is not on the node", "orchestr8 image load FILE"),
         (
-            placed(waiting("CrashLoopBackOff", last_state=ended(128, "StartError", CRUN))),
-            f"container web cannot be started: {CRUN}",
-            "correct its command",
+            placed(waiting("CreateContainerConfigError", 'secret "a" not found')),
+            'missing object: secret "a" not',
+            "describe",
         ),
         (
-            placed(waiting("CrashLoopBackOff", last_state=ended(3))),
-            "container web ends again and again with exit code 3",
+            placed(waiting("CrashLoopBackOff", last_state=ended(128, "StartError", CRUN))),
+            f"container web failed to start: {CRUN}",
+            "fix the command",
+        ),
+        (
+            placed(waiting("CrashLoopBackOff", last_state=ended(3), restart_count=1)),
+            "container web keeps crashing (exit code 3, 1 restart)",
             "orchestr8 logs web --previous",
         ),
         (
             placed(waiting("CrashLoopBackOff", last_state=ended(137, "OOMKilled"))),
-            "needs more memory than its limit",
+            "exceeded its memory limit",
             "raise resources.limits.memory",
         ),
         (
             placed(
                 ContainerStatus(name="web", state=JUST_RUNNING, last_state=ended(3), restart_count=4), phase="Running"
             ),
-            "ends again and again",
+            "keeps crashing (exit code 3, 4 restarts)",
             "--previous",
         ),
         (
             placed(
                 waiting("ContainerCreating"), message='MountVolume.SetUp failed for volume "v" : secret "s" not found'
             ),
-            'volume "v" cannot be made ready: secret "s" not found',
+            'volume "v" cannot be mounted: secret "s" not found',
             "",
         ),
         (
             placed(waiting("ContainerCreating"), message="MountVolume.SetUp failed: No space left on device"),
             "No space left on device",
-            "free space on node w1",
+            "free up disk space on node w1",
         ),
         (
             placed(ContainerStatus(name="web", state=RUNNING, ready=False), phase="Running"),
             "is not ready: Readiness probe failed: 503",
             "orchestr8 logs web",
         ),
-        (placed(waiting("ContainerCreating")), "still being prepared on node w1: Readiness", "describe pod web"),
+        (placed(waiting("ContainerCreating")), "still being set up on node w1: Readiness", "describe pod web"),
         (placed(phase="Failed", reason="Evicted", message="The node was low on memory."), "low on memory", "describe"),
-        (placed(ContainerStatus(name="web", state=ended(2)), phase="Failed"), "with exit code 2", "orchestr8 logs web"),
+        (
+            placed(ContainerStatus(name="web", state=ended(2)), phase="Failed"),
+            "exited with code 2",
+            "orchestr8 logs web",
+        ),
         (
             msgspec.structs.replace(pod("web"), status=PodStatus(phase="Pending", conditions=(UNSCHEDULABLE,))),
-            "no node takes it: 0/1 nodes: cpu",
+            "cannot be scheduled: 0/1 nodes: cpu",
             "orchestr8 why web",
         ),
     ],
@@ -146,15 +154,10 @@ def test_what_runs_has_ended_well_or_is_just_starting_is_no_problem() -> None:
 def test_why_tells_what_a_placed_pod_does_and_never_that_it_would_fit() -> None:
     ill = placed(waiting("ImagePullBackOff", "manifest unknown"))
     explanation = cluster.explain_pod(ill, problem_of(ill, (), NOON), "2 of 2 nodes would fit now", NOON)
-    assert explanation.startswith(
-        "Pod web does not run on node w1, for 5 m: container web: its image cannot be fetched"
-    )
-    assert "\nnext:  correct the image's name" in explanation and "would fit" not in explanation
+    assert explanation.startswith("Pod web is not running on node w1, for 5 m: container web: failed to pull the image")
+    assert "\nnext:  fix the image name" in explanation and "would fit" not in explanation
     pulling = placed(waiting("ContainerCreating", "Pulling image: 40 of 90 MB"))
-    assert (
-        cluster.explain_pod(pulling, None, "", NOON)
-        == "Pod web is being started on node w1: Pulling image: 40 of 90 MB"
-    )
+    assert cluster.explain_pod(pulling, None, "", NOON) == "Pod web is starting on node w1: Pulling image: 40 of 90 MB"
 
 
 def test_status_tells_a_workload_once_and_not_what_passes_soon() -> None:
@@ -167,6 +170,6 @@ def test_status_tells_a_workload_once_and_not_what_passes_soon() -> None:
         store.put(msgspec.structs.replace(made, metadata=msgspec.structs.replace(made.metadata, owner_references=own)))
     (problem,) = cluster_problems(store.view(), NOON)
     assert (problem.hurts, problem.pods, problem.lasting) == ("deployment default/web", 3, True)
-    assert problem.text(NOON).startswith("deployment default/web (3 pods): container web: its image cannot be fetched")
+    assert problem.text(NOON).startswith("deployment default/web (3 pods): container web: failed to pull the image")
     assert cluster_problems(store.view(), BEFORE + dt.timedelta(seconds=5)) == []
     assert len(problem_lines([problem] * (PROBLEMS_SHOWN + 5), NOON)) == PROBLEMS_SHOWN + 1

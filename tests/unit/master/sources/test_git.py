@@ -54,24 +54,24 @@ async def test_no_link_is_followed(repository, tmp_path, link):
     (repository.folder / link).parent.mkdir(exist_ok=True)
     (repository.folder / link).symlink_to(tmp_path / "outside.yaml")
     repository.commit({})
-    assert f"{link} is a link" in await failure_of(repository, path="k8s")
+    assert f"{link} is a symlink" in await failure_of(repository, path="k8s")
 
 
 async def test_size_and_time_are_bounded(repository, monkeypatch):
     repository.commit({"k8s/a.yaml": b"#" * 2_000, "film": random.Random(1).randbytes(3 * limits.MIB)})
     monkeypatch.setattr(limits, "SOURCE_TEXT_BYTES", 1_000)
-    assert "its manifests are more than" in await failure_of(repository)
+    assert "the manifests exceed" in await failure_of(repository)
     monkeypatch.setattr(limits, "SOURCE_FETCH_BYTES", 2 * limits.MIB)
-    assert "too large: at most 2 MiB" in await failure_of(repository)
+    assert "too large: the limit is 2 MiB" in await failure_of(repository)
     hung_up = threading.Event()
     repository.answer = lambda request: (request.rfile.read(), hung_up.set())
     monkeypatch.setattr(limits, "SOURCE_FETCH_SECONDS", 1)
     repository.requests.clear()
-    assert "was not read within 1 s" in await failure_of(repository)
+    assert "timed out after 1 s" in await failure_of(repository)
     assert not repository.requests or hung_up.wait(30)  # so the program that git had started is gone too
 
 
-@pytest.mark.parametrize(("status", "words"), [(302, "the address that this leads to"), (500, "error: 500")])
+@pytest.mark.parametrize(("status", "words"), [(302, "the URL that this one redirects to"), (500, "error: 500")])
 async def test_a_server_neither_leads_git_elsewhere_nor_gets_its_pages_shown(repository, status, words):
     def answer(request):
         request.send_response(status)
@@ -90,7 +90,7 @@ async def test_a_private_repository_needs_the_right_password_and_authority(tmp_p
         repository.login, commit = "ann:s3cret", repository.commit({"a.yaml": b"a"})
         secret = {"username": b"ann", "password": b"s3cret\n", "ca.crt": repository.authority_pem}
         assert (await git.read_commit(SourceSpec(url=repository.url, secret="s"), secret, None, None)).id == commit
-        assert "refuses access" in await failure_of(repository, secret | {"password": b"x"})
+        assert "denied access" in await failure_of(repository, secret | {"password": b"x"})
         assert "certificate" in await failure_of(repository, {"password": b"s3cret"})
         assert "Secret s has no password" in await failure_of(repository, {"token": b"x"}, secret="s")
 
@@ -126,8 +126,8 @@ async def test_ssh_calls_the_address_that_was_checked(nursery, only_we_know):
 
 
 async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
-    monkeypatch.setattr(git, "_PROGRAMS", str(tmp_path))
-    assert await failure_of(repository) == "the leading master has no git. apt install git  # on every master"
+    monkeypatch.setattr(git, "_SEARCH_PATH", str(tmp_path))
+    assert await failure_of(repository) == "git is not installed on the leader. apt install git  # on every master"
 
 
 @pytest.mark.parametrize(

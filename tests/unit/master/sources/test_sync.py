@@ -115,7 +115,7 @@ async def test_commits_are_applied_and_pruned_also_by_the_next_leader_and_a_quie
         ({"a.yaml": None}, "has no objects"),
         ({"a.yaml": b"# nothing\n"}, "has no objects"),
         ({"c.yaml": b"a: 1\n\tb: 2"}, "c.yaml:2: a tab"),
-        ({"c.yaml": config_map("a")}, "a.yaml:1 has the same object"),
+        ({"c.yaml": config_map("a")}, "also defined in a.yaml:1"),
         ({"c.yaml": config_map("c") | {"kind": "Nope"}}, "stores no Nope"),
         ({"c.yaml": config_map("c") | {"dta": {}}}, "c.yaml:1: "),
         ({"c.yaml": config_map("")}, "metadata.name is missing"),
@@ -168,7 +168,7 @@ async def test_a_new_kind_is_waited_for_and_what_holds_data_or_is_anothers_is_no
     }
     leader.repository.commit(files)
     assert not (await leader.add()).error
-    assert "another source has this object" in (await leader.add("second", "a.yaml")).error
+    assert "another source manages this object" in (await leader.add("second", "a.yaml")).error
     await leader.api.made("PATCH", f"{CONFIG_MAPS}/b", {"metadata": {"annotations": None}}, content_type=MERGE)
     assert len((await leader.sync(dict.fromkeys((*files, "b.yaml")))).objects) == 1
     assert (await leader.api.made("GET", "/apis/a.io/v1/teas"))["items"] == []
@@ -203,7 +203,7 @@ async def test_a_source_has_the_rights_of_whoever_added_it_for_as_long_as_they_l
 async def test_only_an_administrators_source_calls_the_masters_own_host(leader):
     leader.is_guarded, binding = True, role_binding("ann", "edit")
     await leader.api.made("POST", collection_of(binding), binding)
-    assert "127.0.0.1 leads to a loopback" in (await leader.add(who=ANN)).error
+    assert "127.0.0.1 points to a loopback" in (await leader.add(who=ANN)).error
     assert not leader.repository.requests
     assert not (await leader.add()).error and set(leader.maps()) == {"a", "b"}
 

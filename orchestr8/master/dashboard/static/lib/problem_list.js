@@ -65,6 +65,6 @@ function nextStep({ subject: { kind, namespace, name }, remedy, reason }) {
   if (verb === "why" && namespace) return link("Why", href("pod", namespace, object, { tab: "why" }));
   if (kind === "master" || kind === "cluster") return !location.hash.startsWith(href("masters")) && link("Masters", href("masters"));
   if (kind === "node") return location.hash.split("?")[0] !== href("nodes", name) && link("Node", href("nodes", name));
-  if (kind !== "pod" && kindOf(kind) && remedy.includes("apply it again")) return link("Edit", href("edit", namespace, kind, name));
+  if (kind !== "pod" && kindOf(kind) && remedy.includes("apply the manifest again")) return link("Edit", href("edit", namespace, kind, name));
   return name && kindOf(kind) && link("What changed", href("timeline", namespace, kind, name));
 }
