@@ -20,7 +20,7 @@ from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Request, Response
 from orchestr8.master.controllers import gateway
 
-FOLDER = Path(__file__).parent / "static"
+FOLDER = Path(__file__).parents[2] / "dashboard"
 _KINDS_MODULE = "lib/kinds.js"  # generated from api/kinds.py
 _GATEWAY_API_KINDS = ("Gateway", "GRPCRoute", "HTTPRoute", "TLSRoute")  # served only if their CRDs are installed
 _TYPES = {

@@ -1,7 +1,7 @@
 // The Logs page: logs[/NAMESPACE[/KIND/NAME]], with the filters in its query.
 
 import { api, field, go, h, href, kindOf, objectLink, path } from "../lib/ui.js";
-import { logsCommand, logView } from "../log_view.js";
+import { logsCommand, logView } from "../components/log_view.js";
 
 const KINDS = ["deployment", "statefulset", "daemonset", "cronjob", "job"];
 

@@ -1,6 +1,6 @@
 // Draws each node's pods as cells. The cells of one state are one path, so 5,000 pods take a few hundred elements.
 
-import { empty, go, h, objectHref, objectLink, svg } from "./lib/ui.js";
+import { empty, go, h, objectHref, objectLink, svg } from "../lib/ui.js";
 import { podState } from "./workload_state.js";
 
 const STEP = 16;

@@ -2,7 +2,7 @@
 
 import { findKind } from "../lib/discovery.js";
 import { action, go, h, href } from "../lib/ui.js";
-import { subjectOf, timeline } from "../timeline.js";
+import { subjectOf, timeline } from "../components/timeline.js";
 
 export default async function (page) {
   const subject = subjectOf(page.parts);

@@ -1,6 +1,6 @@
 // Shows Gateways with their listeners, and the routes that lead from them to Services.
 import { certificatesOf } from "./certificates.js";
-import { api, h, kindOf, objectLink, path, section, table } from "./lib/ui.js";
+import { api, h, kindOf, objectLink, path, section, table } from "../lib/ui.js";
 import { editButton, lines, listOrReason, muted, nameColumns, stateColumn, textColumn } from "./object_parts.js";
 
 const ROUTE_KINDS = ["HTTPRoute", "GRPCRoute", "TLSRoute"];

@@ -1,6 +1,6 @@
 // Shows the logs of a pod, a workload or a selector, with their filters. The workers search; this file only draws.
 
-import { empty, failure, field, fill, h, isPaused, notice, quote, status } from "./lib/ui.js";
+import { empty, failure, field, fill, h, isPaused, notice, quote, status } from "../lib/ui.js";
 import { coloured } from "./log_colours.js";
 import { followLogs } from "./log_stream.js";
 

@@ -14,7 +14,7 @@ import {
   section,
   status,
   table,
-} from "./lib/ui.js";
+} from "../lib/ui.js";
 import { ageColumn, editButton, keyOf, listOrReason, nameColumns, scopeOption, textColumn } from "./object_parts.js";
 import { controllerOf, selectorOf } from "./workload_state.js";
 

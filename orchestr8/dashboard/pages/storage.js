@@ -1,7 +1,7 @@
 // Shows claims, volumes and storage classes: where the data lies, who uses it, and why a claim waits.
 import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
-import { ageColumn, editButton, keyOf, lines, listOrReason, muted, nameColumns, problemsOf } from "../object_parts.js";
-import { scopeOption, stateColumn, textColumn } from "../object_parts.js";
+import { ageColumn, editButton, keyOf, lines, listOrReason, muted, nameColumns, problemsOf } from "../components/object_parts.js";
+import { scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
 
 const VOLUMES = "/orchestr8/v1/volumes";
 const USAGE_SECONDS = 30; // each answer asks every node

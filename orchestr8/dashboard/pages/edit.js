@@ -1,6 +1,6 @@
 // Edits the object that the address names, or creates one.
 
-import { editForm } from "../edit.js";
+import { editForm } from "../components/edit.js";
 import { findKind } from "../lib/discovery.js";
 import { go, h, href, kindOf, objectHref, objectLink, path, quote } from "../lib/ui.js";
 

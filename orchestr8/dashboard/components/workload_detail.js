@@ -14,7 +14,7 @@ import {
   status,
   table,
   tabs,
-} from "./lib/ui.js";
+} from "../lib/ui.js";
 import { ageColumn, editButton, goneNotice, labelFacts, lines, listOrReason, muted, named } from "./object_parts.js";
 import { timelineOf, drawAnew, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
 import { differenceButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";

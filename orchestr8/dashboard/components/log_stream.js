@@ -1,6 +1,6 @@
 // Follows merged logs over a WebSocket, which is not one of the six connections that a browser has to a master.
 
-import { api } from "./lib/ui.js";
+import { api } from "../lib/ui.js";
 
 const PROTOCOL = "logs.orchestr8.io";
 const RETRY_MS = 2_000;

@@ -1,6 +1,6 @@
 // Drains a node from the browser by the rules of `orchestr8 drain --ignore-daemonsets` (cli/evictions.py).
 
-import { api, dialog, field, fill, h, href, meter, notice, objectLink, path, section, status } from "./lib/ui.js";
+import { api, dialog, field, fill, h, href, meter, notice, objectLink, path, section, status } from "../lib/ui.js";
 import { whatIf } from "./outcome.js";
 import { controllerOf } from "./workload_state.js";
 

@@ -1,6 +1,6 @@
 // Asks a master what would happen (master/whatif/), and shows its answer.
 
-import { api, h, notice, status, table } from "./lib/ui.js";
+import { api, h, notice, status, table } from "../lib/ui.js";
 
 const FATES = {
   waits: ["bad", "finds no node"],

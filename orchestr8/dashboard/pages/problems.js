@@ -16,7 +16,7 @@ export default async function (page) {
   const isStuck = ({ remedy }) => /^orchestr8 (rollout undo|rollback) /.test(remedy);
   const loadActions = async () => {
     if (workloadActions || !report.problems.some(isStuck)) return;
-    workloadActions = await import("../workload_actions.js");
+    workloadActions = await import("../components/workload_actions.js");
     drawn = null;
     draw();
   };

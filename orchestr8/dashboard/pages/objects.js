@@ -2,7 +2,7 @@
 
 import { listedKinds } from "../lib/discovery.js";
 import { action, api, command, failure, field, fill, go, h, href, kindOf, notice, path, quote, table } from "../lib/ui.js";
-import { editButton, scopeOption, textColumn } from "../object_parts.js";
+import { editButton, scopeOption, textColumn } from "../components/object_parts.js";
 
 const READ_SECONDS = 5; // not a watch, which would send whole objects
 const AS_TABLE = { accept: "application/json;as=Table;g=meta.k8s.io;v=v1" };
@@ -107,7 +107,7 @@ function deleteButton(kind, namespace, name, refresh) {
 function createButton({ kind, group, version, plural }, namespace, refresh) {
   const text = `apiVersion: ${group ? `${group}/` : ""}${version}\nkind: ${kind}\nmetadata:\n  name: example\n`;
   const run = async () => {
-    const { openEditor } = await import("../edit.js");
+    const { openEditor } = await import("../components/edit.js");
     if (await openEditor({ namespace, text, title: `New ${kind}` })) await refresh();
   };
   return action("Create", { need: { verb: "create", group, resource: plural, namespace }, run, primary: true });

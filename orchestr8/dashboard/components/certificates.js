@@ -1,5 +1,5 @@
 // Says how long the certificates of Ingresses and Gateways are valid.
-import { api, duration, h, now, status } from "./lib/ui.js";
+import { api, duration, h, now, status } from "../lib/ui.js";
 
 const READ_SECONDS = 30;
 

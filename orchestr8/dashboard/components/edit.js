@@ -3,8 +3,8 @@
 // (apiserver/verbs/edit.py).
 
 import { diffView, merged } from "./diff.js";
-import { modal } from "./lib/dialog.js";
-import { action, api, failure, field, fill, h, missingRight, notice, say } from "./lib/ui.js";
+import { modal } from "../lib/dialog.js";
+import { action, api, failure, field, fill, h, missingRight, notice, say } from "../lib/ui.js";
 import { outcomeView, whatIf } from "./outcome.js";
 
 const EDIT = "/orchestr8/v1/edit";

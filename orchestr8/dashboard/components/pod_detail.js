@@ -13,8 +13,8 @@ import {
   href,
   notice,
   objectLink,
-} from "./lib/ui.js";
-import { path, problemList, quote, section, status, table, tabs } from "./lib/ui.js";
+} from "../lib/ui.js";
+import { path, problemList, quote, section, status, table, tabs } from "../lib/ui.js";
 import { editButton, goneNotice, labelFacts, lines, listOrReason, muted, named, scopeOption } from "./object_parts.js";
 import { timelineOf, drawAnew, nodeLink, stateColumn, textColumn } from "./object_parts.js";
 import { controllerOf, endReason, podState, restartsOf } from "./workload_state.js";

@@ -1,6 +1,6 @@
 // Turns the colour codes in a line of a log into 16 classes. All else that a terminal would obey is shown as text.
 
-import { h } from "./lib/ui.js";
+import { h } from "../lib/ui.js";
 
 const CODE = /\x1b\[([0-9;]*)m/;
 

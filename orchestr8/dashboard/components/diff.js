@@ -1,5 +1,5 @@
 // Compare two texts line by line, show the difference, and merge two changes of one text.
-import { h } from "./lib/ui.js";
+import { h } from "../lib/ui.js";
 
 const CONTEXT_LINES = 3;
 const MOST_EDITS = 2000; // beyond, the search takes too long, and all between the common ends counts as replaced

@@ -1,7 +1,7 @@
 // Draws what a node or pod used over time: sparklines for lists, and graphs whose numbers are also given as text.
 // A value of null is unknown. It leaves a gap, and is never drawn as zero.
 
-import { api, bytes, fill, h, isPaused, svg } from "./lib/ui.js";
+import { api, bytes, fill, h, isPaused, svg } from "../lib/ui.js";
 
 const REFRESH_MS = 20_000;
 const RANGES = { 60: "1 hour", 360: "6 hours", 1440: "24 hours" };

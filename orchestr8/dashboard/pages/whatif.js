@@ -1,7 +1,7 @@
 // Asks what a drain, a lost host, more replicas or a manifest would do. It changes nothing.
 
 import { action, api, empty, failure, field, fill, h, href, missingRight, notice, path, quote, section } from "../lib/ui.js";
-import { outcomeView, whatIf } from "../outcome.js";
+import { outcomeView, whatIf } from "../components/outcome.js";
 
 const SCALED = ["deployment", "statefulset"];
 const ASSUMED = "The real scheduler and controllers work on a copy of the state. Every pod that finds a node is taken to become ready.";

@@ -1,7 +1,7 @@
 // Shows the timeline of the cluster, of the chosen namespace, or of one object.
 
 import { h, href, objectLink, quote } from "../lib/ui.js";
-import { subjectOf, timeline } from "../timeline.js";
+import { subjectOf, timeline } from "../components/timeline.js";
 
 export default async function (page) {
   const subject = page.parts.length ? subjectOf(page.parts) : { namespace: page.namespace };

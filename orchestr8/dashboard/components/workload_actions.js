@@ -1,6 +1,6 @@
 // Restarts, scales and rolls back a workload, by the patches that kubectl sends.
 // A workload needs only its kind, and namespace and name in its metadata.
-import { action, api, command, dialog, duration, failure, field, fill, h, notice, now, path, say } from "./lib/ui.js";
+import { action, api, command, dialog, duration, failure, field, fill, h, notice, now, path, say } from "../lib/ui.js";
 import { named } from "./object_parts.js";
 
 const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";

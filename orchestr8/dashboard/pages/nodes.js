@@ -19,12 +19,12 @@ import {
   status,
   table,
 } from "../lib/ui.js";
-import { confirmDrain, Drain, podsOn, setSchedulable } from "../node_drain.js";
-import { editButton, podTable, problemsOf } from "../object_parts.js";
-import { podGrid } from "../pod_grid.js";
-import { quantity } from "../quantity.js";
-import { timeline } from "../timeline.js";
-import { cores, SERIES, sparkline, usageGraphs } from "../usage_graph.js";
+import { confirmDrain, Drain, podsOn, setSchedulable } from "../components/node_drain.js";
+import { editButton, podTable, problemsOf } from "../components/object_parts.js";
+import { podGrid } from "../components/pod_grid.js";
+import { quantity } from "../components/quantity.js";
+import { timeline } from "../components/timeline.js";
+import { cores, SERIES, sparkline, usageGraphs } from "../components/usage_graph.js";
 
 const RESOURCES = { cpuCores: "cpu", memoryBytes: "memory", diskBytes: "ephemeral-storage" };
 const TROUBLE = /Pressure$|Unavailable$/; // the conditions that should not hold

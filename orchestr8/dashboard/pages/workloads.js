@@ -1,8 +1,8 @@
 // Lists the workloads of all kinds. With namespace, kind and name in the address, shows that one.
 import { action, fill, h, notice, path, table } from "../lib/ui.js";
-import { ageColumn, imagesColumn, keyOf, nameColumns, scopeOption, stateColumn, textColumn } from "../object_parts.js";
-import { restartButton, rollBackButton } from "../workload_actions.js";
-import { ROLLING_KINDS, WORKLOAD_KINDS, controllerOf, workloadState } from "../workload_state.js";
+import { ageColumn, imagesColumn, keyOf, nameColumns, scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
+import { restartButton, rollBackButton } from "../components/workload_actions.js";
+import { ROLLING_KINDS, WORKLOAD_KINDS, controllerOf, workloadState } from "../components/workload_state.js";
 
 const EXAMPLE = `apiVersion: apps/v1
 kind: Deployment
@@ -29,7 +29,7 @@ const buttons = (workload) =>
   h("div", { class: "row buttons" }, restartButton(workload), rollBackButton(workload));
 
 export default async function (page) {
-  if (page.parts.length) return (await import("../workload_detail.js")).default(page);
+  if (page.parts.length) return (await import("../components/workload_detail.js")).default(page);
   const { namespace } = page;
   page.title("Workloads");
   page.command(`orchestr8 get deployments,statefulsets,daemonsets,cronjobs,jobs ${scopeOption(namespace)}`);
@@ -63,6 +63,6 @@ export default async function (page) {
 }
 
 function createButton(namespace) {
-  const run = async () => (await import("../edit.js")).openEditor({ namespace, text: EXAMPLE, title: "New workload" });
+  const run = async () => (await import("../components/edit.js")).openEditor({ namespace, text: EXAMPLE, title: "New workload" });
   return action("Create", { need: { verb: "create", kind: "Deployment", namespace }, run, primary: true });
 }

@@ -1,6 +1,6 @@
 // Shows Services with their endpoints, Ingresses with their certificates, Gateways, and who may talk to whom.
-import { certificatesOf } from "../certificates.js";
-import { gatewaysView, servedKinds } from "../gateways.js";
+import { certificatesOf } from "../components/certificates.js";
+import { gatewaysView, servedKinds } from "../components/gateways.js";
 import { facts, fill, h, href, objectLink, path, section, table, tabs } from "../lib/ui.js";
 import {
   editButton,
@@ -12,8 +12,8 @@ import {
   muted,
   nameColumns,
   named,
-} from "../object_parts.js";
-import { nodeLink, problemsOf, scopeOption, stateColumn, textColumn } from "../object_parts.js";
+} from "../components/object_parts.js";
+import { nodeLink, problemsOf, scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
 
 const SERVICE_LABEL = "kubernetes.io/service-name";
 const KINDS = ["service", "ingress", "gateway", "listenerset", "httproute", "grpcroute", "tlsroute", "backendtlspolicy"];
@@ -29,7 +29,7 @@ export default async function (page) {
     { label: "Services", draw: () => services(page) },
     { label: "Ingresses", draw: () => ingresses(page) },
     ...(served.includes("Gateway") ? [{ label: "Gateways", draw: () => gatewaysView(page, served) }] : []),
-    { label: "Who may talk to whom", draw: async () => (await import("../reach.js")).reachView(page) },
+    { label: "Who may talk to whom", draw: async () => (await import("../components/reach.js")).reachView(page) },
   ];
   return Promise.all([problemsOf(page, isOfNetwork(page)), tabs(all, page)]);
 }

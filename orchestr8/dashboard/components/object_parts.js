@@ -14,7 +14,7 @@ import {
   fill,
   status,
   table,
-} from "./lib/ui.js";
+} from "../lib/ui.js";
 import { imagesOf, podState, restartsOf } from "./workload_state.js";
 
 /** Returns the option that gives a command the page's namespace. */

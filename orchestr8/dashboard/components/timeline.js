@@ -1,6 +1,6 @@
 // Shows what happened, newest first, with the difference of each change and the way back.
 
-import { action, api, dialog, empty, fill, h, href, kindOf, notice, now, quote, say, status } from "./lib/ui.js";
+import { action, api, dialog, empty, fill, h, href, kindOf, notice, now, quote, say, status } from "../lib/ui.js";
 
 const PAGE_ENTRIES = 50;
 const MOST_ENTRIES = 500; // while a page stays open; older ones can be asked for again
