@@ -1,16 +1,16 @@
-// Starts the dashboard: logs in, draws the frame around the pages, and keeps its header true.
+// Starts the dashboard: logs in, renders the frame around the pages, and keeps the header up to date.
 
 import { listenToKeys, openPalette, showKeys } from "./frame/keys.js";
 import { PAGES } from "./frame/pages.js";
 import { showPage } from "./frame/router.js";
-import { beginSession, logOut, refresh, session, useLink } from "./frame/session.js";
+import { startSession, logOut, refresh, session, useLink } from "./frame/session.js";
 import { here, href, setQuery } from "./lib/addresses.js";
 import { connectionState, isPaused, setPaused, watchConnection } from "./lib/connection.js";
 import { fill, h } from "./lib/dom.js";
-import { followProblems, wantSoon } from "./lib/live.js";
+import { followProblems, subscribeSoon } from "./lib/live.js";
 import { joinStream } from "./lib/stream.js";
 import { updateAges } from "./lib/time.js";
-import { say, status } from "./lib/widgets.js";
+import { announce, status } from "./lib/widgets.js";
 
 const NAMESPACE = "orchestr8.namespace";
 const part = (id) => document.getElementById(id);
@@ -18,9 +18,9 @@ const problemCount = h("span", { class: "badge", hidden: true });
 let namespace = sessionStorage.getItem(NAMESPACE) ?? "";
 let stateBefore = "connecting", mastersBefore;
 
-await beginSession();
+await startSession();
 await joinStream();
-wantSoon();
+subscribeSoon();
 drawFrame();
 watchConnection(drawConnection);
 drawConnection(connectionState());
@@ -76,19 +76,20 @@ function drawConnection({ name, tone, text, master, revision }) {
   if (part("connection").textContent !== text) fill(part("connection"), status(tone, text));
   if (master) part("connection").title = `Master ${master}, revision ${revision}`;
   if (!isPaused() && !document.hidden) updateAges();
-  if (name !== stateBefore && (stateBefore !== "connecting" || name !== "live")) say(`Connection: ${text}`, "spoken");
-  if (name !== stateBefore && name === "stale") refresh(); // the tab that reads the stream may wait for a login, unseen
-  if (name !== stateBefore || session.masters !== mastersBefore) drawElsewhere(name, master);
+  if (name !== stateBefore && (stateBefore !== "connecting" || name !== "live")) announce(`Connection: ${text}`, "spoken");
+  // A hidden tab that reads the stream may be waiting for a login.
+  if (name !== stateBefore && name === "stale") refresh();
+  if (name !== stateBefore || session.masters !== mastersBefore) drawOtherMasters(name, master);
   [stateBefore, mastersBefore] = [name, session.masters];
 }
 
-function drawElsewhere(state, master) {
-  const said = { reconnecting: "does not answer", "no quorum": "has no quorum; another master may have one" }[state];
-  part("elsewhere").hidden = !said || !session.masters.length;
-  fill(part("elsewhere"), said && h("span", `${master ?? "This master"} ${said}.`), session.masters.map(moveButton));
+function drawOtherMasters(state, master) {
+  const problem = { reconnecting: "is not responding", "no quorum": "has no quorum; another master may have one" }[state];
+  part("elsewhere").hidden = !problem || !session.masters.length;
+  fill(part("elsewhere"), problem && h("span", `${master ?? "This master"} ${problem}.`), session.masters.map(moveButton));
 }
 
-/** Returns a button that opens this page on another master. Cookies stay with their host, so it takes a link. */
+/** Returns a button that opens this page on another master. Cookies are per host, so it uses a login link. */
 function moveButton({ name, server, code }) {
   const onclick = () => {
     const { parts, query } = here();
@@ -99,7 +100,7 @@ function moveButton({ name, server, code }) {
 
 function drawProblemCount({ total }) {
   const before = problemCount.textContent;
-  if (before && Number(before) !== total) say(`Problems: ${total || "none"}`, "spoken");
+  if (before && Number(before) !== total) announce(`Problems: ${total || "none"}`, "spoken");
   fill(problemCount, total);
   problemCount.hidden = !total;
 }

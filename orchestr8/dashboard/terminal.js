@@ -1,4 +1,4 @@
-// Connects xterm.js to a shell in a container, by the protocol of `kubectl exec`.
+// Connects xterm.js to a shell in a container, using the protocol of `kubectl exec`.
 import { path } from "./lib/addresses.js";
 import { api } from "./lib/api.js";
 import { FitAddon } from "./vendor/xterm-addon-fit/addon-fit.js";
@@ -7,7 +7,7 @@ import { Terminal } from "./vendor/xterm/xterm.js";
 const [STDIN, STDOUT, STATUS, SIZE] = [0, 1, 3, 4]; // the first byte of each message
 const SHELL = "export TERM=xterm-256color; command -v bash >/dev/null && exec bash || exec sh";
 const MESSAGE_BYTES = 32 * 1024;
-const UNDRAWN_BYTES = 16 * 1024 * 1024; // a browser cannot ask a WebSocket to wait
+const UNDRAWN_BYTES = 16 * 1024 * 1024; // browsers cannot apply backpressure to a WebSocket
 
 const asked = new URLSearchParams(location.search);
 const [screen, state, reader] = ["screen", "state", "reader"].map((id) => document.getElementById(id));
@@ -55,9 +55,9 @@ socket.onmessage = ({ data }) => {
   const [channel, bytes] = [new Uint8Array(data)[0], new Uint8Array(data, 1)];
   if (channel === STATUS) {
     const { status, message } = JSON.parse(new TextDecoder().decode(bytes));
-    ending = status === "Success" ? "The shell has ended." : `The shell has ended: ${message}`;
+    ending = status === "Success" ? "The shell has exited." : `The shell has exited: ${message}`;
   } else if (channel === STDOUT && undrawn > UNDRAWN_BYTES) {
-    ending = "The shell was closed, because it wrote faster than this browser can draw.";
+    ending = "The shell was closed because its output was faster than the browser can render.";
     socket.close();
   } else if (channel === STDOUT) {
     undrawn += bytes.length;

@@ -1,11 +1,11 @@
-// Says how long the certificates of Ingresses and Gateways are valid.
+// Shows the validity of Ingress and Gateway certificates.
 import { api, duration, h, now, status } from "../lib/ui.js";
 
 const READ_SECONDS = 30;
 
 /**
- * Resolves to {rows, line} for the table `list` of "ingress" or "gateway" objects. `rows(items)` hands its objects
- * through and reads their dates; `line(namespace, secret, hosts)` draws one certificate.
+ * Resolves to {rows, line} for the table `list` of "ingress" or "gateway" objects. `rows(items)` returns the items
+ * unchanged and refreshes their dates. `line(namespace, secret, hosts)` renders one certificate.
  */
 export async function certificatesOf(page, owner, list) {
   let [all, dates] = [[], {}];
@@ -18,15 +18,15 @@ export async function certificatesOf(page, owner, list) {
   return {
     rows: (items) => (read(), (all = items)),
     line: (namespace, secret, hosts) => [
-      secret ? stateOf(dates[`${namespace}/${secret}`]) : status("idle", "no Secret named"),
+      secret ? stateOf(dates[`${namespace}/${secret}`]) : status("idle", "no Secret set"),
       h("div", { class: "muted" }, `${hosts.join(", ")}${secret ? `, in Secret ${secret}` : ""}`),
     ],
   };
 }
 
-/** Returns the state of a certificate. One that is in the last tenth of its life should have been renewed. */
+/** Returns the status of a certificate. One in the last tenth of its lifetime is overdue for renewal. */
 function stateOf(dates) {
-  if (dates === undefined) return status("unknown", "not read yet");
+  if (dates === undefined) return status("unknown", "loading");
   if (!dates) return status("bad", "no certificate");
   const [from, until] = [Date.parse(dates.validFrom), Date.parse(dates.validUntil)];
   if (now() < from) return status("bad", "not valid yet");

@@ -1,19 +1,19 @@
-// Compare two texts line by line, show the difference, and merge two changes of one text.
+// Line-based diffs and three-way merges.
 import { h } from "../lib/ui.js";
 
 const CONTEXT_LINES = 3;
-const MOST_EDITS = 2000; // beyond, the search takes too long, and all between the common ends counts as replaced
-const MOST_SHOWN_LINES = 4000;
+const MAX_EDITS = 2000; // beyond this the search is too slow, and the whole middle part counts as replaced
+const MAX_SHOWN_LINES = 4000;
 
 const linesOf = (text) => (text ? text.replace(/\r?\n$/, "").split(/\r?\n/) : []);
 
-/** Returns the pairs of indexes of lines that both have, in order. Source: Myers, "An O(ND) Difference Algorithm". */
+/** Returns the index pairs of the common lines, in order. Source: Myers, "An O(ND) Difference Algorithm". */
 function commonLines(a, b) {
-  const rounds = []; // after d edits, how far into a each diagonal k has come, at index k + d
+  const rounds = []; // rounds[d][k + d] is how far diagonal k has advanced into `a` after d edits
   const at = (d, k) => (d >= 0 && Math.abs(k) <= d ? rounds[d][k + d] : -1);
   const isInsertion = (d, k) => at(d - 1, k - 1) < at(d - 1, k + 1);
   const start = (d, k) => (isInsertion(d, k) ? at(d - 1, k + 1) : at(d - 1, k - 1) + 1);
-  for (let d = 0; d <= MOST_EDITS; d++) {
+  for (let d = 0; d <= MAX_EDITS; d++) {
     rounds.push(new Int32Array(2 * d + 1));
     for (let k = -d; k <= d; k += 2) {
       let x = start(d, k);
@@ -30,7 +30,7 @@ function commonLines(a, b) {
   return [];
 }
 
-/** Returns what turns the lines a into b: each change replaces a[from..to) by its lines. */
+/** Returns the changes that turn `a` into `b`. Each change replaces a[from..to) with its lines. */
 function changes(a, b) {
   let head = 0;
   let tail = 0;
@@ -46,7 +46,7 @@ function changes(a, b) {
   return found;
 }
 
-/** Returns the text with both changes of base, or null when they touch the same lines. */
+/** Returns `base` with both changes applied, or null if they touch the same lines. */
 export function merged(base, one, other) {
   const lines = linesOf(base);
   const both = [one, other].flatMap((text) => changes(lines, linesOf(text)));
@@ -61,11 +61,11 @@ export function merged(base, one, other) {
   return `${[...parts, lines.slice(last.to)].flat().join("\n")}\n`;
 }
 
-/** Returns an element that shows the changed lines between a few unchanged ones. */
-export function diffView(before, after, { label = "Difference" } = {}) {
+/** Returns an element that shows the changed lines with a few lines of context. */
+export function diffView(before, after, { label = "Diff" } = {}) {
   const lines = linesOf(before);
   const found = changes(lines, linesOf(after));
-  if (!found.length) return h("p", { class: "muted" }, "No difference.");
+  if (!found.length) return h("p", { class: "muted" }, "No differences.");
   const rows = [];
   const add = (style, mark, texts) => texts.forEach((text) => rows.push([style, `${mark} ${text}`]));
   const unchanged = (from, to, first, last) => {
@@ -83,7 +83,7 @@ export function diffView(before, after, { label = "Difference" } = {}) {
     done = change.to;
   }
   unchanged(done, lines.length, CONTEXT_LINES, 0);
-  const cut = rows.splice(MOST_SHOWN_LINES).length;
+  const cut = rows.splice(MAX_SHOWN_LINES).length;
   if (cut) add("muted", "…", [`${cut} more lines are not shown`]);
   return h(
     "pre",

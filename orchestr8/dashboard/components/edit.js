@@ -1,17 +1,17 @@
-// Edits one object as YAML. Nothing is written before the user has seen the difference, the server's dry run and what
-// would happen to pods. What was typed stays until it is saved or discarded. The server reads and writes the YAML
+// The YAML editor for one object. Nothing is saved until the user has seen the diff, the server's dry run and the
+// effect on pods. A draft is kept until it is saved or discarded. The server parses and formats the YAML
 // (apiserver/verbs/edit.py).
 
 import { diffView, merged } from "./diff.js";
 import { modal } from "../lib/dialog.js";
-import { action, api, failure, field, fill, h, missingRight, notice, say } from "../lib/ui.js";
+import { action, api, failure, field, fill, h, missingPermission, notice, announce } from "../lib/ui.js";
 import { outcomeView, whatIf } from "./outcome.js";
 
 const EDIT = "/orchestr8/v1/edit";
 const OBJECT_PATH = /^\/(?:api|apis\/([^/]+))\/[^/]+\/(?:namespaces\/([^/]+)\/)?([^/]+)\/([^/]+)$/;
-const secretDrafts = new Map(); // a browser may write its session's storage to disk
+const secretDrafts = new Map(); // kept in memory, because browsers may write sessionStorage to disk
 
-/** Shows the form above the page, and resolves to whether it has written. `path`, or else `namespace` for a new one. */
+/** Opens the editor in a dialog and resolves to whether it saved. Pass `path`, or `namespace` for a new object. */
 export async function openEditor({ title = "Edit", ...subject }) {
   const form = await editForm({ ...subject, onSaved: () => element.close("saved"), onClose: () => element.close() });
   const element = modal(title, form, "wide editing");
@@ -22,13 +22,13 @@ export async function openEditor({ title = "Edit", ...subject }) {
   return element.returnValue === "saved";
 }
 
-/** Resolves to the form. `onSaved(object)` follows the write. Without `onClose` it has no button to leave it. */
+/** Resolves to the form. `onSaved(object)` is called after saving. Without `onClose` there is no Close button. */
 export async function editForm({ path = "", namespace, text = "", onSaved, onClose }) {
   const [, group = "", ...names] = OBJECT_PATH.exec(path) ?? [];
   const [place, resource, name] = names.map((each) => decodeURIComponent(each ?? ""));
   const need = path ? { verb: "update", group, resource, namespace: place, name } : undefined;
   const form = new EditForm(path && decodeURIComponent(path), namespace || "default", onSaved);
-  const [opened, refusal] = await Promise.all([path ? form.read() : { text }, missingRight(need)]);
+  const [opened, refusal] = await Promise.all([path ? form.read() : { text }, missingPermission(need)]);
   return form.draw(opened, need, refusal, onClose);
 }
 
@@ -43,7 +43,7 @@ class EditForm {
     Object.assign(this, { path, namespace, onSaved, draftKey: `orchestr8.draft ${path || namespace}` });
   }
 
-  /** Resolves to the object's {text, resourceVersion}. With `isStale`, also while there is no quorum. */
+  /** Resolves to the object's {text, resourceVersion}. With `isStale`, this also works without a quorum. */
   read(isStale = true) {
     return api.get(`${EDIT}?${new URLSearchParams({ path: this.path, resourceVersion: isStale ? "0" : "" })}`);
   }
@@ -60,10 +60,10 @@ class EditForm {
     this.show(draft ? draft.base : opened, draft ? draft.text : opened.text);
     if (refusal) fill(this.hint, notice("warn", refusal));
     if (draft) {
-      const button = h("button", { type: "button", onclick: discard }, "Discard it");
-      fill(this.hint, notice("busy", h("div", { class: "row" }, "This is the text that you had not saved.", button)));
+      const button = h("button", { type: "button", onclick: discard }, "Discard draft");
+      fill(this.hint, notice("busy", h("div", { class: "row" }, "Your unsaved draft was restored.", button)));
     }
-    const about = this.path ? "What the server sets itself is left out." : `Without a namespace, it goes into ${this.namespace}.`;
+    const about = this.path ? "Fields set by the server are omitted." : `The default namespace is ${this.namespace}.`;
     const close = onClose && h("button", { type: "button", onclick: onClose }, "Close");
     return h(
       "div",
@@ -76,7 +76,7 @@ class EditForm {
     );
   }
 
-  /** Puts a text into the form, as a change of the version `base`. */
+  /** Shows `text` in the editor, as a modification of the version `base`. */
   show(base, text) {
     this.base = base;
     this.area.value = text;
@@ -88,7 +88,7 @@ class EditForm {
   typed() {
     this.keepDraft(this.area.value === this.base.text ? null : { base: this.base, text: this.area.value });
     fill(this.versions);
-    fill(this.panel, h("p", { class: "empty" }, "Review shows the difference and what it would do. Nothing is written before."));
+    fill(this.panel, h("p", { class: "empty" }, "Click Review to see the diff and its effects. Nothing is saved until then."));
   }
 
   keepDraft(draft) {
@@ -101,7 +101,7 @@ class EditForm {
     try {
       sessionStorage.setItem(this.draftKey, JSON.stringify(draft));
     } catch {
-      secretDrafts.set(this.draftKey, draft); // the storage is full
+      secretDrafts.set(this.draftKey, draft); // sessionStorage is full
     }
   }
 
@@ -128,9 +128,9 @@ class EditForm {
     if (text !== this.area.value) return;
     fill(
       this.panel,
-      h("h2", "Difference"),
+      h("h2", "Diff"),
       diffView(before, after),
-      h("p", { class: "muted" }, "The server has accepted this in a dry run, and has filled in its defaults."),
+      h("p", { class: "muted" }, "The server accepted this in a dry run and filled in the defaults."),
       warnings.map((warning) => notice("warn", warning)),
       h("h2", "What would happen"),
       outcome,
@@ -144,7 +144,7 @@ class EditForm {
     const text = this.reviewed;
     const { object } = await this.send(text);
     if (text === this.area.value) this.keepDraft(null);
-    say(`${object.kind} ${object.metadata.name} is ${this.path ? "saved" : "created"}.`);
+    announce(`${object.kind} ${object.metadata.name} was ${this.path ? "saved" : "created"}.`);
     this.onSaved(object);
   }
 
@@ -160,14 +160,14 @@ class EditForm {
     };
     const version = (label, text) =>
       h("div", { class: "field" }, h("h3", label), h("pre", { class: "text", tabindex: 0, role: "group", "aria-label": label }, text));
-    fill(this.versions, h("div", { class: "versions" }, version("As you opened it", this.base.text), version("As it is now", theirs.text), version("Yours", mine)));
+    fill(this.versions, h("div", { class: "versions" }, version("Original", this.base.text), version("Current", theirs.text), version("Yours", mine)));
     fill(
       this.panel,
-      notice("warn", "Somebody has changed this object since you opened it. Nothing was written, and your text is kept."),
+      notice("warn", "This object has changed since you opened it. Nothing was saved, and your edits are kept."),
       h("h2", "Their change"),
       diffView(this.base.text, theirs.text, { label: "Their change" }),
-      both === null && h("p", "You have changed the same lines. If you keep your text, the review shows what it would undo."),
-      h("div", { class: "row" }, both !== null && choice("Merge both changes", both), choice("Keep my text", mine)),
+      both === null && h("p", "Your edits conflict with their change. If you keep your version, the review shows what it would overwrite."),
+      h("div", { class: "row" }, both !== null && choice("Merge both changes", both), choice("Keep my version", mine)),
     );
     this.panel.focus();
   }

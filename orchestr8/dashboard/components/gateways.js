@@ -1,12 +1,12 @@
-// Shows Gateways with their listeners, and the routes that lead from them to Services.
+// Shows Gateways with their listeners, and the routes from Gateways to Services.
 import { certificatesOf } from "./certificates.js";
 import { api, h, kindOf, objectLink, path, section, table } from "../lib/ui.js";
 import { editButton, lines, listOrReason, muted, nameColumns, stateColumn, textColumn } from "./object_parts.js";
 
 const ROUTE_KINDS = ["HTTPRoute", "GRPCRoute", "TLSRoute"];
-const WANTED = { Accepted: "True", Programmed: "True", ResolvedRefs: "True", PartiallyInvalid: "False", HostConflict: "False" };
+const HEALTHY_CONDITIONS = { Accepted: "True", Programmed: "True", ResolvedRefs: "True", PartiallyInvalid: "False", HostConflict: "False" };
 
-/** Resolves to the kinds of Gateway API that the cluster serves. */
+/** Resolves to the Gateway API kinds that the cluster serves. */
 export async function servedKinds(signal) {
   const { group, version } = kindOf("Gateway");
   const { groups } = await api.get("/apis", { signal });
@@ -43,30 +43,31 @@ export async function gatewaysView(page, served) {
       ]),
       stateColumn((route) => stateOf(route, route.status?.parents ?? [])),
       { title: "Gateways", cell: (route) => lines((route.spec.parentRefs ?? []).map((each) => parentText(route, each))) },
-      { title: "Hosts", cell: ({ spec }) => lines(spec.hostnames ?? [muted("those of the listener")]) },
+      { title: "Hosts", cell: ({ spec }) => lines(spec.hostnames ?? [muted("same as the listener")]) },
       { title: "Rules", cell: (route) => lines((route.spec.rules ?? []).map((rule) => ruleText(route, rule))) },
       { title: "", cell: editButton },
     ],
   });
   const certificates = await certificatesOf(page, "gateway", gateways);
   const byKind = new Map(ROUTE_KINDS.filter((kind) => served.includes(kind)).map((kind) => [kind, []]));
-  const take = (kind) => (items) => [...byKind.set(kind, items).values()].flat();
+  const mergeRoutes = (kind) => (items) => [...byKind.set(kind, items).values()].flat();
   const [first, ...others] = byKind.keys();
   const [shownGateways, shownRoutes] = await Promise.all([
     listOrReason(page, path("Gateway", page.namespace), gateways, certificates.rows),
-    first && listOrReason(page, path(first, page.namespace), routes, take(first)),
-    ...others.map((kind) => page.live(path(kind, page.namespace), (items) => routes.show(take(kind)(items)), { optional: true })),
+    first && listOrReason(page, path(first, page.namespace), routes, mergeRoutes(first)),
+    ...others.map((kind) => page.live(path(kind, page.namespace), (items) => routes.show(mergeRoutes(kind)(items)), { optional: true })),
   ]);
   return [section("Gateways", shownGateways), first && section("Routes", shownRoutes)];
 }
 
-/** Returns tone and word from the conditions of `parts`. Those about an earlier spec say nothing of this one. */
+/** Returns a tone and a word from the conditions of `parts`, ignoring conditions about an older generation. */
 function stateOf({ metadata }, parts) {
   const all = parts.flatMap((part) => part?.conditions ?? []);
-  const conditions = all.filter((each) => Object.hasOwn(WANTED, each.type) && each.observedGeneration === metadata.generation);
+  const conditions = all.filter((each) => Object.hasOwn(HEALTHY_CONDITIONS, each.type) && each.observedGeneration === metadata.generation);
   if (!conditions.length) return { tone: "unknown", word: "Pending" };
-  const faults = conditions.filter((each) => each.status !== WANTED[each.type]);
-  const fault = faults.find((each) => each.type === "ResolvedRefs") ?? faults[0]; // the others follow from it
+  const faults = conditions.filter((each) => each.status !== HEALTHY_CONDITIONS[each.type]);
+  // Unresolved references cause the other faults, so report them first.
+  const fault = faults.find((each) => each.type === "ResolvedRefs") ?? faults[0];
   return fault ? { tone: "warn", word: fault.reason } : { tone: "ok", word: "Served" };
 }
 

@@ -1,4 +1,4 @@
-// Follows merged logs over a WebSocket, which is not one of the six connections that a browser has to a master.
+// Follows merged logs over a WebSocket, which does not count towards the browser's six connections per host.
 
 import { api } from "../lib/ui.js";
 
@@ -6,31 +6,31 @@ const PROTOCOL = "logs.orchestr8.io";
 const RETRY_MS = 2_000;
 
 /**
- * Calls `take(event)` with each object of the route, and with three of its own: {type: "begin"} before a stream, which
- * starts over; {type: "broken"} until there is another; {type: "end", error} when no other comes.
+ * Calls `onEvent(event)` with each object from the server, and with three events of its own: {type: "begin"} when a stream
+ * starts from scratch, {type: "broken"} while reconnecting, and {type: "end", error} when the log is over.
  */
-export async function followLogs(namespace, query, take, signal) {
+export async function followLogs(namespace, query, onEvent, signal) {
   const address = (changes) => {
     const given = Object.entries({ ...query, ...changes, resourceVersion: "0" }).filter(([, value]) => value);
     return `/orchestr8/v1/logs/namespaces/${encodeURIComponent(namespace)}?${new URLSearchParams(given)}`;
   };
   while (!signal.aborted) {
-    const seen = await readSocket(address({ follow: "true", stay: "true" }), take, signal);
+    const seen = await readSocket(address({ follow: "true", stay: "true" }), onEvent, signal);
     if (signal.aborted) return;
-    if (seen.has("live") && query.previous) return take({ type: "end" });
+    if (seen.has("live") && query.previous) return onEvent({ type: "end" });
     try {
-      // A browser does not tell why a WebSocket was refused. The same request for no lines does.
+      // Browsers do not reveal why a WebSocket was rejected. The same request over HTTP, for zero lines, does.
       if (!seen.size) await (await api.fetch(address({ tailLines: "0" }), { signal })).body.cancel();
     } catch (error) {
-      if (error.status >= 400 && error.status < 429) return take({ type: "end", error });
+      if (error.status >= 400 && error.status < 429) return onEvent({ type: "end", error });
     }
-    if (!signal.aborted) take({ type: "broken" });
+    if (!signal.aborted) onEvent({ type: "broken" });
     await new Promise((done) => setTimeout(done, RETRY_MS));
   }
 }
 
-/** Resolves to the types of the events that came, when the socket has closed. */
-function readSocket(address, take, signal) {
+/** Resolves to the set of received event types once the socket has closed. */
+function readSocket(address, onEvent, signal) {
   const socket = api.socket(address, [PROTOCOL]),
     decoder = new TextDecoder(),
     seen = new Set();
@@ -39,14 +39,14 @@ function readSocket(address, take, signal) {
   socket.binaryType = "arraybuffer";
   socket.onmessage = ({ data }) => {
     if (signal.aborted) return;
-    if (!seen.size) take({ type: "begin" });
+    if (!seen.size) onEvent({ type: "begin" });
     for (const event of decoder
       .decode(data)
       .trimEnd()
       .split("\n")
       .map((line) => JSON.parse(line))) {
       seen.add(event.type);
-      take(event);
+      onEvent(event);
     }
   };
   return new Promise((closed) => {

@@ -1,4 +1,4 @@
-// Shows the logs of a pod, a workload or a selector, with their filters. The workers search; this file only draws.
+// Shows the logs of a pod, a workload or a selector, with filters. The workers do the filtering.
 
 import { empty, failure, field, fill, h, isPaused, notice, quote, status } from "../lib/ui.js";
 import { coloured } from "./log_colours.js";
@@ -13,21 +13,22 @@ const LEVELS = {
   "": "Any",
   debug: "Debug and above",
   info: "Info and above",
-  warn: "Warnings, errors",
+  warn: "Warnings and errors",
   error: "Errors",
 };
 const SINCE = { "": "Any time", 300: "5 minutes", 3600: "1 hour", 21600: "6 hours", 86400: "24 hours" };
 const STATES = {
   reading: ["busy", "reading"],
   live: ["ok", "following"],
-  broken: ["bad", "interrupted, connecting again"],
+  broken: ["bad", "interrupted, reconnecting"],
   end: ["idle", "not following"],
   paused: ["idle", "paused"],
 };
 
 /**
- * Returns the view of one of `pod`, `workload` ("Deployment/web") and `selector`; of none, the whole namespace.
- * `chosen` has the filters to begin with, and `changed(filters)` hears of others. `containers` are names to choose from.
+ * Returns the log view for a `pod`, a `workload` ("Deployment/web"), a `selector`, or else the whole namespace.
+ * `chosen` has the initial filters, and `changed(filters)` is called when they change. `containers` lists the container
+ * names to choose from.
  */
 export function logView({ namespace, pod, workload, selector, containers = [], signal, chosen = {}, changed }) {
   const options = (names) => Object.entries(names).map(([value, text]) => h("option", { value }, text));
@@ -57,11 +58,11 @@ export function logView({ namespace, pod, workload, selector, containers = [], s
     Object.assign(query, { pod, workload, selector, sinceSeconds: since, allContainers: !filters.container });
     reading?.abort();
     reading = new AbortController();
-    lines.take({ type: "begin" });
+    lines.handleEvent({ type: "begin" });
     followLogs(
       namespace,
       { ...query, tailShared: LINES },
-      (event) => lines.take(event),
+      (event) => lines.handleEvent(event),
       AbortSignal.any([signal, reading.signal]),
     );
     changed?.(filters);
@@ -76,12 +77,12 @@ export function logView({ namespace, pod, workload, selector, containers = [], s
     field("Since", inputs.since),
     containers.length > 1 && field("Container", inputs.container),
     field("Previous run", inputs.previous),
-    field(pod ? "Also if deleted" : "Deleted pods too", inputs.deleted),
+    field(pod ? "Include if deleted" : "Include deleted pods", inputs.deleted),
   );
   return h("div", { class: "stack" }, filters, lines.element);
 }
 
-/** Returns the command line that prints the same. */
+/** Returns the equivalent command line. */
 export function logsCommand(
   { namespace, pod, workload, selector },
   { match, level, since, container, previous, deleted },
@@ -98,13 +99,13 @@ export function logsCommand(
   return `orchestr8 logs ${what} -n ${quote(namespace)} ${options.filter(Boolean).join(" ")}`;
 }
 
-/** Keeps the last lines, and draws what has come at most four times a second. */
+/** Keeps the most recent lines, and renders new ones at most four times a second. */
 class Lines {
   box = h("div", {
     class: "log merged",
     role: "log",
     "aria-live": "off",
-    "aria-label": "Lines of the log",
+    "aria-label": "Log lines",
     tabindex: 0,
   });
   state = h("span");
@@ -112,7 +113,7 @@ class Lines {
   newest = h(
     "button",
     { type: "button", hidden: true, onclick: () => this.box.scrollTo(0, this.box.scrollHeight) },
-    "Go to the newest",
+    "Jump to latest",
   );
   messages = h("div", { class: "stack" });
   element = h(
@@ -129,11 +130,11 @@ class Lines {
     this.box.addEventListener("scroll", () => {
       this.newest.hidden = this.box.scrollHeight - this.box.scrollTop - this.box.clientHeight < 8;
     });
-    // It gets its size when it is put on the page, or its tab is chosen again.
+    // The box gets its size only when it is attached to the page, or when its tab is selected again.
     new ResizeObserver(() => this.newest.hidden && this.box.scrollTo(0, this.box.scrollHeight)).observe(this.box);
   }
 
-  take(event) {
+  handleEvent(event) {
     if (event.type === "begin") {
       Object.assign(this, {
         name: "reading",
@@ -161,10 +162,10 @@ class Lines {
 
   paint() {
     this.timer = null;
-    const waits = isPaused() && this.shown > 0; // a search that is begun during a pause still gets its first lines
+    const waits = isPaused() && this.shown > 0; // A search that starts during a pause still shows its first lines.
     fill(this.state, status(...STATES[waits ? "paused" : this.name]));
     if (waits || document.hidden) return this.paintSoon();
-    if (this.name !== "reading") this.paintLines(); // until then, newer lines push out what would be drawn
+    if (this.name !== "reading") this.paintLines(); // during the initial read, newer lines would evict these
     const notes = [...this.notes.values()].map(({ code, message }) => notice(code ? "warn" : "idle", message));
     fill(this.messages, notes);
   }
@@ -178,12 +179,12 @@ class Lines {
     box.append(...added.map((line) => this.row(line)));
     this.shown = Math.min(LINES, shown + added.length);
     if (!this.shown)
-      box.append(this.error ? failure(this.error) : empty(this.sources.size ? "No line." : "No container has a log."));
+      box.append(this.error ? failure(this.error) : empty(this.sources.size ? "No log lines." : "No container has logs."));
     if (follows) box.scrollTo(0, box.scrollHeight);
     const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
     fill(
       this.count,
-      `${this.shown === LINES ? "the last " : ""}${counted(this.shown, "line")} of ${counted(this.sources.size, "container")}`,
+      `${this.shown === LINES ? "the last " : ""}${counted(this.shown, "line")} from ${counted(this.sources.size, "container")}`,
     );
     if (this.error && this.shown) this.notes.set("", { code: "Error", message: this.error.message });
   }
@@ -214,12 +215,12 @@ function clock(date) {
   return `${date.toDateString() === new Date().toDateString() ? "" : `${DAY.format(date)} `}${TIME.format(date)}`;
 }
 
-/** Returns green, blue, magenta or cyan: red and yellow are left to errors and warnings. */
+/** Returns green, blue, magenta or cyan. Red and yellow are reserved for errors and warnings. */
 function colourOf(name) {
   return [2, 4, 5, 6][[...name].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % 4];
 }
 
-function keepLast(map, key, value, most) {
+function keepLast(map, key, value, limit) {
   map.set(key, value);
-  if (map.size > most) map.delete(map.keys().next().value);
+  if (map.size > limit) map.delete(map.keys().next().value);
 }

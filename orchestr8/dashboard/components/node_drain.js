@@ -1,21 +1,21 @@
-// Drains a node from the browser by the rules of `orchestr8 drain --ignore-daemonsets` (cli/evictions.py).
+// Drains a node from the browser, with the same rules as `orchestr8 drain --ignore-daemonsets`.
 
 import { api, dialog, field, fill, h, href, meter, notice, objectLink, path, section, status } from "../lib/ui.js";
 import { whatIf } from "./outcome.js";
 import { controllerOf } from "./workload_state.js";
 
-const ASK_AGAIN_MS = 5_000;
-const NAMED = 8;
+const RETRY_MS = 5_000;
+const MAX_NAMES = 8;
 const RISKS = {
-  alone: ["Also evict pods without a controller", "Nothing creates them again"],
-  data: ["Also evict pods with an emptyDir volume", "What is in it is lost"],
+  alone: ["Also evict pods without a controller", "These pods will not be re-created"],
+  data: ["Also evict pods with an emptyDir volume", "The emptyDir data of these pods will be lost"],
 };
 
 export function setSchedulable(node, isSchedulable) {
   return api.patch(path("node", "", node), { spec: { unschedulable: isSchedulable ? null : true } });
 }
 
-/** Asks what a drain may do, and cordons the node. Resolves to the pods to evict, or null. */
+/** Asks for confirmation and cordons the node. Resolves to the pods to evict, or null if cancelled. */
 export async function confirmDrain(node) {
   const { items } = await api.get(podsOn(node));
   const leaving = items.filter((pod) => !stays(pod));
@@ -27,11 +27,11 @@ export async function confirmDrain(node) {
   const forecast = await whatIf({ action: "drain", nodes: [node] }).then(
     ({ summary }) => `${summary}. `,
     () => "",
-  ); // a drain needs none
+  ); // the forecast is optional
   const body = [
     h(
       "p",
-      `${node} gets no new pods, and ${leaving.length} of its ${items.length} pods are evicted within their disruption budgets. Those of DaemonSets, of the node's own files, and the cluster's proxies stay.`,
+      `${node} will be cordoned, and ${leaving.length} of its ${items.length} pods will be evicted, respecting their disruption budgets. DaemonSet pods, static pods and the cluster's proxies stay.`,
     ),
     h("p", forecast, h("a", { href: href("whatif", { drain: node }) }, "What if: see where each pod would go")),
     risks.map(({ element }) => element),
@@ -42,7 +42,7 @@ export async function confirmDrain(node) {
     await setSchedulable(node, false);
   };
   if (!(await dialog({ title: `Drain ${node}`, body, submit: "Drain", danger: true, run }))) return null;
-  // Pods that were placed while the dialog was open leave too, unless they need a consent that was not asked for.
+  // Pods scheduled while the dialog was open are evicted too, unless they would have needed confirmation.
   const asked = new Set(leaving.map(({ metadata }) => metadata.uid));
   const pods = (await api.get(podsOn(node))).items.filter((pod) => !stays(pod));
   return pods.map((pod) => ({ pod, isAllowed: asked.has(pod.metadata.uid) || !risksOf(pod).length }));
@@ -52,7 +52,7 @@ export function podsOn(node, namespace = "") {
   return `${path("pod", namespace)}?${new URLSearchParams({ fieldSelector: `spec.nodeName=${node}` })}`;
 }
 
-/** Evicts pods, and shows in `element` how far it is and what each waits for, until `stop` or the end of the page. */
+/** Evicts pods and shows the progress in `element`, until `stop` is called or the user leaves the page. */
 export class Drain {
   stopped = new AbortController();
   content = h("div", { class: "stack" });
@@ -62,14 +62,14 @@ export class Drain {
   constructor(chosen, signal) {
     this.total = chosen.length;
     this.left = new Map(
-      chosen.map(({ pod, isAllowed }) => [pod.metadata.uid, { pod, isAllowed, tone: "busy", why: "asking" }]),
+      chosen.map(({ pod, isAllowed }) => [pod.metadata.uid, { pod, isAllowed, tone: "busy", why: "evicting" }]),
     );
     this.signal = AbortSignal.any([signal, this.stopped.signal]);
     for (const each of this.left.values()) this.evict(each);
     this.draw();
   }
 
-  /** Takes the pods that are on the node now. */
+  /** Updates the progress from the pods that are now on the node. */
   update(pods) {
     const present = new Map(pods.map((pod) => [pod.metadata.uid, pod]));
     for (const [uid, each] of this.left) {
@@ -93,20 +93,20 @@ export class Drain {
       deleteOptions: { preconditions: { uid } },
     };
     if (!each.isAllowed)
-      return Object.assign(each, { tone: "warn", why: "came meanwhile, and would be lost: drain again" });
+      return Object.assign(each, { tone: "warn", why: "was scheduled after you confirmed, and would be lost: drain again" });
     while (!this.signal.aborted && this.left.has(uid)) {
       try {
         await api.post(path("pod", namespace, name, "eviction"), eviction, { signal: this.signal });
-        Object.assign(each, { tone: "busy", why: "ending" });
+        Object.assign(each, { tone: "busy", why: "terminating" });
         return this.draw();
       } catch (error) {
         if (this.signal.aborted) return;
         if (error.status === 404) this.left.delete(uid);
         const causes = error.body?.details?.causes?.map(({ message }) => message).join("; ");
-        Object.assign(each, { tone: "warn", why: `has to wait: ${causes || error.message}` });
+        Object.assign(each, { tone: "warn", why: `is waiting: ${causes || error.message}` });
         this.draw();
       }
-      await new Promise((done) => setTimeout(done, ASK_AGAIN_MS));
+      await new Promise((done) => setTimeout(done, RETRY_MS));
     }
   }
 
@@ -118,14 +118,14 @@ export class Drain {
         this.content,
         notice(
           "ok",
-          `The node is drained: ${gone} of ${this.total} pods are gone. Uncordon it when it shall take pods again.`,
+          `The node is drained: ${gone} of ${this.total} pods evicted. Uncordon it to schedule pods on it again.`,
         ),
       );
     const rows = [...this.left.values()].map(({ pod: { metadata }, tone, why }) => {
       const kept =
         metadata.deletionTimestamp &&
         metadata.finalizers &&
-        `ending, and kept by its finalizers: ${metadata.finalizers.join(", ")}`;
+        `terminating, blocked by finalizers: ${metadata.finalizers.join(", ")}`;
       const state =
         isStopped && !metadata.deletionTimestamp ? status("idle", "stays") : status(kept ? "warn" : tone, kept || why);
       return h(
@@ -135,11 +135,11 @@ export class Drain {
         state,
       );
     });
-    const progress = meter(gone / this.total, `${gone} of ${this.total} pods gone`, "busy");
+    const progress = meter(gone / this.total, `${gone} of ${this.total} pods evicted`, "busy");
     const note = h(
       "span",
       { class: "muted" },
-      isStopped ? "Stopped. Drain again to go on." : "It goes on while this page is open.",
+      isStopped ? "Stopped. Drain again to continue." : "Keep this page open until the drain finishes.",
     );
     fill(
       this.content,
@@ -168,6 +168,6 @@ function hasFinished(phase) {
 }
 
 function names(pods) {
-  const first = pods.slice(0, NAMED).map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
-  return first.join(", ") + (pods.length > NAMED ? ` and ${pods.length - NAMED} more` : "");
+  const first = pods.slice(0, MAX_NAMES).map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
+  return first.join(", ") + (pods.length > MAX_NAMES ? ` and ${pods.length - MAX_NAMES} more` : "");
 }

@@ -1,4 +1,4 @@
-// Draws the columns and sections that the pages of workloads, pods, network and storage have in common.
+// Columns and sections shared by the workload, pod, network and storage pages.
 import {
   action,
   age,
@@ -17,10 +17,10 @@ import {
 } from "../lib/ui.js";
 import { imagesOf, podState, restartsOf } from "./workload_state.js";
 
-/** Returns the option that gives a command the page's namespace. */
+/** Returns the command-line option that selects the page's namespace. */
 export const scopeOption = (namespace) => (namespace ? `-n ${quote(namespace)}` : "-A");
 
-/** Returns the words that name an object in a command. */
+/** Returns the command-line arguments that select an object. */
 export const named = ({ kind, metadata }) =>
   `${kind.toLowerCase()}/${quote(metadata.name)} ${scopeOption(metadata.namespace)}`;
 
@@ -37,7 +37,7 @@ export function stateColumn(stateOf) {
   return { title: "State", cell, text: (object) => stateOf(object).word };
 }
 
-/** Returns the column of names, and that of namespaces unless the list is of one. */
+/** Returns the name column, plus a namespace column if the list spans namespaces. */
 export function nameColumns(
   namespace,
   cell = ({ kind, metadata }) => objectLink(kind, metadata.namespace, metadata.name),
@@ -53,7 +53,7 @@ export const ageColumn = {
   sort: (object) => -Date.parse(object.metadata.creationTimestamp),
 };
 
-/** Returns the image without its registry and folders, which are alike in most rows. */
+/** Returns the image name without its registry and path, which are the same in most rows. */
 const imageTag = (image) =>
   h(
     "span",
@@ -72,7 +72,7 @@ export const imagesColumn = {
 
 export const nodeLink = (name) => (name ? objectLink("Node", "", name) : muted("none"));
 
-export function podTable(namespace, { ofOneNode = false, ...options } = {}) {
+export function podTable(namespace, { singleNode = false, ...options } = {}) {
   const ready = (pod) => (pod.status?.containerStatuses ?? []).filter((each) => each.ready).length;
   const columns = [
     ...nameColumns(namespace),
@@ -80,7 +80,7 @@ export function podTable(namespace, { ofOneNode = false, ...options } = {}) {
     textColumn("Ready", (pod) => `${ready(pod)}/${pod.spec.containers.length}`),
     textColumn("Restarts", (pod) => String(restartsOf(pod)), { sort: restartsOf, class: "number" }),
     imagesColumn,
-    !ofOneNode && textColumn("Node", (pod) => pod.spec.nodeName ?? "none", { cell: (pod) => nodeLink(pod.spec.nodeName) }),
+    !singleNode && textColumn("Node", (pod) => pod.spec.nodeName ?? "none", { cell: (pod) => nodeLink(pod.spec.nodeName) }),
     ageColumn,
   ].filter(Boolean);
   return table({ label: "Pods", columns, empty: "There are no pods.", ...options });
@@ -99,7 +99,7 @@ export function labelFacts({ metadata }) {
   ]);
 }
 
-/** Returns an element with the problems whose subject `matches`, which is empty while there are none. */
+/** Returns an element that lists the problems whose subject `matches`. It is empty if there are none. */
 export async function problemsOf(page, matches) {
   const box = h("div");
   await page.problems(({ problems }) => {
@@ -109,7 +109,7 @@ export async function problemsOf(page, matches) {
   return box;
 }
 
-/** Keeps `list` filled from a path that the user may lack the right for, and return it, or the reason in its place. */
+/** Keeps `list` filled from an API path. Returns an element with the list, or with the error if access is denied. */
 export async function listOrReason(page, listPath, list, rowsOf = (items) => items) {
   const box = h("div", list);
   const draw = (items, error) => {
@@ -121,7 +121,7 @@ export async function listOrReason(page, listPath, list, rowsOf = (items) => ite
   return box;
 }
 
-/** `served` is needed for a custom kind, and is what discovery.js finds. */
+/** Returns an Edit button. For a custom kind, pass its entry from discovery.js as `served`. */
 export function editButton({ kind, metadata: { namespace, name } }, served = kindOf(kind), onSaved = () => {}) {
   const run = async () => {
     const { openEditor } = await import("./edit.js");
@@ -134,14 +134,14 @@ export function goneNotice(kind, namespace, name) {
   const timeline = h("a", { href: href("timeline", namespace, kind.toLowerCase(), name) }, "Its timeline");
   return notice(
     "idle",
-    `There is no ${kind} ${name} in namespace ${namespace} now. `,
+    `${kind} ${name} was not found in namespace ${namespace}. `,
     timeline,
-    " tells what became of it.",
+    " shows what happened to it.",
   );
 }
 
-/** Lets the frame draw the present page from its beginning. */
-export const drawAnew = () => dispatchEvent(new Event("hashchange"));
+/** Makes the router render the current page from scratch. */
+export const redrawPage = () => dispatchEvent(new Event("hashchange"));
 
 export async function timelineOf(page, { kind, metadata: { namespace, name } }) {
   const { timeline } = await import("./timeline.js");

@@ -1,11 +1,11 @@
-// Asks a master what would happen (master/whatif/), and shows its answer.
+// Sends a what-if request to a master (see master/whatif/) and renders the outcome.
 
 import { api, h, notice, status, table } from "../lib/ui.js";
 
-const FATES = {
-  waits: ["bad", "finds no node"],
+const POD_OUTCOMES = {
+  waits: ["bad", "cannot be scheduled"],
   stays: ["bad", "is stuck"],
-  ends: ["idle", "ends"],
+  ends: ["idle", "terminates"],
   moves: ["ok", "is replaced"],
   starts: ["ok", "starts"],
 };
@@ -15,16 +15,16 @@ export function whatIf(question, options) {
   return api.post("/orchestr8/v1/whatif", question, options);
 }
 
-/** Returns the outcome as an element: the summary, what would hurt, and then each pod. */
+/** Renders an outcome: the summary, the harmful effects, and then each pod. */
 export function outcomeView(outcome, { withObjects = true } = {}) {
-  const summary = `${outcome.summary}${outcome.partial ? ", of what you may read" : ""}.`;
+  const summary = `${outcome.summary}${outcome.partial ? ", counting only objects that you can read" : ""}.`;
   const findings = [
     outcome.objects
       .filter(({ result }) => withObjects || result === "refused")
       .map(({ kind, name, result, reason }) => finding(RESULTS[result], `${kind} ${name} would be ${result}`, reason)),
     outcome.refusals.map((each) => finding("bad", `${each.kind} ${fullName(each)} could not create its pods`, each.reason)),
     outcome.services.map((each) => {
-      const words = `Service ${fullName(each)} would be without endpoints`;
+      const words = `Service ${fullName(each)} would have no endpoints`;
       return each.after ? finding("warn", words, "until new pods are ready") : finding("bad", words);
     }),
     outcome.budgets.map((each) =>
@@ -45,11 +45,11 @@ function finding(tone, words, reason, more) {
   return h("li", status(tone, words), reason && h("p", reason), more);
 }
 
-/** Returns each reason once for all pods of a workload, with what would make them fit. */
+/** Returns one finding per workload and reason, with the changes that would make its pods fit. */
 function reasons(pods) {
   return grouped(pods.filter(({ reason }) => reason), ({ owner, reason }) => [owner, reason]).map((pod) => {
     const remedies = pod.remedies.length > 0 && h("p", h("strong", "Would fit if: "), pod.remedies.join(", or "));
-    return finding(FATES[pod.fate][0], `${pod.owner}: ${pod.count} ${pod.count > 1 ? "pods" : "pod"}`, pod.reason, remedies);
+    return finding(POD_OUTCOMES[pod.fate][0], `${pod.owner}: ${pod.count} ${pod.count > 1 ? "pods" : "pod"}`, pod.reason, remedies);
   });
 }
 
@@ -60,7 +60,7 @@ function podTable(pods) {
     filter: pods.length > 15,
     columns: [
       { title: "Pod", cell: (pod) => fullName(pod) + (pod.count > 1 ? ` × ${pod.count}` : "") },
-      { title: "Fate", cell: (pod) => status(...FATES[pod.fate]) },
+      { title: "Outcome", cell: (pod) => status(...POD_OUTCOMES[pod.fate]) },
       { title: "From", cell: (pod) => pod.fromNode },
       { title: "To", cell: (pod) => pod.node },
       pods.some((pod) => pod.waitsFor) && { title: "Waits for", cell: (pod) => pod.waitsFor },
@@ -70,7 +70,7 @@ function podTable(pods) {
   return list;
 }
 
-/** Returns the first of all items that have the same features, with their `count`. */
+/** Groups items with the same features, and returns the first of each group with a `count`. */
 function grouped(items, featuresOf) {
   const groups = new Map();
   for (const item of items) {

@@ -1,4 +1,4 @@
-// Shows one pod: its state, why it is where it is, logs, a terminal, events, timeline and YAML.
+// Shows one pod: its state, scheduling explanation, logs, terminal, events, timeline and YAML.
 import {
   action,
   age,
@@ -16,26 +16,26 @@ import {
 } from "../lib/ui.js";
 import { path, problemList, quote, section, status, table, tabs } from "../lib/ui.js";
 import { editButton, goneNotice, labelFacts, lines, listOrReason, muted, named, scopeOption } from "./object_parts.js";
-import { timelineOf, drawAnew, nodeLink, stateColumn, textColumn } from "./object_parts.js";
-import { controllerOf, endReason, podState, restartsOf } from "./workload_state.js";
+import { timelineOf, redrawPage, nodeLink, stateColumn, textColumn } from "./object_parts.js";
+import { controllerOf, exitReason, podState, restartsOf } from "./workload_state.js";
 
 const WHY_SECONDS = 10; // other pods change the answer too
 
 export default async function (page) {
   const [namespace, name] = page.parts;
-  if (!name) throw new Error("This address names no pod. It has the form pod/NAMESPACE/NAME.");
+  if (!name) throw new Error("Invalid URL: expected pod/NAMESPACE/NAME.");
   const reference = { kind: "Pod", metadata: { namespace, name } };
   page.title(name, h("a", { href: href("pod", { namespace }) }, "Pods"), `Pod in ${namespace}`);
   page.command(`orchestr8 describe ${named(reference)}`);
 
   const gone = h("div");
-  // A frame that leaves the document ends its shell, so it stays below the tabs, and the style sheet hides it.
+  // Detaching the iframe would close its shell, so it stays below the tabs and is hidden with CSS.
   const screen = h("div", { class: "terminal-screen" });
   const listeners = [];
   let pod;
   let exists;
   await page.liveObject("Pod", namespace, name, (object) => {
-    if (object && !pod && exists === false) return drawAnew();
+    if (object && !pod && exists === false) return redrawPage();
     exists = Boolean(object);
     pod = object ?? pod;
     fill(gone, !exists && goneNotice("Pod", namespace, name));
@@ -68,14 +68,14 @@ export default async function (page) {
 function deleteButton(pod) {
   const { namespace, name } = pod.metadata;
   const owner = controllerOf(pod);
-  const consequence = owner ? `Its ${owner.kind} decides whether another takes its place.` : "Nothing takes its place.";
+  const consequence = owner ? `Its ${owner.kind} may create a replacement.` : "It will not be replaced.";
   return action("Delete", {
     need: { verb: "delete", kind: "Pod", namespace, name },
     danger: true,
     confirm: h(
       "div",
       { class: "stack" },
-      h("p", `Pod ${name} ends. ${consequence}`),
+      h("p", `Pod ${name} will be deleted. ${consequence}`),
       command(`orchestr8 delete ${named(pod)}`),
     ),
     run: () => api.delete(path("Pod", namespace, name)),
@@ -94,12 +94,12 @@ function containersOf({ spec, status = {} }) {
 
 function containerState({ status: { state = {}, ready } }) {
   if (state.running) return ready ? { tone: "ok", word: "Running" } : { tone: "warn", word: "Not ready" };
-  if (state.terminated) return { tone: state.terminated.exitCode ? "bad" : "idle", word: endReason(state.terminated) };
+  if (state.terminated) return { tone: state.terminated.exitCode ? "bad" : "idle", word: exitReason(state.terminated) };
   const word = state.waiting?.reason ?? "Waiting";
   return { tone: /Err|BackOff|Invalid/.test(word) ? "bad" : "busy", word };
 }
 
-function lastEnd({ status: { state, lastState } }) {
+function lastExit({ status: { state, lastState } }) {
   const ended = state?.terminated ?? lastState?.terminated;
   return ended
     ? [`exit code ${ended.exitCode}`, ended.finishedAt && [", ", age(ended.finishedAt), " ago"]]
@@ -109,11 +109,11 @@ function lastEnd({ status: { state, lastState } }) {
 const amounts = ({ resources: { requests = {}, limits = {} } = {} }) =>
   lines(
     Object.keys({ ...requests, ...limits }).map(
-      (each) => `${each} ${requests[each] ?? "0"} to ${limits[each] ?? "any"}`,
+      (each) => `${each} ${requests[each] ?? "0"} to ${limits[each] ?? "unlimited"}`,
     ),
   );
 
-/** Returns a link to the workload that people know the pod by: the Deployment, not its ReplicaSet. */
+/** Returns a link to the pod's top-level workload: the Deployment rather than its ReplicaSet. */
 function ownerLink(pod) {
   const owner = controllerOf(pod);
   if (!owner) return muted("nothing");
@@ -130,7 +130,7 @@ function podFacts(pod, exists) {
   const { nodeName, serviceAccountName } = pod.spec;
   return facts([
     ["State", status(tone, word)],
-    ["Belongs to", ownerLink(pod)],
+    ["Controlled by", ownerLink(pod)],
     ["Node", nodeLink(nodeName)],
     ["Addresses", lines((pod.status?.podIPs ?? []).map((each) => each.ip))],
     ["Service account", serviceAccountName ?? "default"],
@@ -141,7 +141,7 @@ function podFacts(pod, exists) {
 const whyPath = ({ namespace, name }) =>
   `/orchestr8/v1/why/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
 
-/** Returns an element, and the function that fills it from a path. Of answers that overtake each other the newest counts. */
+/** Returns an element and a function that fills it from an API path. Out-of-order responses are discarded. */
 function fetched(page, apiPath, draw) {
   const box = h("div", { class: "stack" });
   let newest = 0;
@@ -165,7 +165,7 @@ async function overviewTab(view) {
       stateColumn(containerState),
       { title: "Image", cell: (container) => h("span", { class: "mono" }, container.image) },
       textColumn("Restarts", (container) => String(container.status.restartCount ?? 0), { class: "number" }),
-      { title: "Last end", cell: lastEnd },
+      { title: "Last exit", cell: lastExit },
       { title: "Resources", cell: amounts },
     ],
   });
@@ -177,7 +177,7 @@ async function overviewTab(view) {
       fill(summary, podFacts(pod, exists));
       fill(labels, labelFacts(pod));
       containers.show(exists ? containersOf(pod) : []);
-      // The explanation runs the scheduler's filters for every node, so it is asked for only when there is news.
+      // The explanation runs the scheduler's filters for every node, so request it only when the pod's state changes.
       const [before, news] = [explained, `${podState(pod).word} ${restartsOf(pod)}`];
       explained = news;
       if (!exists || podState(pod).tone === "ok") return fill(problem);
@@ -259,8 +259,8 @@ function terminalTab({ namespace, name, pod, screen }) {
   function run() {
     const container = containersOf(pod()).find((each) => each.name === choice.value);
     if (!container.status.state?.running)
-      return fill(screen, notice("warn", `Container ${container.name} does not run.`));
-    // xterm.js writes style elements, which only that document's policy allows.
+      return fill(screen, notice("warn", `Container ${container.name} is not running.`));
+    // xterm.js creates style elements, which only the terminal page's security policy allows.
     const src = `terminal.html?${new URLSearchParams({ namespace, pod: name, container: container.name })}`;
     screen.replaceChildren(h("iframe", { title: `Shell in ${container.name}`, src }));
   }
@@ -282,9 +282,9 @@ function eventsTab({ page, namespace, name }) {
     columns: [
       { title: "Reason", cell: (event) => status(event.type === "Warning" ? "warn" : "ok", event.reason ?? "") },
       textColumn("Message", (event) => event.message ?? "", { class: "wide" }),
-      textColumn("Times", (event) => String(event.count ?? 1), { class: "number", sort: (event) => event.count ?? 1 }),
+      textColumn("Count", (event) => String(event.count ?? 1), { class: "number", sort: (event) => event.count ?? 1 }),
       {
-        title: "Last",
+        title: "Last seen",
         cell: (event) => age(timeOf(event)),
         text: () => "",
         sort: (event) => -Date.parse(timeOf(event)),

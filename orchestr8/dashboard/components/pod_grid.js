@@ -1,11 +1,11 @@
-// Draws each node's pods as cells. The cells of one state are one path, so 5,000 pods take a few hundred elements.
+// Draws each node's pods as cells. All cells of one state share an SVG path, so 5,000 pods need few elements.
 
 import { empty, go, h, objectHref, objectLink, svg } from "../lib/ui.js";
 import { podState } from "./workload_state.js";
 
 const STEP = 16;
 const COLUMNS = 14;
-// Each state has a shape of its own beside its colour.
+// Each state has its own shape as well as its own colour.
 const STATES = {
   failing: ["bad", (x, y) => `M${x} ${y}l12 12m0 -12l-12 12`],
   waiting: ["busy", (x, y) => `M${x} ${y + 6}a6 6 0 1 0 12 0a6 6 0 1 0 -12 0`],
@@ -13,15 +13,15 @@ const STATES = {
   ready: ["ok", (x, y) => `M${x + 1} ${y + 1}h10v10h-10z`],
   finished: ["idle", (x, y) => `M${x + 1} ${y + 6}h10`],
 };
-const OF_TONE = { ok: "ready", warn: "waiting", busy: "waiting", bad: "failing", idle: "finished", unknown: "unknown" };
+const STATE_BY_TONE = { ok: "ready", warn: "waiting", busy: "waiting", bad: "failing", idle: "finished", unknown: "unknown" };
 
-/** Returns one of the names in STATES. What a silent node said last of its pods may no longer be true. */
+/** Returns a key of STATES. The last pod status from an unresponsive node may be out of date. */
 function stateOf(pod, isNodeSilent) {
   if (!pod.spec.nodeName) return "waiting";
-  return isNodeSilent && !["Succeeded", "Failed"].includes(pod.status?.phase) ? "unknown" : OF_TONE[podState(pod).tone];
+  return isNodeSilent && !["Succeeded", "Failed"].includes(pod.status?.phase) ? "unknown" : STATE_BY_TONE[podState(pod).tone];
 }
 
-/** `silent` has the names of the nodes that no master hears. */
+/** Returns the grid. `silent` is the set of names of unresponsive nodes. */
 export function podGrid(nodeNames, pods, silent) {
   const byNode = new Map(nodeNames.map((name) => [name, []]));
   for (const pod of pods) {
@@ -66,7 +66,7 @@ function tile(node, pods, isSilent) {
   const counts = places.map(([state, indexes]) => `${indexes.length} ${state}`).join(", ") || "no pods";
   return h(
     "li",
-    h("strong", node ? objectLink("node", "", node) : "Without a node"),
+    h("strong", node ? objectLink("node", "", node) : "Unscheduled"),
     picture,
     h("span", { class: "muted" }, counts),
   );

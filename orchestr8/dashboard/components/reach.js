@@ -1,4 +1,4 @@
-// Shows who may talk to the pods of a workload and to whom they may talk. The master decides, as it does for nodes.
+// Shows which peers can connect to a pod and which it can connect to. The master evaluates the policies.
 import {
   api,
   command,
@@ -18,31 +18,32 @@ import {
 import { ageColumn, editButton, keyOf, listOrReason, nameColumns, scopeOption, textColumn } from "./object_parts.js";
 import { controllerOf, selectorOf } from "./workload_state.js";
 
-const REFRESH_SECONDS = 15; // for pods and policies of other namespaces, which this page does not follow
+const REFRESH_SECONDS = 15; // picks up pods and policies in other namespaces, which this page does not watch
 const CLOSED_BY = {
-  egress: "closed by the sender",
-  ingress: "closed by the receiver",
-  "egress and ingress": "closed by both",
+  egress: "blocked by the sender",
+  ingress: "blocked by the receiver",
+  "egress and ingress": "blocked by both",
 };
 
-/** Returns one running pod of each owner: the others have the same labels, and so the same peers. */
+/** Returns one running pod per owner. The others have the same labels and therefore the same peers. */
 function representatives(pods) {
   const running = pods.filter(
     (pod) => pod.status?.phase === "Running" && !pod.spec.hostNetwork && !pod.metadata.deletionTimestamp,
   );
   return [...Map.groupBy(running, (pod) => controllerOf(pod)?.uid ?? pod.metadata.uid).values()].flatMap(
-    (group) => (controllerOf(group[0])?.kind === "StatefulSet" ? group : [group[0]]), // each of these has a label of its own
+    // Each pod of a StatefulSet has a label of its own.
+    (group) => (controllerOf(group[0])?.kind === "StatefulSet" ? group : [group[0]]),
   );
 }
 
 export async function reachView(page) {
   const choice = h("select", { onchange: () => (page.setQuery({ pod: choice.value }), refresh()) });
-  const [incoming, outgoing] = [peerTable("Who may connect to it"), peerTable("To whom it may connect")];
+  const [incoming, outgoing] = [peerTable("Incoming connections"), peerTable("Outgoing connections")];
   const both = h(
     "div",
     { class: "grid reach" },
-    section("Who may connect to it", incoming),
-    section("To whom it may connect", outgoing),
+    section("Incoming connections", incoming),
+    section("Outgoing connections", outgoing),
   );
   const [remarks, shownCommand] = [h("div", { class: "stack" }), h("div")];
   let newest = 0;
@@ -55,7 +56,7 @@ export async function reachView(page) {
     both.hidden = !reach?.ingress;
     fill(shownCommand, name && command(`orchestr8 network reach ${quote(name)} ${scopeOption(namespace)}`));
     if (both.hidden) return fill(remarks, reach ? failure(reach) : empty("No pod is running."));
-    fill(remarks, remarksOn(reach));
+    fill(remarks, remarksFor(reach));
     incoming.show(rowsOf(reach.ingress));
     outgoing.show(rowsOf(reach.egress));
   }
@@ -86,18 +87,18 @@ export async function reachView(page) {
   return h("div", { class: "stack" }, toolbar, remarks, both, shownCommand, section("NetworkPolicies", policies));
 }
 
-const remarksOn = ({ policies, allNamespaces }) => [
+const remarksFor = ({ policies, allNamespaces }) => [
   h(
     "p",
     policies.length
-      ? `Policies that select it: ${policies.join(", ")}.`
-      : "No policy selects it, so its own side is open.",
+      ? `Policies that select this pod: ${policies.join(", ")}.`
+      : "No policy selects this pod, so only its peers' policies restrict its traffic.",
   ),
   !allNamespaces && notice("idle", "Only namespaces whose pods and policies you may list are shown."),
 ];
 
 const rowsOf = ({ peers, outside }) => [
-  ...outside.map(({ networks, ports }) => ({ addresses: networks.join(", ") || "any address outside", ports })),
+  ...outside.map(({ networks, ports }) => ({ addresses: networks.join(", ") || "any external address", ports })),
   ...peers,
 ];
 
@@ -114,9 +115,9 @@ function peerTable(label) {
   return table({
     label,
     key: (row) => JSON.stringify(row),
-    empty: "Nobody.",
+    empty: "No peers.",
     columns: [
-      { title: "Who", cell: who, text: (row) => row.addresses ?? row.workload },
+      { title: "Peer", cell: who, text: (row) => row.addresses ?? row.workload },
       { title: "Ports", cell: (row) => status(verdict(row).tone, verdict(row).word), text: (row) => verdict(row).word },
     ],
   });
@@ -126,7 +127,7 @@ const policyTable = (namespace) =>
   table({
     label: "NetworkPolicies",
     filter: false,
-    empty: "There are none, so every pod here may talk to every other.",
+    empty: "There are no NetworkPolicies, so all pods here can reach each other.",
     columns: [
       ...nameColumns(namespace, (policy) => policy.metadata.name),
       textColumn("Selects", ({ spec }) => selectorOf({ spec: { selector: spec.podSelector } }) || "all pods"),

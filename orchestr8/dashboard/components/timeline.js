@@ -1,16 +1,16 @@
-// Shows what happened, newest first, with the difference of each change and the way back.
+// Shows a timeline, newest first, with a diff and a revert button for each change.
 
-import { action, api, dialog, empty, fill, h, href, kindOf, notice, now, quote, say, status } from "../lib/ui.js";
+import { action, api, dialog, empty, fill, h, href, kindOf, notice, now, quote, announce, status } from "../lib/ui.js";
 
 const PAGE_ENTRIES = 50;
-const MOST_ENTRIES = 500; // while a page stays open; older ones can be asked for again
+const MAX_ENTRIES = 500; // limit for an open page; older entries can be loaded again
 const FILTERS = { "": "All", changes: "Changes", deletions: "Deletions", warnings: "Warnings" };
 const GOOD = new Set(["Complete", "Healthy", "Ready"]);
 
 /**
- * Resolves to the timeline of `subject`, which follows the cluster while `page` is shown. `subject` is {resource,
- * namespace, name}, with a resource such as "deployments.apps" or "pod"; or {namespace} alone; or {} for everything.
- * With `revisionsOnly` it has the object's own changes and nothing else.
+ * Resolves to the timeline of `subject`, which updates while `page` is shown. `subject` is {resource, namespace, name}
+ * with a resource such as "deployments.apps" or "pod", or {namespace} alone, or {} for the whole cluster. With
+ * `revisionsOnly`, only the object's own changes are shown.
  */
 export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   const asked = page.query.get("only");
@@ -18,15 +18,15 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   let entries = [], answer = null, next = null, turn = Promise.resolve();
   const lines = new WeakMap();
   const list = h("div", { class: "stack" });
-  const older = action("Show older", { writes: false, run: () => inTurn(readOlder) });
+  const older = action("Show older", { writes: false, run: () => enqueue(readOlder) });
   const footer = h("p", { class: "muted" });
   const filters = Object.entries(FILTERS).map(([value, label]) => {
-    const onclick = () => inTurn(() => choose(value)).catch((error) => say(error.message, "bad"));
+    const onclick = () => enqueue(() => choose(value)).catch((error) => announce(error.message, "bad"));
     return h("button", { type: "button", "data-key": value, onclick }, label);
   });
 
-  // Answers must be taken in the order of their questions.
-  const inTurn = (read) => (turn = turn.then(read, read));
+  // Requests run one at a time, so that responses are handled in order.
+  const enqueue = (read) => (turn = turn.then(read, read));
   const read = (query) => {
     const route = revisionsOnly ? "revisions" : "timeline";
     const address = historyPath(route, subject, { only, limit: PAGE_ENTRIES, resourceVersion: "0", ...query });
@@ -45,7 +45,7 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
     if (!after || answer.next) ({ entries, next } = answer);
     else if (answer.entries.length) entries = [...answer.entries, ...entries];
     else return;
-    if (entries.length > MOST_ENTRIES) [entries, next] = [entries.slice(0, MOST_ENTRIES), entries[MOST_ENTRIES - 1].revision];
+    if (entries.length > MAX_ENTRIES) [entries, next] = [entries.slice(0, MAX_ENTRIES), entries[MAX_ENTRIES - 1].revision];
     draw();
   }
 
@@ -56,7 +56,7 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   }
 
   function lineOf(entry) {
-    if (!lines.has(entry)) lines.set(entry, entryLine(entry, subject, () => inTurn(readNewer)));
+    if (!lines.has(entry)) lines.set(entry, entryLine(entry, subject, () => enqueue(readNewer)));
     return lines.get(entry);
   }
 
@@ -65,23 +65,23 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
     for (const button of filters) button.ariaPressed = button.dataset.key === only;
     fill(
       list,
-      answer.isFetching && notice("warn", "This master has missed some changes, and is still asking the others for them."),
+      answer.isFetching && notice("warn", "This master missed some changes and is still fetching them from the other masters."),
       days.map(([day, own]) => [h("p", { class: "day" }, day), h("ol", { class: "timeline", "aria-label": day }, own.map(lineOf))]),
       !entries.length && empty(`No ${only || (revisionsOnly ? "changes" : "entries")} in the last ${answer.keptDays} days.`),
     );
     [older.hidden, footer.hidden] = [!next, !entries.length];
     const since = answer.fullSince && new Date(answer.fullSince).toLocaleString();
-    fill(footer, since ? `The history is full: entries before ${since} have made room.` : `Entries are kept for ${answer.keptDays} days.`);
+    fill(footer, since ? `The history is full: some entries before ${since} were removed.` : `Entries are kept for ${answer.keptDays} days.`);
   }
 
-  await page.every(1, () => inTurn(readNewer));
+  await page.every(1, () => enqueue(readNewer));
   const toolbar = h("div", { class: "toolbar", role: "group", "aria-label": "Show" }, filters);
   return h("div", { class: "stack history" }, !revisionsOnly && toolbar, list, h("div", { class: "row" }, older, footer));
 }
 
-/** Returns the subject that an address names by NAMESPACE/KIND/NAME, with its `words` for a command line. */
+/** Parses NAMESPACE/KIND/NAME from a URL. `words` in the result are the equivalent command-line arguments. */
 export function subjectOf([given, resource, name]) {
-  if (!name) throw new Error("This address names no object.");
+  if (!name) throw new Error("Invalid URL: it does not specify an object.");
   const namespace = given === "-" ? "" : given;
   return { resource, namespace, name, words: quote(`${resource}/${name}`) + (namespace && ` -n ${quote(namespace)}`) };
 }
@@ -106,7 +106,8 @@ function entryLine(entry, subject, refresh) {
   const isChange = type === "change";
   const tone = isChange ? "busy" : type === "warning" ? "warn" : GOOD.has(reason) ? "ok" : "idle";
   const isSubject = name === subject.name && [resource, kind.toLowerCase()].includes(subject.resource);
-  const isKnown = kindOf(kind)?.group === resource?.replace(/^[^.]*\.?/, ""); // another group may have a kind of this name
+  // Another API group may have a kind with the same name.
+  const isKnown = kindOf(kind)?.group === resource?.replace(/^[^.]*\.?/, "");
   const address = resource && name && href("timeline", namespace, isKnown ? kind.toLowerCase() : resource, name);
   return h(
     "li",
@@ -133,22 +134,22 @@ function buttonsOf(entry, refresh) {
   const isGone = entry.reason === "Deleted";
   const need = { verb: isGone ? "create" : "update", group, resource: plural, namespace: entry.namespace, name: entry.name };
   return [
-    action("Difference", { writes: false, run: () => showDifference(entry) }),
-    entry.canRevert && action(isGone ? "Bring back" : "Revert", { need, run: () => revert(entry, refresh) }),
+    action("Diff", { writes: false, run: () => showDiff(entry) }),
+    entry.canRevert && action(isGone ? "Restore" : "Revert", { need, run: () => revert(entry, refresh) }),
   ];
 }
 
-async function showDifference(entry) {
+async function showDiff(entry) {
   const address = historyPath("diff", entry, { revision: entry.revision, resourceVersion: "0" });
   const [{ before, after }, { diffView }] = await Promise.all([api.get(address), import("./diff.js")]);
   await dialog({ title: `Revision ${entry.revision} of ${nameOf(entry)}`, body: diffView(before, after), wide: true });
 }
 
-/** Shows what would be written to undo the entry and all changes since, and writes just that. */
+/** Previews the writes that undo this entry and all later changes, and applies exactly those on confirmation. */
 async function revert(entry, refresh) {
   const choice = { before: entry.revision };
   const [plan, { diffView }] = await Promise.all([api.get(historyPath("revert", entry, choice)), import("./diff.js")]);
-  if (!plan.steps.length) return say(`Nothing to do: ${nameOf(entry)} is as it was then.`);
+  if (!plan.steps.length) return announce(`Nothing to do: ${nameOf(entry)} already matches that revision.`);
   const differenceOf = (step) => (step.after ? diffView(step.before, step.after, { label: nameOf(step) }) : h("p", "Not shown."));
   const folded = (step) => {
     const ontoggle = () => details.children.length === 1 && details.append(differenceOf(step));
@@ -159,21 +160,21 @@ async function revert(entry, refresh) {
     const { steps } = await api.post(historyPath("revert", entry, { ...choice, plan: plan.plan }));
     await refresh();
     const failed = problemsOf(steps);
-    if (failed.length) throw new Error(`${steps.length - failed.length} of ${steps.length} were written.\n${failed.join("\n")}`);
+    if (failed.length) throw new Error(`${steps.length - failed.length} of ${steps.length} objects were written.\n${failed.join("\n")}`);
   };
   const isGone = entry.reason === "Deleted";
   const isDone = await dialog({
-    title: isGone ? `Bring back ${nameOf(entry)}` : `Revert ${nameOf(entry)} to before revision ${entry.revision}`,
+    title: isGone ? `Restore ${nameOf(entry)}` : `Revert ${nameOf(entry)} to before revision ${entry.revision}`,
     body: [
       problemsOf(plan.steps).map((problem) => notice("bad", problem)),
       plan.notes.map((note) => notice("warn", note)),
       plan.steps.length === 1 ? differenceOf(plan.steps[0]) : h("div", plan.steps.map(folded)),
     ],
-    submit: isGone ? "Bring back" : "Revert",
+    submit: isGone ? "Restore" : "Revert",
     wide: true,
     run: plan.steps[0].problem ? undefined : run,
   });
-  if (isDone) say(`${isGone ? "Brought back" : "Reverted"} ${nameOf(entry)}.`);
+  if (isDone) announce(`${isGone ? "Restored" : "Reverted"} ${nameOf(entry)}.`);
 }
 
 function problemsOf(steps) {

@@ -1,5 +1,5 @@
-// Draws what a node or pod used over time: sparklines for lists, and graphs whose numbers are also given as text.
-// A value of null is unknown. It leaves a gap, and is never drawn as zero.
+// Draws the resource usage of a node or pod over time: sparklines for lists, and graphs with a table alternative.
+// A null value means unknown. It leaves a gap and is never drawn as zero.
 
 import { api, bytes, fill, h, isPaused, svg } from "../lib/ui.js";
 
@@ -22,7 +22,7 @@ export function cores(count) {
     : `${Math.round(count * 1000)}m`;
 }
 
-/** Returns a small picture of the values, from zero to `top`. */
+/** Returns a small graph of the values, scaled from zero to `top`. */
 export function sparkline(values, top, label) {
   return picture(values, Math.max(top || 0, ...known(values)), {
     class: "sparkline",
@@ -36,7 +36,7 @@ export function podUsage({ namespace, name, signal }) {
   return usageGraphs(path, { cpuCores: null, memoryBytes: null }, signal);
 }
 
-/** Returns a graph for each series in `capacities`, of the one item at this path below the route. They refresh. */
+/** Returns a self-refreshing graph for each series in `capacities`. `path` selects one item of the usage API. */
 export function usageGraphs(path, capacities, signal) {
   const graphs = h("div", { class: "graphs" }),
     numbers = h("div", { class: "scroller" }),
@@ -52,7 +52,7 @@ export function usageGraphs(path, capacities, signal) {
   });
   const draw = () => {
     for (const button of buttons) button.ariaPressed = Number(button.value) === minutes;
-    // What is younger than the range fills the width all the same: the axis tells since when.
+    // If there is less data than the selected range, it still fills the width, and the axis shows where it starts.
     const all = item.cpuCores ?? [],
       measuredMinutes = all.length - all.findIndex((value) => value !== null);
     const count = Math.min(minutes, TABLE_ROWS * Math.ceil(measuredMinutes / TABLE_ROWS));
@@ -83,7 +83,7 @@ export function usageGraphs(path, capacities, signal) {
   };
   draw();
   refresh(true);
-  const ranges = h("div", { class: "row", role: "group", "aria-label": "Time shown" }, buttons, why);
+  const ranges = h("div", { class: "row", role: "group", "aria-label": "Time range" }, buttons, why);
   return h("div", { class: "stack" }, ranges, graphs, h("details", h("summary", "As a table"), numbers));
 }
 
@@ -91,8 +91,8 @@ function graph({ title, format, values, capacity }, timeOf) {
   const measured = known(values),
     peak = Math.max(0, ...measured),
     top = Math.max(capacity ?? 1.25 * peak, peak);
-  const latest = values.at(-1) ?? values.at(-2); // the minute may be younger than the last sample
-  const words = measured.length ? `mean ${format(mean(measured))}, peak ${format(peak)}` : "nothing measured";
+  const latest = values.at(-1) ?? values.at(-2); // the current minute may have no sample yet
+  const words = measured.length ? `mean ${format(mean(measured))}, peak ${format(peak)}` : "no data";
   const readout = h("span", { class: "muted" }, words);
   const cursor = h("span", { class: "cursor", hidden: true });
   const onpointermove = ({ clientX }) => {
@@ -117,12 +117,12 @@ function graph({ title, format, values, capacity }, timeOf) {
 }
 
 function picture(values, top, attributes) {
-  const runs = [[]]; // of values in a row that are known
+  const runs = [[]]; // runs of consecutive known values
   values.forEach((value, x) =>
     value === null ? runs.push([]) : runs.at(-1).push([x, HEIGHT * (1 - value / (top || 1))]),
   );
   const drawn = runs.filter((run) => run.length);
-  // A run reaches from the start of its first interval to the end of its last, so that one value alone has a width.
+  // A run spans from the start of its first interval to the end of its last, so that a single value is visible.
   const edges = (run) => [[run[0][0] - 0.5, run[0][1]], ...run, [run.at(-1)[0] + 0.5, run.at(-1)[1]]];
   const points = (run) =>
     edges(run)

@@ -1,14 +1,14 @@
-// Restarts, scales and rolls back a workload, by the patches that kubectl sends.
-// A workload needs only its kind, and namespace and name in its metadata.
-import { action, api, command, dialog, duration, failure, field, fill, h, notice, now, path, say } from "../lib/ui.js";
+// Restarts, scales and rolls back a workload, using the same patches as kubectl.
+// The functions need only the workload's kind, metadata.namespace and metadata.name.
+import { action, api, command, dialog, duration, failure, field, fill, h, notice, now, path, announce } from "../lib/ui.js";
 import { named } from "./object_parts.js";
 
 const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";
-const PAUSED = "It is paused, so its pods would stay as they are. Resume it first.";
+const PAUSED = "The rollout is paused, so no pods would change. Resume it first.";
 
 const pathOf = ({ kind, metadata }, subresource) => path(kind, metadata.namespace, metadata.name, subresource);
 
-const patchRight = ({ kind, metadata: { namespace, name } }, subresource) => ({
+const patchPermission = ({ kind, metadata: { namespace, name } }, subresource) => ({
   verb: "patch",
   kind,
   namespace,
@@ -26,24 +26,24 @@ export function healthText({ healthySeconds, isOlder, isCurrent }) {
   return healthySeconds === null || isOlder ? "health unknown" : "never healthy";
 }
 
-async function refusePaused(workload) {
+async function throwIfPaused(workload) {
   if ((await api.get(pathOf(workload))).spec.paused) throw new Error(PAUSED);
 }
 
 export function restartButton(workload) {
   const { name } = workload.metadata;
   const run = async () => {
-    await refusePaused(workload);
+    await throwIfPaused(workload);
     const annotations = { [RESTARTED_AT]: new Date(now()).toISOString().replace(/\.\d+/, "") };
     await api.patch(pathOf(workload), { spec: { template: { metadata: { annotations } } } }, "strategic");
   };
   const confirm = h(
     "div",
     { class: "stack" },
-    h("p", `Every pod of ${name} is replaced, as its update strategy says.`),
+    h("p", `Every pod of ${name} will be replaced according to its update strategy.`),
     command(`orchestr8 rollout restart ${named(workload)}`),
   );
-  return action("Restart", { need: patchRight(workload), run, confirm, done: `${name} is being restarted.` });
+  return action("Restart", { need: patchPermission(workload), run, confirm, done: `${name} is restarting.` });
 }
 
 export function deleteButton(workload) {
@@ -51,27 +51,28 @@ export function deleteButton(workload) {
   const confirm = h(
     "div",
     { class: "stack" },
-    h("p", `${workload.kind} ${name} is deleted, and its pods end. Its timeline can bring it back, with new pods.`),
+    h("p", `${workload.kind} ${name} and its pods will be deleted. You can restore it from its timeline, with new pods.`),
     command(`orchestr8 delete ${named(workload)}`),
   );
-  const run = () => api.delete(pathOf(workload), { propagationPolicy: "Background" }); // a Job would leave its pods
+  // Without a propagation policy, deleting a Job would orphan its pods.
+  const run = () => api.delete(pathOf(workload), { propagationPolicy: "Background" });
   const need = { verb: "delete", kind: workload.kind, namespace, name };
-  return action("Delete", { need, run, confirm, danger: true, done: `${name} is deleted.` });
+  return action("Delete", { need, run, confirm, danger: true, done: `${name} was deleted.` });
 }
 
 export function resumeButton(workload) {
   const run = () => api.patch(pathOf(workload), { spec: { paused: null } }, "strategic");
-  return action("Resume", { need: patchRight(workload), run, done: `${workload.metadata.name} goes on.` });
+  return action("Resume", { need: patchPermission(workload), run, done: `${workload.metadata.name} was resumed.` });
 }
 
 export const scaleButton = (workload) =>
-  action("Scale", { need: patchRight(workload, "scale"), run: () => scale(workload) });
+  action("Scale", { need: patchPermission(workload, "scale"), run: () => scale(workload) });
 
 async function scale(workload) {
   const { name, namespace } = workload.metadata;
   const [current, scalers] = await Promise.all([
     api.get(pathOf(workload)),
-    api.get(path("HorizontalPodAutoscaler", namespace)).catch(() => ({ items: [] })), // only for a warning
+    api.get(path("HorizontalPodAutoscaler", namespace)).catch(() => ({ items: [] })), // only needed for a warning
   ]);
   const scaler = scalers.items.find(
     ({ spec }) => spec.scaleTargetRef.kind === workload.kind && spec.scaleTargetRef.name === name,
@@ -85,21 +86,21 @@ async function scale(workload) {
   const body = h(
     "div",
     { class: "stack" },
-    field("Replicas", input, "With 0, all its pods end."),
-    scaler && notice("warn", `The autoscaler ${scaler.metadata.name} sets this number too, and will change it again.`),
+    field("Replicas", input, "0 stops all pods."),
+    scaler && notice("warn", `The autoscaler ${scaler.metadata.name} manages the replica count and will override this value.`),
     shown,
   );
   const run = () => api.patch(pathOf(workload, "scale"), { spec: { replicas: input.valueAsNumber } }, "merge");
-  if (await dialog({ title: `Scale ${name}`, body, submit: "Scale", run })) say(`${name} is scaled to ${input.value}.`);
+  if (await dialog({ title: `Scale ${name}`, body, submit: "Scale", run })) announce(`${name} was scaled to ${input.value}.`);
 }
 
-/** Returns the button that offers the earlier revisions, `number` or else the newest healthy one first. */
+/** Returns the Roll back button. Its dialog preselects revision `number`, or else the newest healthy revision. */
 export const rollBackButton = (workload, number) =>
-  action("Roll back", { need: patchRight(workload), run: () => rollBack(workload, number) });
+  action("Roll back", { need: patchPermission(workload), run: () => rollBack(workload, number) });
 
 async function rollBack(workload, number) {
   const { name } = workload.metadata;
-  await refusePaused(workload);
+  await throwIfPaused(workload);
   const earlier = (await api.get(revisionsPath(workload))).revisions.filter((each) => !each.isCurrent);
   if (!earlier.length) throw new Error(`${name} has no earlier revision.`);
   const option = (each) =>
@@ -119,25 +120,25 @@ async function rollBack(workload, number) {
   }
   await load();
   const run = async () => {
-    const way = await api.get(revisionsPath(workload, choice.value)); // anew: the annotations may have changed
-    await api.patch(pathOf(workload), way.patch, way.patchType);
+    const rollback = await api.get(revisionsPath(workload, choice.value)); // fetched again because annotations may change
+    await api.patch(pathOf(workload), rollback.patch, rollback.patchType);
   };
-  const hint = "Only the pod template goes back. Replicas, ConfigMaps and data stay.";
+  const hint = "Only the pod template is rolled back. Replicas, ConfigMaps and data are unchanged.";
   const body = h("div", { class: "stack" }, field("Revision", choice, hint), shown);
   if (await dialog({ title: `Roll back ${name}`, body, submit: "Roll back", wide: true, run })) {
-    say(`${name} returns to revision ${choice.value}.`);
+    announce(`${name} is rolling back to revision ${choice.value}.`);
   }
 }
 
 async function difference(workload, number) {
-  const [way, { diffView }] = await Promise.all([api.get(revisionsPath(workload, number)), import("./diff.js")]);
-  return diffView(way.present, way.earlier, { label: `From now to revision ${number}` });
+  const [rollback, { diffView }] = await Promise.all([api.get(revisionsPath(workload, number)), import("./diff.js")]);
+  return diffView(rollback.present, rollback.earlier, { label: `Changes from the current revision to ${number}` });
 }
 
-export function differenceButton(workload, number) {
+export function diffButton(workload, number) {
   const run = async () => {
     const body = await difference(workload, number);
-    await dialog({ title: `From now to revision ${number}`, body, wide: true });
+    await dialog({ title: `Changes from the current revision to ${number}`, body, wide: true });
   };
-  return action("Difference", { run, writes: false });
+  return action("Diff", { run, writes: false });
 }

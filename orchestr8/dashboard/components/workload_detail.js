@@ -1,4 +1,4 @@
-// Shows one workload: its roll-out, pods, revisions and timeline.
+// Shows one workload: its rollout, pods, revisions and timeline.
 import {
   age,
   api,
@@ -16,18 +16,18 @@ import {
   tabs,
 } from "../lib/ui.js";
 import { ageColumn, editButton, goneNotice, labelFacts, lines, listOrReason, muted, named } from "./object_parts.js";
-import { timelineOf, drawAnew, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
-import { differenceButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";
+import { timelineOf, redrawPage, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
+import { diffButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";
 import { deleteButton, rollBackButton, scaleButton } from "./workload_actions.js";
 import { ROLLING_KINDS, SCALABLE_KINDS, WORKLOAD_KINDS, conditionOf, controllerOf } from "./workload_state.js";
 import { countsOf, imagesOf, selectorOf, workloadState } from "./workload_state.js";
 
-const REVISIONS_SECONDS = 10; // for the time of health alone: each change of the workload is a reason to ask too
+const REVISIONS_SECONDS = 10; // only updates the healthy durations; workload changes also trigger a refresh
 
 export default async function (page) {
   const [namespace, lowerKind, name] = page.parts;
   const kind = WORKLOAD_KINDS.find((each) => each.toLowerCase() === lowerKind);
-  if (!kind || !name) throw new Error("This address names no workload. It has the form workloads/NAMESPACE/KIND/NAME.");
+  if (!kind || !name) throw new Error("Invalid URL: expected workloads/NAMESPACE/KIND/NAME.");
   const reference = { kind, metadata: { namespace, name } };
   const rolls = ROLLING_KINDS.includes(kind);
   page.title(name, h("a", { href: href("workloads", { namespace }) }, "Workloads"), `${kind} in ${namespace}`);
@@ -39,9 +39,10 @@ export default async function (page) {
   let workload, drawnUid;
   await page.liveObject(kind, namespace, name, (object) => {
     drawnUid ??= object?.metadata.uid ?? "";
-    if (object && object.metadata.uid !== drawnUid) return drawAnew(); // another one of this name, with other pods
+    // Re-created under the same name, so it has different pods.
+    if (object && object.metadata.uid !== drawnUid) return redrawPage();
     if (rolls && object && versionOf(object) !== versionOf(workload) && workload) revisions.refresh();
-    if (workload && !object) return drawAnew(); // its buttons and revisions are gone with it
+    if (workload && !object) return redrawPage(); // remove its buttons and revisions too
     workload = object;
     fill(summary, object ? summaryOf(object) : goneNotice(kind, namespace, name));
     fill(labels, object && labelFacts(object));
@@ -64,7 +65,7 @@ export default async function (page) {
     kind === "CronJob" ? jobsOf(page, workload) : podsOf(page, workload),
     rolls && page.every(REVISIONS_SECONDS, revisions.refresh),
   ]);
-  const state = section(rolls ? "Roll-out" : kind, summary);
+  const state = section(rolls ? "Rollout" : kind, summary);
   const overview = [
     h("div", { class: "grid" }, state, section("Labels and annotations", labels)),
     children,
@@ -77,7 +78,7 @@ export default async function (page) {
   return [problems, tabs(all, page)];
 }
 
-/** Returns a text that changes whenever the list of revisions may have changed. */
+/** Returns a string that changes whenever the list of revisions may have changed. */
 const versionOf = (workload) => workload && `${workload.status?.observedGeneration} ${workloadState(workload).word}`;
 
 function summaryOf(workload) {
@@ -87,12 +88,12 @@ function summaryOf(workload) {
   const trouble = [conditionOf(workload, "ReplicaFailure"), conditionOf(workload, "Failed")].find(
     (each) => each?.status === "True",
   );
-  const ofKind = { CronJob: cronJobFacts, Job: jobFacts }[kind] ?? replicaFacts;
+  const kindFacts = { CronJob: cronJobFacts, Job: jobFacts }[kind] ?? replicaFacts;
   return facts([
     ["State", h("div", { class: "row" }, status(tone, word), trouble?.message, spec.paused && resumeButton(workload))],
-    ...ofKind(workload),
+    ...kindFacts(workload),
     ["Images", lines(imagesOf(workload).map((image) => h("span", { class: "mono" }, image)))],
-    owner && ["Belongs to", objectLink(owner.kind, metadata.namespace, owner.name)],
+    owner && ["Controlled by", objectLink(owner.kind, metadata.namespace, owner.name)],
     ["Age", age(metadata.creationTimestamp)],
   ]);
 }
@@ -133,7 +134,7 @@ async function podsOf(page, workload) {
 
 async function jobsOf(page, { metadata: { namespace, uid } }) {
   const columns = [...nameColumns(namespace), stateColumn(workloadState), ageColumn];
-  const list = table({ label: "Jobs", columns, filter: false, empty: "It has no Jobs now." });
+  const list = table({ label: "Jobs", columns, filter: false, empty: "There are no Jobs." });
   const own = (jobs) => jobs.filter((job) => controllerOf(job)?.uid === uid);
   return section("Jobs", await listOrReason(page, path("Job", namespace), list, own));
 }
@@ -142,12 +143,12 @@ function revisionList(page, workload) {
   const buttons = ({ number, isCurrent }) =>
     isCurrent
       ? h("span", { class: "badge" }, "current")
-      : h("div", { class: "row buttons" }, differenceButton(workload, number), rollBackButton(workload, number));
+      : h("div", { class: "row buttons" }, diffButton(workload, number), rollBackButton(workload, number));
   const list = table({
     label: "Revisions",
     filter: false,
     key: (row) => row.number,
-    empty: "It has no revisions yet.",
+    empty: "There are no revisions yet.",
     columns: [
       textColumn("Revision", (row) => String(row.number), { sort: (row) => row.number }),
       {
@@ -164,7 +165,7 @@ function revisionList(page, workload) {
     ],
   });
   const refusal = h("div");
-  let rows = new Map(); // a row that stays the same object is not redrawn, so its buttons stay under the pointer
+  let rows = new Map(); // reuses unchanged rows, so that their buttons are not replaced under the pointer
   let newest = 0;
   async function refresh() {
     const turn = ++newest;

@@ -1,4 +1,4 @@
-// Says in a few words how a workload or a pod is, from the object alone.
+// Summarises the state of a workload or pod, using only the object itself.
 
 export const ROLLING_KINDS = ["Deployment", "StatefulSet", "DaemonSet"];
 export const SCALABLE_KINDS = ["Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"];
@@ -23,7 +23,7 @@ export function imagesOf({ spec }) {
   return (podSpec.containers ?? []).map((container) => container.image ?? "");
 }
 
-/** Returns the workload's selector in the notation of a query. */
+/** Returns the workload's selector in label selector syntax. */
 export function selectorOf({ kind, spec }) {
   const labels = (kind === "ReplicationController" ? spec.selector : spec.selector?.matchLabels) ?? {};
   return [
@@ -32,7 +32,7 @@ export function selectorOf({ kind, spec }) {
   ].join(",");
 }
 
-/** Returns how many pods are wanted, exist, are of the newest template, and are available. */
+/** Returns the number of desired, existing, updated and available pods. */
 export function countsOf({ kind, spec, status = {} }) {
   if (kind === "DaemonSet") {
     return {
@@ -47,7 +47,7 @@ export function countsOf({ kind, spec, status = {} }) {
   return { wanted: spec.replicas ?? 1, existing, updated, available: status.availableReplicas ?? 0 };
 }
 
-/** Returns tone, word and count of a workload. When it is "Ready", `kubectl rollout status` would end. */
+/** Returns a workload's tone, word and count. "Ready" means that `kubectl rollout status` would finish. */
 export function workloadState(workload) {
   const { kind, metadata, spec, status = {} } = workload;
   if (kind === "CronJob") {
@@ -73,9 +73,9 @@ function jobState(job) {
   return job.spec.suspend ? { tone: "idle", word: "Suspended" } : { tone: "busy", word: "Running" };
 }
 
-export const endReason = (ended) => ended.reason || `ExitCode:${ended.exitCode}`;
+export const exitReason = (ended) => ended.reason || `ExitCode:${ended.exitCode}`;
 
-/** Returns tone and word of a pod. What a silent node last said is not passed off as the present. */
+/** Returns a pod's tone and word. The last status from an unresponsive node is shown as Unknown. */
 export function podState(pod) {
   if (conditionOf(pod, "Ready")?.reason === "NodeNotReady") return { tone: "unknown", word: "Unknown" };
   const word = podReason(pod);
@@ -90,7 +90,7 @@ function podReason(pod) {
   if (reason) return reason;
   if (!pod.spec.nodeName) return conditionOf(pod, "PodScheduled")?.reason ?? phase;
   const trouble = ({ state = {} }) =>
-    state.waiting?.reason ?? (state.terminated?.exitCode && endReason(state.terminated));
+    state.waiting?.reason ?? (state.terminated?.exitCode && exitReason(state.terminated));
   if (inits.length && !holds(pod, "Initialized")) {
     const found = inits.map(trouble).find((each) => each && each !== "PodInitializing");
     return `Init:${found ?? `${inits.filter((each) => each.state?.terminated).length}/${inits.length}`}`;

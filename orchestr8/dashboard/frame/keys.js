@@ -1,4 +1,4 @@
-// Answers the keyboard: `/` filters, `g` and a letter goes to a page, `:` opens the palette, `?` lists all this.
+// Keyboard shortcuts: `/` filters, `g` and a letter opens a page, `:` opens the palette, and `?` lists the shortcuts.
 
 import { go, href, objectHref, path } from "../lib/addresses.js";
 import { api } from "../lib/api.js";
@@ -7,13 +7,13 @@ import { fill, h } from "../lib/dom.js";
 import { facts, field } from "../lib/widgets.js";
 import { PAGES } from "./pages.js";
 
-const KEYS_OFF = "orchestr8.keysOff"; // speech input types single letters by accident
-const FOUND_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job", "Service", "Node", "Pod", "Ingress", "ConfigMap"];
+const KEYS_OFF = "orchestr8.keysOff"; // speech input can type single letters by accident
+const SEARCHED_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job", "Service", "Node", "Pod", "Ingress", "ConfigMap"];
 const NAMES_ONLY = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
 const CHOICES_SHOWN = 12;
 const LISTED = PAGES.filter((page) => page.group);
 
-/** `namespace()` returns the chosen one. */
+/** Installs the shortcuts. `namespace()` returns the selected namespace. */
 export function listenToKeys(namespace) {
   let before = "";
   addEventListener("keydown", (event) => {
@@ -42,7 +42,7 @@ export function showKeys() {
     ...LISTED.map(({ key, title }) => [`g ${key}`, title]),
   ];
   const isOn = h("input", { type: "checkbox", checked: !localStorage.getItem(KEYS_OFF), onchange });
-  dialog({ title: "Keys", body: [facts(keys.map(([key, what]) => [h("kbd", key), what])), field("Single keys work", isOn)] });
+  dialog({ title: "Keyboard shortcuts", body: [facts(keys.map(([key, what]) => [h("kbd", key), what])), field("Enable single-key shortcuts", isOn)] });
 }
 
 export function openPalette(namespace) {
@@ -55,7 +55,8 @@ export function openPalette(namespace) {
   const draw = () => {
     const words = input.value.toLowerCase().split(/\s+/);
     const matches = ({ text, note }) => words.every((word) => `${text} ${note}`.toLowerCase().includes(word));
-    const isNamed = ({ text }) => words.some((word) => text.toLowerCase().includes(word)); // before those of such a kind
+    // Matches on the name rank above matches on the kind.
+    const isNamed = ({ text }) => words.some((word) => text.toLowerCase().includes(word));
     found = choices.filter(matches).sort((one, other) => isNamed(other) - isNamed(one)).slice(0, CHOICES_SHOWN);
     chosen = Math.max(0, Math.min(chosen, found.length - 1));
     const option = (choice, index) =>
@@ -83,12 +84,12 @@ export function openPalette(namespace) {
     draw();
   };
   const input = h("input", { role: "combobox", "aria-label": "Page or object", "aria-controls": "choices", oninput, onkeydown });
-  const list = h("ul", { id: "choices", role: "listbox", "aria-label": "Found" });
+  const list = h("ul", { id: "choices", role: "listbox", "aria-label": "Results" });
   const element = modal("Go to", [input, list], "palette");
   element.setAttribute("closedby", "any");
   draw();
   (async () => {
-    for (const kind of FOUND_KINDS) {
+    for (const kind of SEARCHED_KINDS) {
       if (!element.open) return;
       const { items } = await api.get(path(kind, namespace), { headers: NAMES_ONLY }).catch(() => ({ items: [] }));
       for (const { metadata: { name, namespace = "" } } of items) {
@@ -96,7 +97,7 @@ export function openPalette(namespace) {
       }
       draw();
     }
-    // These come last, so that "web" finds the Deployment before the kinds of webhooks.
+    // Kinds come last, so that "web" finds a Deployment named web before the webhook kinds.
     const kinds = await import("../lib/discovery.js").then(({ listedKinds }) => listedKinds()).catch(() => []);
     choices.push(...kinds.map(({ kind, resource }) => ({ text: kind, note: `all ${resource}`, address: href("objects", resource) })));
     draw();

@@ -1,4 +1,5 @@
-// Lists the pages. Each is a module in pages/; `key` follows `g`; one without a group is not in the navigation.
+// The list of pages. Each is a module in pages/. `key` is its shortcut after `g`. Pages without a group are not shown
+// in the navigation.
 
 export const PAGES = [
   { name: "problems", title: "Problems", key: "p", group: "Applications" },

@@ -1,4 +1,5 @@
-// Shows the page that the address names. A page is a function of the `page` that is made here, and returns its content.
+// Shows the page for the current URL. A page module exports a function that receives the `page` object created here and
+// returns the page's content.
 
 import { here, path, setQuery } from "../lib/addresses.js";
 import { ApiError } from "../lib/api.js";
@@ -9,19 +10,19 @@ import { command, empty, failure } from "../lib/widgets.js";
 import { PAGES } from "./pages.js";
 import { session } from "./session.js";
 
-const SLOW_MS = 400; // until then the page before stays, so that nothing flickers
+const SLOW_MS = 400; // the previous page stays visible for this long, to avoid flicker
 const main = document.querySelector("main");
 let shown = new AbortController();
-let unanswered = null; // the signal of a page that could not be drawn because the master was gone
+let unanswered = null; // the signal of a page that failed to load because the master was unreachable
 let wasLost = false;
 
-// A browser does not ask again for a module that it once failed to get, until it loads the document anew.
+// Browsers do not retry a failed module import until the document is reloaded.
 watchConnection(({ name }) => {
   if (wasLost && name === "live" && unanswered?.aborted === false) location.reload();
   wasLost = name === "reconnecting" || (wasLost && name !== "live");
 });
 
-// Leaving a page cancels what it still waits for.
+// Leaving a page aborts its pending requests, which is not an error.
 addEventListener("unhandledrejection", (event) => event.reason?.name === "AbortError" && event.preventDefault());
 
 export async function showPage(namespace, { takeFocus }) {
@@ -31,13 +32,13 @@ export async function showPage(namespace, { takeFocus }) {
   const known = PAGES.find((each) => each.name === name);
   for (const link of document.querySelectorAll("#menu a")) link.ariaCurrent = link.hash === `#/${name}` ? "page" : null;
 
-  const head = new Head(known?.title ?? "No such page", signal);
+  const head = new Head(known?.title ?? "Page not found", signal);
   const body = h("div", { class: "stack" });
   const fail = (error) => fill(body, failure(error));
   const slow = setTimeout(() => signal.aborted || fill(main, empty("Loading…")), SLOW_MS);
   try {
-    if (!known) throw new Error("The dashboard has no page at this address.");
-    const { default: draw } = await import(`../pages/${name}.js`).catch(whyNotLoaded);
+    if (!known) throw new Error("There is no dashboard page at this URL.");
+    const { default: draw } = await import(`../pages/${name}.js`).catch(explainImportFailure);
     signal.throwIfAborted();
     fill(body, await draw(newPage({ parts, query, namespace, signal }, head, fail)));
   } catch (error) {
@@ -54,8 +55,8 @@ export async function showPage(namespace, { takeFocus }) {
   }
 }
 
-function whyNotLoaded(error) {
-  throw connectionState().name === "reconnecting" ? new ApiError(0, "The master does not answer.") : error;
+function explainImportFailure(error) {
+  throw connectionState().name === "reconnecting" ? new ApiError(0, "The master is not responding.") : error;
 }
 
 function newPage(given, head, fail) {
@@ -90,7 +91,7 @@ function newPage(given, head, fail) {
       return page.live(`${path(kind, namespace)}?${selector}`, ([object]) => draw(object ?? null));
     },
 
-    /** Runs `read` now and then again and again. While it fails, the page says that what it shows is old. */
+    /** Calls `read` now and then every `seconds`. While it fails, the page warns that it is out of date. */
     async every(seconds, read) {
       await read();
       const warning = h("div", { class: "page-warning" });

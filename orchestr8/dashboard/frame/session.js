@@ -1,4 +1,4 @@
-// Logs in and out (sessions.py). The login is a dialog above the page, so nothing that was typed there is lost.
+// Logs in and out (see sessions.py). The login form is a dialog over the page, so unsaved input is not lost.
 
 import { here, setQuery } from "../lib/addresses.js";
 import { api, KEY, send, sessionHeader, whenLoggedOut } from "../lib/api.js";
@@ -8,21 +8,21 @@ import { setServerTime } from "../lib/time.js";
 import { command, field, notice } from "../lib/widgets.js";
 
 const SESSION = "/orchestr8/v1/session";
-const LOGGED_OUT = "orchestr8.loggedOut"; // or a certificate would log in again at once
+const LOGGED_OUT = "orchestr8.loggedOut"; // stops a client certificate from logging straight back in
 const RENEW_MS = 4 * 60_000;
-let asking = null;
+let pendingLogin = null;
 
-/** Has `user`, `namespaces`, `everywhere`, and in `masters` a link to each other master. */
+/** The current session: `user`, `namespaces`, `everywhere`, and a login link for each other master. */
 export const session = { masters: [] };
 
-/** Resolves when somebody is logged in: by the link in the address, an earlier session, a certificate, or by asking. */
-export async function beginSession() {
+/** Resolves once a user is logged in, by a link in the URL, an existing session, a certificate or the login form. */
+export async function startSession() {
   const refusal = await useLink();
   const isIn =
     session.user ||
     (localStorage.getItem(KEY) && (await succeeds(renew()))) ||
     (!localStorage.getItem(LOGGED_OUT) && (await succeeds(logIn(SESSION))));
-  if (!isIn) await ask(refusal);
+  if (!isIn) await promptForLogin(refusal);
   whenLoggedOut(logInAgain);
   addEventListener("storage", ({ key }) => key === LOGGED_OUT && localStorage.getItem(key) && location.reload());
   addEventListener("storage", ({ key }) => key === KEY && succeeds(renew()));
@@ -30,7 +30,7 @@ export async function beginSession() {
   findMasters();
 }
 
-/** Spends the code in the address, if there is one. Returns why that failed, or "". */
+/** Redeems the login code in the URL, if there is one. Resolves to an error message, or "". */
 export async function useLink(code = here().query.get("login")) {
   if (!code) return "";
   setQuery({ login: "" });
@@ -40,23 +40,23 @@ export async function useLink(code = here().query.get("login")) {
   );
 }
 
-/** Renews the session, and learns of new namespaces. A master that does not answer shows in the header. */
+/** Renews the session and picks up new namespaces. The header already reports an unreachable master. */
 export function refresh() {
   return renew().catch((error) => error.status === 401 && logInAgain());
 }
 
 export async function logOut() {
-  // Without a quorum the masters cannot note it. Without its key, this browser is logged out all the same.
+  // Without a quorum the masters cannot record the logout, but removing the key still logs this browser out.
   await succeeds(send(SESSION, { method: "DELETE", headers: sessionHeader(), signal: AbortSignal.timeout(3_000) }));
   localStorage.removeItem(KEY);
   localStorage.setItem(LOGGED_OUT, "true");
   location.reload();
 }
 
-/** Resolves to whether a refused request is worth sending again: it is not if the session was never the reason. */
+/** Resolves to whether a rejected request should be retried. It should not be if the session is still valid. */
 async function logInAgain() {
-  if (!asking && (await renew().then(() => true, (error) => error.status !== 401))) return false;
-  await ask("Your session has ended. The page stays as it is.");
+  if (!pendingLogin && (await renew().then(() => true, (error) => error.status !== 401))) return false;
+  await promptForLogin("Your session has expired. Log in again to continue where you left off.");
   findMasters();
   return true;
 }
@@ -67,20 +67,20 @@ async function findMasters() {
 }
 
 async function logIn(path, headers) {
-  take(await (await send(path, { method: "POST", headers })).json());
+  storeSession(await (await send(path, { method: "POST", headers })).json());
 }
 
 async function renew() {
-  take(await (await send(SESSION, { headers: sessionHeader() })).json());
+  storeSession(await (await send(SESSION, { headers: sessionHeader() })).json());
 }
 
-function take({ key, time, ...about }) {
+function storeSession({ key, time, ...about }) {
   localStorage.removeItem(LOGGED_OUT);
   localStorage.setItem(KEY, key);
   setServerTime(time);
-  if (session.user && session.user !== about.user) location.reload(); // nobody is shown what another one may see
+  if (session.user && session.user !== about.user) location.reload(); // never show one user's data to another
   Object.assign(session, about);
-  asking?.done();
+  pendingLogin?.done();
 }
 
 function succeeds(promise) {
@@ -90,8 +90,8 @@ function succeeds(promise) {
   );
 }
 
-function ask(reason) {
-  if (asking) return asking.promise;
+function promptForLogin(reason) {
+  if (pendingLogin) return pendingLogin.promise;
   const errors = h("div", { role: "alert" }, reason && notice("warn", reason));
   const secret = h("input", { type: "password", required: true, autocomplete: "off", autofocus: true });
   const refused = (text) => text && fill(errors, notice("bad", text));
@@ -102,16 +102,16 @@ function ask(reason) {
     const code = text.match(/[?&]login=([\w-]+)/)?.[1];
     if (code) return refused(await useLink(code));
     const authorization = `Bearer ${encodeURIComponent(text)}`;
-    await logIn(SESSION, { authorization }).catch(failed("This token is not valid here, or has expired."));
+    await logIn(SESSION, { authorization }).catch(failed("This token is invalid or has expired."));
   };
-  const byCertificate = () => logIn(SESSION).catch(failed("This browser sent no certificate that the cluster accepts."));
+  const byCertificate = () => logIn(SESSION).catch(failed("Your browser did not send a certificate that the cluster accepts."));
   const form = h(
     "form",
     { class: "stack", onsubmit },
     errors,
-    h("p", "This command prints a link that logs you in, with the rights of your kubeconfig:"),
+    h("p", "Run this command to get a login link with the permissions of your kubeconfig:"),
     command("orchestr8 dashboard"),
-    field("Link or token", secret, "Open the link, or paste it here. A token of a ServiceAccount works too."),
+    field("Link or token", secret, "Open the link, or paste it here. A ServiceAccount token also works."),
     h(
       "div",
       { class: "row end" },
@@ -122,15 +122,15 @@ function ask(reason) {
   const element = modal("Log in to orchestr8", form, "login");
   element.setAttribute("closedby", "none");
   element.addEventListener("cancel", (event) => event.preventDefault());
-  asking = {};
-  asking.promise = new Promise((resolve) => element.addEventListener("close", resolve)).then(() => {
-    asking = null;
-    return isDone || ask(reason);
+  pendingLogin = {};
+  pendingLogin.promise = new Promise((resolve) => element.addEventListener("close", resolve)).then(() => {
+    pendingLogin = null;
+    return isDone || promptForLogin(reason);
   });
   let isDone = false;
-  asking.done = () => {
+  pendingLogin.done = () => {
     isDone = true;
     element.close();
   };
-  return asking.promise;
+  return pendingLogin.promise;
 }

@@ -1,10 +1,10 @@
-// Builds buttons that follow the user's rights and the state of the cluster, and say why when they do not work.
+// Buttons that respect the user's permissions and the cluster's state, and explain why they are unavailable.
 
 import { connectionState, watchConnection } from "./connection.js";
 import { dialog } from "./dialog.js";
 import { clean, h } from "./dom.js";
-import { missingRight } from "./rights.js";
-import { say } from "./widgets.js";
+import { missingPermission } from "./permissions.js";
+import { announce } from "./widgets.js";
 
 const updates = new WeakMap();
 let lastRefusal;
@@ -15,7 +15,10 @@ watchConnection(({ refusal }) => {
   for (const button of document.querySelectorAll("button")) updates.get(button)?.();
 });
 
-/** Returns a button. It is never `disabled`, because then neither keyboard nor finger could learn the reason. */
+/**
+ * Returns a button. It uses aria-disabled instead of `disabled`, so that keyboard and touch users can still get the
+ * reason.
+ */
 export function action(label, { need, run, confirm, danger, primary, done, writes = true }) {
   let missing = "", isRunning = false;
   const refusal = () => missing || (writes && connectionState().refusal) || "";
@@ -25,23 +28,23 @@ export function action(label, { need, run, confirm, danger, primary, done, write
     else button.removeAttribute("title");
   };
   const check = async () => {
-    missing = await missingRight(need);
+    missing = await missingPermission(need);
     update();
   };
   const perform = async () => {
     const result = await run();
-    if (done && result !== false) say(done);
+    if (done && result !== false) announce(done);
   };
   const onclick = async () => {
     await check();
-    if (refusal()) return say(refusal(), "warn");
+    if (refusal()) return announce(refusal(), "warn");
     if (isRunning) return;
     isRunning = true;
     try {
       const body = typeof confirm === "string" ? h("p", confirm) : confirm;
       await (confirm ? dialog({ title: label, body, submit: label, danger, run: perform }) : perform());
     } catch (error) {
-      if (error.name !== "AbortError") say(error.message, "bad");
+      if (error.name !== "AbortError") announce(error.message, "bad");
     }
     isRunning = false;
   };

@@ -1,4 +1,4 @@
-// Says where things are: pages of the dashboard (as dashboard_addresses.py does), and objects in the API.
+// Builds the URLs of dashboard pages (as dashboard_addresses.py does) and the API paths of objects.
 
 import { h } from "./dom.js";
 import KINDS from "./kinds.js";
@@ -6,7 +6,7 @@ import KINDS from "./kinds.js";
 const NO_NAMESPACE = "-";
 const WORKLOADS = new Set(["cronjob", "daemonset", "deployment", "job", "replicaset", "replicationcontroller", "statefulset"]);
 
-/** Returns the address of a page. An object as the last argument is its query. */
+/** Returns the URL of a page. If the last argument is an object, it becomes the query. */
 export function href(...parts) {
   const given = typeof parts.at(-1) === "object" ? parts.pop() : {};
   const query = new URLSearchParams(Object.entries(given?.query ?? given ?? {}).filter(([, value]) => value));
@@ -17,13 +17,13 @@ export function go(address) {
   location.hash = address;
 }
 
-/** Returns the parts and the query of the present address. */
+/** Returns the path segments and the query of the current URL. */
 export function here() {
   const [, route, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/s);
   return { parts: route.split("/").filter(Boolean).map(decoded), query: new URLSearchParams(query) };
 }
 
-/** Changes the present address's query without a new entry in the history. An empty value removes its name. */
+/** Updates the current URL's query without adding a history entry. An empty value removes the parameter. */
 export function setQuery(values) {
   const { parts, query } = here();
   history.replaceState(null, "", href(...parts, { query: { ...Object.fromEntries(query), ...values } }));
@@ -48,14 +48,14 @@ export function kindOf(name) {
   return Object.hasOwn(KINDS, name.toLowerCase()) ? KINDS[name.toLowerCase()] : undefined;
 }
 
-/** Returns the API's path of a list, an object or a subresource. A custom kind is given as discovery.js finds it. */
+/** Returns the API path of a list, object or subresource. Pass a custom kind as an object from discovery.js. */
 export function path(kindName, namespace = "", name = "", subresource = "") {
   const kind = typeof kindName === "string" ? kindOf(kindName) : kindName;
-  if (!kind) throw new Error(`the dashboard knows no kind ${kindName}`);
+  if (!kind) throw new Error(`Unknown kind: ${kindName}`);
   const scope = kind.namespaced && namespace && namespace !== NO_NAMESPACE ? ["namespaces", namespace] : [];
   const parts = [...scope, kind.plural, name, subresource].filter(Boolean);
-  // Browsers resolve these before they send a request, which would then be about something else.
-  if (parts.some((part) => /^\.\.?$|\//.test(part))) throw new Error("no object has such a name");
+  // Browsers normalise such segments before sending, so the request would address a different object.
+  if (parts.some((part) => /^\.\.?$|\//.test(part))) throw new Error("Invalid object name.");
   return `${kind.group ? `/apis/${kind.group}` : "/api"}/${kind.version}/${parts.map(encodeURIComponent).join("/")}`;
 }
 

@@ -1,4 +1,4 @@
-// Sends requests as the user. A session is a cookie and a key (logins.py); this file adds the key.
+// Sends API requests as the user. A session consists of a cookie and a key (see logins.py); this module adds the key.
 
 import { h } from "./dom.js";
 
@@ -9,10 +9,10 @@ const PATCHES = {
   json: "application/json-patch+json",
   apply: "application/apply-patch+yaml",
 };
-// Reads that a master can answer from its own memory, so that they work without a quorum.
+// Reads that a master can serve from its own cache, so that they work without a quorum.
 const FROM_MEMORY = /^\/(api|apis|orchestr8\/v1\/(why|reach|revisions))\//;
 
-/** `status` is 0 when no answer came; `body` is the API's Status. */
+/** A failed request. `status` is 0 if there was no response. `body` is the API's Status object. */
 export class ApiError extends Error {
   constructor(status, message, body = null) {
     super(message);
@@ -23,19 +23,19 @@ export class ApiError extends Error {
 
 let logInAgain = null;
 
-/** Sets what is awaited after a 401, before the request is sent again. */
+/** Sets the function that is awaited after a 401, before the request is retried. */
 export function whenLoggedOut(logIn) {
   logInAgain = logIn;
 }
 
-/** Sends one request with just these headers. Throws ApiError unless it succeeds. */
+/** Sends one request with only the given headers. Throws ApiError unless it succeeds. */
 export async function send(path, options) {
   let response;
   try {
     response = await fetch(path, { cache: "no-store", ...options });
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new ApiError(0, "The master does not answer.");
+    throw new ApiError(0, "The master is not responding.");
   }
   if (response.ok) return response;
   const body = await response.json().catch(() => null);
@@ -92,7 +92,7 @@ export const api = {
       }
       if (rest) yield rest;
     } finally {
-      reader.cancel().catch(() => {}); // a stream that broke has thrown already
+      reader.cancel().catch(() => {}); // a broken stream has already thrown
     }
   },
 

@@ -1,9 +1,9 @@
-// Shows dialogs.
+// Modal dialogs.
 
 import { fill, h } from "./dom.js";
 import { failure, newId } from "./widgets.js";
 
-/** Shows `content` above the page, which stays as it is. Returns the element, which removes itself when closed. */
+/** Shows `content` in a dialog over the page. Returns the element, which removes itself when closed. */
 export function modal(title, content, className = "") {
   const heading = h("h2", { id: newId() }, title);
   const element = h("dialog", { class: className, "aria-labelledby": heading.id }, heading, content);
@@ -13,7 +13,7 @@ export function modal(title, content, className = "") {
   return element;
 }
 
-/** Asks, and resolves to whether `run(form)` was done. If it throws, the dialog shows why and keeps what was typed. */
+/** Shows a form and resolves to whether `run(form)` succeeded. If it throws, the dialog stays open with the error. */
 export function dialog({ title, body, submit = "OK", danger, wide, run }) {
   const errors = h("div", { role: "alert" });
   const accept = run && h("button", { class: danger ? "danger" : "primary" }, submit);

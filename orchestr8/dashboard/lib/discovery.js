@@ -1,13 +1,13 @@
-// Asks the cluster which kinds it serves, custom ones included.
+// Discovers the kinds that the cluster serves, including custom kinds.
 
 import { kindOf } from "./addresses.js";
 import { api } from "./api.js";
 
-const ALL_AT_ONCE = { accept: "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList" };
+const AGGREGATED_DISCOVERY = { accept: "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList" };
 
-/** Resolves to the kinds that can be listed, as `kindOf` gives them, with `verbs` and a `resource` such as jobs.batch. */
+/** Resolves to the listable kinds, in the format of `kindOf` plus `verbs` and a `resource` such as jobs.batch. */
 export async function listedKinds(signal) {
-  const answers = await Promise.all(["/api", "/apis"].map((root) => api.get(root, { signal, headers: ALL_AT_ONCE })));
+  const answers = await Promise.all(["/api", "/apis"].map((root) => api.get(root, { signal, headers: AGGREGATED_DISCOVERY })));
   const found = new Map();
   for (const { metadata, versions } of answers.flatMap((each) => each.items)) {
     const group = metadata?.name ?? "";
@@ -22,7 +22,7 @@ export async function listedKinds(signal) {
   return [...found.values()];
 }
 
-/** Resolves to the kind that an address names, as `deployment` or `deployments.apps`, or to undefined. */
+/** Resolves to the kind for a name such as `deployment` or `deployments.apps`, or to undefined. */
 export async function findKind(name, signal) {
   return kindOf(name) ?? (await listedKinds(signal)).find((each) => [each.resource, each.kind.toLowerCase()].includes(name));
 }

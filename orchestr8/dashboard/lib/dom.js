@@ -1,17 +1,17 @@
-// Builds elements. Text only ever becomes text nodes, so nothing that a user wrote can become markup.
+// Builds DOM elements. Strings always become text nodes, so user input can never be interpreted as markup.
 
 const INVISIBLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 const SHOWN_ATTRIBUTES = new Set(["title", "aria-label", "placeholder", "data-label"]);
 const FOCUSABLE = "a[href], button, input, select, textarea, summary, [tabindex]";
 
-/** Returns the text with control characters and marks of direction spelled out: they could hide or turn around words. */
+/** Escapes control characters and bidirectional marks, which could hide or reorder text. */
 export function clean(text) {
   return String(text)
     .replaceAll("\r\n", "\n")
     .replace(INVISIBLE, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
-/** Returns an element. Attributes may be left out. `value` is set as it is, because it may be sent back. */
+/** Creates an element from optional attributes and children. `value` is not escaped, because it may be sent back. */
 export function h(tag, ...rest) {
   return build(document.createElement(tag), rest);
 }
@@ -20,7 +20,7 @@ export function svg(tag, ...rest) {
   return build(document.createElementNS("http://www.w3.org/2000/svg", tag), rest);
 }
 
-/** Replaces the children. Those that stay are not touched, and the focus goes to the successor of what had it. */
+/** Replaces the children. Unchanged nodes are not touched, and the focus moves to the focused element's replacement. */
 export function fill(parent, ...children) {
   const focused = document.activeElement;
   const place = focused !== parent && parent.contains(focused) ? focusable(parent).indexOf(focused) : -1;

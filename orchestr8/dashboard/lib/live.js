@@ -1,49 +1,49 @@
-// Keeps lists up to date: reads each once, follows it on the stream, and draws at most four times a second.
+// Keeps lists up to date: reads each list once, watches it on the live stream, and redraws at most four times a second.
 
 import { api } from "./api.js";
 import { interrupted, isPaused, watchConnection } from "./connection.js";
 import { listen, want } from "./stream.js";
 
 const PAINT_MS = 250;
-const GATHER_MS = 30; // a page asks for its lists one after the other, and each change opens the stream anew
+const GATHER_MS = 30; // batches a page's watches, because each change to them reopens the stream
 const RETRY_MS = 1_000;
 const lists = new Set();
 const problemDrawers = new Set();
 const unpainted = new Set();
 let report = null;
-let paintTimer = null, wantTimer = null, paintedAt = 0, isPressed = false;
+let paintTimer = null, subscribeTimer = null, paintedAt = 0, isPressed = false;
 
 listen((message) => {
-  if (message.leader) sendWants();
-  if (message.path) for (const list of lists) if (list.path === message.path) list.take(message);
+  if (message.leader) sendSubscriptions();
+  if (message.path) for (const list of lists) if (list.path === message.path) list.handleEvent(message);
   if (message.problems) {
     report = message.problems;
     problemDrawers.forEach((draw) => draw());
   }
 });
-// A button that is replaced between pressing and releasing would not be clicked.
+// A button that is replaced between pointerdown and pointerup would not receive the click.
 addEventListener("pointerdown", () => (isPressed = true), true);
 for (const name of ["pointerup", "pointercancel", "contextmenu", "blur"]) {
   addEventListener(name, () => (isPressed = false));
 }
 addEventListener("visibilitychange", () => {
-  sendWants();
+  sendSubscriptions();
   paintSoon();
 });
 watchConnection(() => paintSoon());
 
-/** Calls `draw(items)` now and after changes, until `signal` aborts. `failed(error)`: when the right to it is lost. */
+/** Calls `draw(items)` now and after each change, until `signal` aborts. Calls `failed(error)` if access is lost. */
 export async function follow(path, draw, signal, failed) {
   const list = new List(path, () => signal.aborted || draw(list.sorted()), failed);
   await list.read(signal);
   signal.throwIfAborted();
   lists.add(list);
   signal.addEventListener("abort", () => list.end());
-  wantSoon();
+  subscribeSoon();
   list.draw();
 }
 
-/** Calls `draw({problems, total, summary})` as soon as the problems are known, and after changes. */
+/** Calls `draw({problems, total, summary})` as soon as the problems are known, and after each change. */
 export function followProblems(draw, signal) {
   return new Promise((drawn) => {
     const paint = () => signal?.aborted || draw(report);
@@ -59,13 +59,13 @@ export function followProblems(draw, signal) {
   });
 }
 
-export function wantSoon() {
-  wantTimer ??= setTimeout(sendWants, GATHER_MS);
+export function subscribeSoon() {
+  subscribeTimer ??= setTimeout(sendSubscriptions, GATHER_MS);
 }
 
-/** Asks for this tab's lists. A hidden tab costs the master nothing, and catches up when it is seen again. */
-function sendWants() {
-  wantTimer = null;
+/** Subscribes to this tab's lists. A hidden tab subscribes to nothing, and catches up when it becomes visible. */
+function sendSubscriptions() {
+  subscribeTimer = null;
   const revisions = {};
   for (const { path, revision, isReading } of lists) {
     if (!isReading && !document.hidden) revisions[path] = Math.min(revision, revisions[path] ?? Infinity);
@@ -108,9 +108,9 @@ class List {
     return [...this.items.keys()].sort().map((key) => this.items.get(key));
   }
 
-  take({ after, event: { type, object } }) {
+  handleEvent({ after, event: { type, object } }) {
     if (this.isReading) return;
-    if (type === "ERROR") return void this.readAgain();
+    if (type === "ERROR") return void this.relist();
     const revision = Number(object.metadata.resourceVersion);
     if (after > this.revision || revision <= this.revision) return;
     this.revision = revision;
@@ -120,8 +120,8 @@ class List {
     paintSoon(this.draw);
   }
 
-  /** Reads the list anew after its watch was refused, most often because the changes since are no longer kept. */
-  async readAgain() {
+  /** Lists again after the watch failed, usually because its resourceVersion has expired. */
+  async relist() {
     this.isReading = true;
     interrupted.set(this, Date.now());
     while (this.isReading && lists.has(this)) {
@@ -138,13 +138,13 @@ class List {
       }
     }
     interrupted.delete(this);
-    wantSoon();
+    subscribeSoon();
   }
 
   end() {
     lists.delete(this);
     interrupted.delete(this);
-    wantSoon();
+    subscribeSoon();
   }
 }
 

@@ -1,4 +1,4 @@
-// Draws problems: each with its cause, since when, whom it hurts, and the command and the button that mend it.
+// Renders problems, each with its cause, age, affected object, and a command and button to fix it.
 
 import { action } from "./action.js";
 import { href, kindOf, objectLink } from "./addresses.js";
@@ -8,10 +8,10 @@ import { age } from "./time.js";
 import { command, status } from "./widgets.js";
 
 const BACKUPS = "/orchestr8/v1/backups";
-// Other remedies are sentences, which nobody should paste into a shell.
+// Remedies that do not match are sentences, which must not be offered for pasting into a shell.
 const COMMAND = /^(orchestr8|kubectl|systemctl|journalctl|sysctl|modprobe|apt|apt-get|nft|ufw|iptables|firewall-cmd|ip|ss|df|iostat|echo|timedatectl) /;
 
-/** Returns the list. `buttonsOf(problem)` may give further buttons. */
+/** Returns the list element. `buttonsOf(problem)` can supply extra buttons. */
 export function problemList(problems, buttonsOf = () => null) {
   return h("ul", { class: "problems" }, problems.map((each) => card(each, buttonsOf(each))));
 }
@@ -19,7 +19,7 @@ export function problemList(problems, buttonsOf = () => null) {
 export function backUpButton(afterwards) {
   return action("Back up now", {
     need: { verb: "*", group: "*", resource: "*" },
-    done: "The backup is made.",
+    done: "Backup created.",
     async run() {
       for await (const line of api.lines(BACKUPS, { method: "POST" })) {
         const { error } = JSON.parse(line || "{}");
@@ -39,7 +39,7 @@ function card(problem, buttons) {
     h(
       "div",
       { class: "row" },
-      h("strong", whom(problem)),
+      h("strong", subjectLink(problem)),
       pods > 1 && h("span", { class: "muted" }, `${pods} pods`),
       status(tone, reason),
       since && h("span", { class: "muted since" }, "for ", age(since)),
@@ -50,12 +50,12 @@ function card(problem, buttons) {
   );
 }
 
-function whom({ subject: { kind, namespace, name }, hurts }) {
+function subjectLink({ subject: { kind, namespace, name }, hurts }) {
   if (kind === "master") return h("a", { href: href("masters") }, hurts);
   return name && (kindOf(kind) || kind === "source") ? objectLink(kind, namespace, name, hurts) : hurts;
 }
 
-/** Returns the way to do here what the remedy does on the command line, if there is one. */
+/** Returns a link or button that is the dashboard's equivalent of the remedy, if there is one. */
 function nextStep({ subject: { kind, namespace, name }, remedy, reason }) {
   const link = (label, address) => h("a", { class: "button", href: address }, label);
   const [, verb, object] = remedy.match(/^orchestr8 (\S+) *(?:pod\/)?(\S*)/) ?? [];

@@ -1,9 +1,9 @@
-// Keeps the one live stream of a browser (live.py). The tab that holds a lock reads it, and passes it on to all.
+// Maintains the browser's single live stream (see live.py). The tab that holds a lock reads it and broadcasts it.
 //
-// Browsers open six connections to a host and no more, so a stream for each tab would lock the seventh out.
+// Browsers open at most six connections per host, so one stream per tab would block the seventh tab. The messages are:
 //   to the leader   {want: {path: revision}, tab}
 //   to all tabs     {leader}  {pulse}  {problems}  {broken}  {path, after, event}
-// `after` is the revision that the event follows: a tab that has less than that waits until the stream repeats it.
+// `after` is the revision that precedes the event. A tab that is further behind waits until the stream replays it.
 
 import { api } from "./api.js";
 
@@ -17,15 +17,16 @@ export function listen(listener) {
   listeners.push(listener);
 }
 
-/** Tells the leader all that this tab follows. */
+/** Sends the leader the complete set of lists that this tab watches. */
 export function want(revisions) {
   post({ want: revisions, tab: me });
 }
 
 export async function joinStream() {
   channel.onmessage = ({ data }) => deliver(data);
-  const forEver = new Promise(() => {});
-  await new Promise((held) => navigator.locks.request(me, () => (held(), forEver))); // freed when this tab ends
+  const forever = new Promise(() => {});
+  // This lock is released when the tab closes, which tells the leader to drop the tab's watches.
+  await new Promise((held) => navigator.locks.request(me, () => (held(), forever)));
   navigator.locks.request("orchestr8.stream", () => new Leader().run());
 }
 
@@ -39,29 +40,29 @@ function deliver(message) {
 }
 
 class Leader {
-  tabs = new Map(); // the paths of each tab
-  positions = new Map(); // the revision up to which each path was passed on
-  latest = {}; // what a new tab must be told
+  tabs = new Map(); // the paths that each tab watches
+  positions = new Map(); // the last revision broadcast for each path
+  latest = {}; // the last pulse and problems, for new tabs
   opened = new AbortController();
 
   async run() {
-    listen((message) => message.want && this.take(message.tab, message.want));
+    listen((message) => message.want && this.subscribe(message.tab, message.want));
     post({ leader: true });
     for (let failures = 0; ; ) {
       this.opened = new AbortController();
-      const began = Date.now();
-      await this.read().catch(() => {}); // whatever ended it, the header says so and it is opened again
+      const startedAt = Date.now();
+      await this.read().catch(() => {}); // the header reports any failure, and the loop reconnects
       if (this.opened.signal.reason === "changed") continue;
-      if (Date.now() - began > SILENCE_MS) failures = 0;
+      if (Date.now() - startedAt > SILENCE_MS) failures = 0;
       if (failures) post({ broken: true });
       await new Promise((done) => setTimeout(done, RETRY_MS[failures++] ?? RETRY_MS.at(-1)));
     }
   }
 
-  take(tab, revisions) {
+  subscribe(tab, revisions) {
     if (!this.tabs.has(tab)) {
       navigator.locks.request(tab, () => {
-        this.take(tab, {}); // the lock is free: that tab has ended
+        this.subscribe(tab, {}); // the lock was released, so the tab has closed
         this.tabs.delete(tab);
       });
       post(this.latest);
@@ -80,23 +81,23 @@ class Leader {
     const paths = [...this.positions.keys()];
     const from = (path) => `${path}${path.includes("?") ? "&" : "?"}resourceVersion=${this.positions.get(path)}`;
     const query = new URLSearchParams(paths.map((path) => ["watch", from(path)]));
-    let name, heard = Date.now();
-    const watchdog = setInterval(() => Date.now() - heard > SILENCE_MS && opened.abort(), 1_000);
+    let name, receivedAt = Date.now();
+    const watchdog = setInterval(() => Date.now() - receivedAt > SILENCE_MS && opened.abort(), 1_000);
     try {
       for await (const line of api.lines(`/orchestr8/v1/live?${query}`, { signal: opened.signal })) {
         if (opened.signal.aborted) return;
-        heard = Date.now();
+        receivedAt = Date.now();
         if (line.startsWith("event: ")) name = line.slice(7);
-        else if (line.startsWith("data: ")) this.pass(name, JSON.parse(line.slice(6)), paths);
+        else if (line.startsWith("data: ")) this.broadcast(name, JSON.parse(line.slice(6)), paths);
       }
     } finally {
       clearInterval(watchdog);
     }
   }
 
-  pass(name, data, paths) {
+  broadcast(name, data, paths) {
     if (name !== "watch") {
-      this.latest[name] = { ...data, heardAt: Date.now() };
+      this.latest[name] = { ...data, receivedAt: Date.now() };
       return post({ [name]: this.latest[name] });
     }
     const path = paths[data.index];

@@ -1,15 +1,15 @@
-// Builds tables that filter and sort, and that draw only the visible rows of a long list.
+// Sortable, filterable tables that render only the visible rows of a long list.
 
 import { fill, h } from "./dom.js";
 
 const ROWS_DRAWN = 200;
-const CELLS_DRAWN = 500; // a cell has about two elements, and a page should have no more than 1,500
+const CELLS_DRAWN = 500; // a cell has about two elements, and a page should have at most 1,500
 const SPARE_ROWS = 8;
 const order = new Intl.Collator("en", { numeric: true });
 
 /**
- * Returns an element whose `show(rows)` draws the rows; one that is the same object as before is not drawn again.
- * A column is {title, cell(row), text(row), sort(row), class}; `text` and `sort` default to what the cell says.
+ * Returns an element whose `show(rows)` renders the rows. A row that is the same object as before is not re-rendered. A
+ * column is {title, cell(row), text(row), sort(row), class}; `text` and `sort` default to the cell's text.
  */
 export function table({ label, columns, key = (row) => row.metadata?.uid, empty = "Nothing here.", filter = true }) {
   let rows = [], shown = [], drawn = new Map(), sortedBy = null, direction = 1, rowHeight = 41;
@@ -53,7 +53,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
       const value = columns[sortedBy].sort ?? ((row) => textsOf(row)[sortedBy]);
       shown.sort((one, other) => direction * compare(value(one), value(other)));
     }
-    fill(count, words.length ? `${shown.length} of ${rows.length}` : `${rows.length} in all`);
+    fill(count, words.length ? `${shown.length} of ${rows.length}` : `${rows.length} in total`);
     fill(nothing, !shown.length && (rows.length ? "Nothing matches the filter." : empty));
     [toolbar.hidden, scroller.hidden, nothing.hidden] = [!rows.length && !words.length, !shown.length, !!shown.length];
     grid.ariaRowCount = shown.length + 1;
@@ -63,7 +63,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     draw();
   }
 
-  // The browser would glide there, and stop short if the rows change their height on the way.
+  // The browser's smooth scrolling would stop short if row heights changed on the way.
   function jump(event) {
     if (!isLong() || !["Home", "End"].includes(event.key) || event.target.matches("input, select, textarea")) return;
     event.preventDefault();
@@ -71,7 +71,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     draw();
   }
 
-  /** Draws the rows. If they turn out higher or lower than thought, as cards do, the same ones stay in view. */
+  /** Renders the rows. If their height differs from the estimate, as with cards, the same rows stay in view. */
   function draw() {
     if (!isLong()) return drawRows();
     const { scrollTop, scrollHeight, clientHeight } = scroller;
@@ -81,7 +81,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     if (!measured || Math.abs(measured - rowHeight) <= 2) return;
     const rowsAbove = scrollTop / rowHeight;
     rowHeight = measured;
-    drawRows(); // only with the new spacers can it scroll that far
+    drawRows(); // resize the spacers first, or it cannot scroll far enough
     scroller.scrollTop = isAtEnd ? scroller.scrollHeight : rowsAbove * rowHeight;
     drawRows();
   }

@@ -1,4 +1,4 @@
-// Tells ages by the master's clock, which the browser's may differ from, and writes sizes for people.
+// Formats ages and sizes. Ages use the master's clock, because the browser's clock may be wrong.
 
 import { h } from "./dom.js";
 
@@ -18,7 +18,7 @@ export function duration(seconds) {
   return `${Math.max(0, Math.floor(seconds / size))} ${unit}`;
 }
 
-/** Returns an element that says how long ago `time` was, and keeps saying it. */
+/** Returns an element that shows how long ago `time` was, and that `updateAges` keeps current. */
 export function age(time) {
   if (!time) return h("span", { class: "muted" }, "unknown");
   const date = new Date(time);

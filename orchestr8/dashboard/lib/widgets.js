@@ -1,16 +1,16 @@
-// Builds the small parts that all pages share.
+// Small widgets shared by all pages.
 
 import { clean, fill, h } from "./dom.js";
 
-const SAID_MS = { bad: 15_000, other: 6_000 };
+const TOAST_MS = { bad: 15_000, other: 6_000 };
 let ids = 0;
-let saidTimer;
+let toastTimer;
 
 export function newId() {
   return `id-${++ids}`;
 }
 
-/** Returns a state as a shape and a word, never as a colour alone. Tones: ok, busy, warn, bad, idle, unknown. */
+/** Returns a status as a shape and a word, never as a colour alone. Tones: ok, busy, warn, bad, idle, unknown. */
 export function status(tone, word) {
   return h("span", { class: `status ${tone}` }, word);
 }
@@ -19,7 +19,7 @@ export function section(title, ...children) {
   return h("section", { class: "card" }, h("h2", title), children);
 }
 
-/** Returns pairs of label and value as a list. Pairs that are false, and values that are missing, are left out. */
+/** Renders [label, value] pairs as a description list, skipping falsy pairs and missing values. */
 export function facts(pairs) {
   const given = pairs.filter((pair) => pair && ![undefined, null, false, ""].includes(pair[1]));
   return h("dl", { class: "facts" }, given.map(([label, value]) => h("div", h("dt", label), h("dd", value))));
@@ -50,32 +50,32 @@ export function meter(fraction, label, tone = fraction > 0.95 ? "bad" : fraction
   return h("span", { class: "meter" }, bar, label);
 }
 
-/** Returns a command line with a button that copies what is shown. */
+/** Returns a command line with a button that copies exactly the displayed text. */
 export function command(text) {
   const copy = () =>
     navigator.clipboard.writeText(clean(text)).then(
-      () => say("Copied."),
-      () => say("The browser does not allow copying here: select the text.", "warn"),
+      () => announce("Copied."),
+      () => announce("Your browser blocked the copy. Select the text and copy it manually.", "warn"),
     );
   const button = h("button", { type: "button", class: "quiet", "aria-label": "Copy the command", onclick: copy }, "Copy");
   return h("div", { class: "command" }, h("code", text), button);
 }
 
-/** Returns the word so that a shell reads it as one. */
+/** Quotes a word for the shell, if necessary. */
 export function quote(word) {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${String(word).replaceAll("'", "'\\''")}'`;
 }
 
-/** Shows a sentence for a while, in the page's one line that screen readers speak. Tone "spoken" is not shown. */
-export function say(text, tone = "ok") {
+/** Shows a toast in the page's live region, which screen readers announce. The tone "spoken" is not visible. */
+export function announce(text, tone = "ok") {
   const line = document.getElementById("said");
   if (tone === "spoken" && line.querySelector(".toast")) return void line.append(h("span", { class: "sr-only" }, text));
   fill(line, h("span", { class: tone === "spoken" ? "sr-only" : `toast ${tone}` }, text));
-  clearTimeout(saidTimer);
-  saidTimer = setTimeout(() => fill(line), SAID_MS[tone] ?? SAID_MS.other);
+  clearTimeout(toastTimer);
+  toastTimer = setTimeout(() => fill(line), TOAST_MS[tone] ?? TOAST_MS.other);
 }
 
-/** Returns tabs. Each is drawn when first chosen, and then kept. The choice is in the page's address. */
+/** Returns a tab group. Each tab is rendered when first selected and then kept. The selection is stored in the URL. */
 export function tabs(all, page) {
   const panel = h("div", { role: "tabpanel", id: newId(), class: "stack" });
   const drawn = [];

@@ -1,6 +1,6 @@
-// Shows the requests that all masters have recorded, newest first.
+// The Audit page: the requests recorded by all masters, newest first.
 
-import { action, api, field, fill, h, href, notice, quote, say, status, table } from "../lib/ui.js";
+import { action, api, field, fill, h, href, notice, quote, announce, status, table } from "../lib/ui.js";
 
 const VERBS = ["create", "update", "patch", "delete", "get", "revert", "impersonate"];
 const PAGE_ENTRIES = 50;
@@ -28,7 +28,7 @@ export default async function (page) {
     field("Only failed", h("input", { type: "checkbox", name: "failed", value: "true", checked: page.query.has("failed") })),
     h("button", { class: "primary" }, "Search"),
   );
-  const list = table({ label: "Requests", columns: COLUMNS, key: ({ id }) => id, filter: false, empty: "No such requests found." });
+  const list = table({ label: "Requests", columns: COLUMNS, key: ({ id }) => id, filter: false, empty: "No matching requests." });
   const missing = h("div", { class: "stack" });
   const older = action("Search older", { writes: false, run: () => read(next) });
   let wanted = Object.fromEntries(new FormData(form)), entries = [], next = null, isPaging = false, questions = 0;
@@ -37,7 +37,7 @@ export default async function (page) {
     event.preventDefault();
     wanted = { failed: "", ...Object.fromEntries(new FormData(form)) };
     page.setQuery(wanted);
-    read().catch((error) => say(error.message, "bad"));
+    read().catch((error) => announce(error.message, "bad"));
   }
 
   async function read(before = "") {
@@ -55,13 +55,13 @@ export default async function (page) {
     fill(missing, answer.masters.map(missingOf));
   }
 
-  // Whoever reads older requests must not lose them to a refresh.
+  // Do not refresh while the user is reading older entries, which the refresh would remove.
   await page.every(REFRESH_SECONDS, () => isPaging || read());
   return [form, missing, list, older];
 }
 
 function missingOf({ name, problem, lost }) {
-  if (problem) return notice("warn", `The requests of master ${name} are missing: ${problem}.`);
+  if (problem) return notice("warn", `Requests to master ${name} are missing: ${problem}.`);
   return lost > 0 && notice("warn", `Master ${name} could not record ${lost} requests.`);
 }
 
@@ -70,7 +70,7 @@ function timeText(time) {
 }
 
 function resultOf(code) {
-  return `${code < 400 ? "done" : code < 500 ? "refused" : "failed"} ${code}`;
+  return `${code < 400 ? "succeeded" : code < 500 ? "rejected" : "failed"} ${code}`;
 }
 
 function objectOf({ resource, namespace, name, path, code }) {

@@ -1,4 +1,4 @@
-// Edits the object that the address names, or creates one.
+// The Edit page: edits the object in the URL, or creates a new one.
 
 import { editForm } from "../components/edit.js";
 import { findKind } from "../lib/discovery.js";
@@ -14,7 +14,7 @@ export default async function (page) {
     return h("div", { class: "card" }, await editForm({ namespace, onSaved }));
   }
   const served = await findKind(kind, page.signal);
-  if (!served) throw new Error(`The cluster serves no kind ${kind}.`);
+  if (!served) throw new Error(`The cluster does not serve the kind ${kind}.`);
   const namespace = served.namespaced ? given : "";
   page.title(`Edit ${name}`, objectLink(kind, namespace, name, `${kind} ${name}`));
   page.command(`orchestr8 edit ${quote(`${kind}/${name}`)}${namespace && ` -n ${quote(namespace)}`}`);

@@ -1,4 +1,4 @@
-// Shows the revisions of one object of any kind, also of a deleted one.
+// The History page: the revisions of one object of any kind, even a deleted one.
 
 import { findKind } from "../lib/discovery.js";
 import { action, go, h, href } from "../lib/ui.js";

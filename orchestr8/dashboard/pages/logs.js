@@ -8,7 +8,7 @@ const KINDS = ["deployment", "statefulset", "daemonset", "cronjob", "job"];
 export default async function (page) {
   const [given, kind, name] = page.parts;
   const namespace = given || page.namespace || (page.namespaces.includes("default") ? "default" : page.namespaces[0]);
-  if (!namespace) throw new Error("You have no rights in any namespace, so there are no logs to show.");
+  if (!namespace) throw new Error("You do not have access to any namespace, so there are no logs to show.");
   const selector = page.query.get("selector") || undefined;
   const what = {
     namespace,
@@ -17,7 +17,7 @@ export default async function (page) {
   if (name)
     page.title(`Logs of ${name}`, h("a", { href: href("logs", namespace) }, "Logs"), objectLink(kind, namespace, name));
 
-  // Only the choices depend on these. What cannot be read is not offered, and the view says why it shows nothing.
+  // These lists only fill the drop-downs, so errors are ignored. The log view reports its own errors.
   const read = (...parts) => api.get(path(...parts), { signal: page.signal }).catch(() => null);
   const [named, ...lists] = await Promise.all([
     name && kindOf(kind) && read(kind, namespace, name),

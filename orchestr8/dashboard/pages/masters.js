@@ -1,16 +1,16 @@
-// Shows the masters and their store, and the things that age: backups, certificates, versions.
+// The Masters page: the masters, their store, backups, certificates and versions.
 
-import { action, age, api, backUpButton, bytes, duration, facts, fill, h, may, meter, missingRight, notice, now, problemList, section, status, table } from "../lib/ui.js";
+import { action, age, api, backUpButton, bytes, duration, facts, fill, h, may, meter, missingPermission, notice, now, problemList, section, status, table } from "../lib/ui.js";
 
 const OWN = "/orchestr8/v1";
-const EVERYTHING = { verb: "*", group: "*", resource: "*" }; // backups hold all secrets
+const EVERYTHING = { verb: "*", group: "*", resource: "*" }; // backups contain all Secrets
 const SOON_DAYS = 30;
 const BACKUPS_SHOWN = 8;
 
 export default async function (page) {
   page.command("orchestr8 master list");
-  const missing = await missingRight({ verb: "get", path: `${OWN}/status` });
-  if (missing) return notice("idle", `The masters belong to the whole cluster. ${missing}`);
+  const missing = await missingPermission({ verb: "get", path: `${OWN}/status` });
+  if (missing) return notice("idle", `This page requires cluster-wide access. ${missing}`);
 
   const [problems, store, versions, summary, files, certificates] = Array.from({ length: 6 }, () => h("div", { class: "stack" }));
   const masters = table({ label: "Masters", columns: MASTER_COLUMNS, key: (each) => each.name, filter: false });
@@ -27,7 +27,7 @@ export default async function (page) {
   }
 
   async function readBackups() {
-    if (!mayListBackups) return fill(files, h("p", { class: "muted" }, "Only administrators may list backups: they hold all secrets."));
+    if (!mayListBackups) return fill(files, h("p", { class: "muted" }, "Only administrators may list backups: they contain all Secrets."));
     const { masters: all } = await api.get(`${OWN}/backups`, { signal: page.signal });
     backups.show(newestBackups(all));
     fill(files, all.filter((each) => each.problem).map((each) => notice("warn", `${each.master}: ${each.problem}`)), backups);
@@ -38,14 +38,14 @@ export default async function (page) {
     holders.show([
       ...report.authorities.map((each) => ({ ...each, kind: "CA" })),
       ...report.hosts.map((each) => ({ ...each, kind: each.role })),
-      ...report.people.map((each) => ({ ...each, kind: "person" })),
+      ...report.people.map((each) => ({ ...each, kind: "user" })),
     ]);
     fill(certificates, report.rotation && !report.rotation.finished && notice("busy", report.rotation.line), holders);
   }
 
-  // These ask every host, and so take long just when a master is lost: the page does not wait for that.
-  const orWhyNot = (place, read) => () => read().catch((error) => fill(place, notice("idle", error.message)));
-  const slow = Promise.all([page.every(60, orWhyNot(files, readBackups)), page.every(60, orWhyNot(certificates, readCertificates))]);
+  // These requests contact every host, so they are slow when a master is down. The page does not wait for them.
+  const withErrorNotice = (place, read) => () => read().catch((error) => fill(place, notice("idle", error.message)));
+  const slow = Promise.all([page.every(60, withErrorNotice(files, readBackups)), page.every(60, withErrorNotice(certificates, readCertificates))]);
   page.actions(backUpButton(readBackups));
   await Promise.all([
     page.every(2, readStatus),
@@ -68,8 +68,8 @@ const unknown = () => h("span", { class: "muted" }, "unknown");
 
 const MASTER_COLUMNS = [
   { title: "Master", cell: ({ name }) => h("strong", name) },
-  { title: "State", cell: ({ connected }) => (connected ? status("ok", "connected") : status("bad", "not reached")) },
-  { title: "Role", cell: ({ role, quorum }) => (role === "leader" && !quorum ? "led last" : role) },
+  { title: "State", cell: ({ connected }) => (connected ? status("ok", "connected") : status("bad", "unreachable")) },
+  { title: "Role", cell: ({ role, quorum }) => (role === "leader" && !quorum ? "last leader" : role) },
   { title: "Address", cell: ({ address }) => h("span", { class: "mono" }, address) },
   { title: "Lag", sort: (each) => each.lagEntries ?? 0, cell: lag },
   { title: "", cell: leadButton },
@@ -78,18 +78,18 @@ const MASTER_COLUMNS = [
 function lag({ role, quorum, lagEntries, lastContactSeconds }) {
   if (role === "leader" && quorum) return "none";
   if (lagEntries === null) return unknown();
-  const silent = lastContactSeconds >= 5 ? `, silent for ${duration(lastContactSeconds)}` : "";
+  const silent = lastContactSeconds >= 5 ? `, no contact for ${duration(lastContactSeconds)}` : "";
   return (lagEntries ? `${lagEntries} entries` : "none") + silent;
 }
 
 function leadButton({ name, role, connected }) {
   if (role !== "voter" || !connected) return null;
   const path = `${OWN}/masters/transfer-leadership`;
-  return action(`Let ${name} lead`, {
+  return action(`Make ${name} leader`, {
     need: EVERYTHING,
-    confirm: `The leader hands over to ${name}. Writes wait for a moment; pods notice nothing.`,
+    confirm: `Leadership will be transferred to ${name}. Writes pause briefly; pods are not affected.`,
     run: () => api.post(path, { to: name }),
-    done: `${name} leads.`,
+    done: `${name} is now the leader.`,
   });
 }
 
@@ -98,12 +98,12 @@ function storeFacts({ store, answeredBy, term, revision }) {
   const check = store.selfCheck;
   const odd = check ? [...check.odd, ...check.undecided] : [];
   return facts([
-    ["Seen by", `${answeredBy}, term ${term}, revision ${revision}`],
-    ["fsync, 99 %", store.fsyncP99Seconds == null ? "nothing written for a minute" : `${(store.fsyncP99Seconds * 1000).toFixed(1)} ms`],
+    ["Reported by", `${answeredBy}, term ${term}, revision ${revision}`],
+    ["fsync p99", store.fsyncP99Seconds == null ? "no writes in the last minute" : `${(store.fsyncP99Seconds * 1000).toFixed(1)} ms`],
     ["Objects", share(store.objects, store.objectsMax, (count) => count.toLocaleString("en"))],
     ["Size", share(store.bytes, store.bytesMax, bytes)],
     ["Disk", share(store.diskTotalBytes - store.diskFreeBytes, store.diskTotalBytes, bytes)],
-    ["Copies", check ? status(odd.length ? "bad" : "ok", `${odd.length ? `differ on ${odd.join(", ")}` : "agree"}, ${duration(check.secondsAgo)} ago`) : "not compared yet"],
+    ["Replicas", check ? status(odd.length ? "bad" : "ok", `${odd.length ? `differ on ${odd.join(", ")}` : "agree"}, ${duration(check.secondsAgo)} ago`) : "not compared yet"],
   ]);
 }
 
@@ -112,7 +112,7 @@ function versionFacts({ masters, nodes, upgrade }) {
   const groups = Object.entries(Object.groupBy(hosts, ({ version }) => version.replace(/^v/, "") || "unknown"));
   const differ = groups.filter(([version]) => version !== "unknown").length > 1;
   return [
-    h("p", differ ? status("warn", "The hosts run different versions") : status("ok", "One version")),
+    h("p", differ ? status("warn", "The hosts run different versions") : status("ok", "All hosts run the same version")),
     upgrade?.line && h("p", upgrade.line),
     groups.map(([version, all]) => h("div", h("code", version), h("p", { class: "muted" }, all.map(({ name }) => name).join(", ")))),
   ];
@@ -123,7 +123,7 @@ function backupFacts({ newest, ageSeconds, count, folder, copies }) {
   return facts([
     ["Newest", newest ? `${duration(ageSeconds)} old` : "none yet"],
     ["Kept", [`${count} in `, h("code", folder)]],
-    ["Elsewhere", copies.length ? copies.map(copy) : "No copy leaves the masters."],
+    ["Off-site copies", copies.length ? copies.map(copy) : "None: backups are stored only on the masters."],
   ]);
 }
 
@@ -132,7 +132,7 @@ const BACKUP_COLUMNS = [
   { title: "Age", sort: (each) => -Date.parse(each.header?.made_at), cell: ({ header }) => age(header?.made_at) },
   { title: "Reason", cell: ({ header, problem }) => (problem ? status("bad", problem) : header.reason) },
   { title: "Size", class: "number", sort: (each) => each.bytes, cell: (each) => bytes(each.bytes) },
-  { title: "On", cell: ({ masters }) => masters.join(", ") },
+  { title: "Stored on", cell: ({ masters }) => masters.join(", ") },
 ];
 
 function newestBackups(masters) {
@@ -145,13 +145,13 @@ function newestBackups(masters) {
 
 const CERTIFICATE_COLUMNS = [
   { title: "Name", cell: ({ name }) => name },
-  { title: "Of", cell: ({ kind }) => kind },
-  { title: "Ends", sort: ({ notAfter }) => notAfter || Infinity, cell: ends },
+  { title: "Type", cell: ({ kind }) => kind },
+  { title: "Expires", sort: ({ notAfter }) => notAfter || Infinity, cell: expiry },
 ];
 
-function ends({ notAfter }) {
+function expiry({ notAfter }) {
   if (!notAfter) return unknown();
   const seconds = notAfter - now() / 1000;
-  if (seconds <= 0) return status("bad", "has ended");
+  if (seconds <= 0) return status("bad", "expired");
   return status(seconds < SOON_DAYS * 86_400 ? "warn" : "ok", `in ${duration(seconds)}`);
 }

@@ -1,4 +1,4 @@
-// Shows Services with their endpoints, Ingresses with their certificates, Gateways, and who may talk to whom.
+// The Network page: Services and endpoints, Ingresses and certificates, Gateways, and pod connectivity.
 import { certificatesOf } from "../components/certificates.js";
 import { gatewaysView, servedKinds } from "../components/gateways.js";
 import { facts, fill, h, href, objectLink, path, section, table, tabs } from "../lib/ui.js";
@@ -29,7 +29,7 @@ export default async function (page) {
     { label: "Services", draw: () => services(page) },
     { label: "Ingresses", draw: () => ingresses(page) },
     ...(served.includes("Gateway") ? [{ label: "Gateways", draw: () => gatewaysView(page, served) }] : []),
-    { label: "Who may talk to whom", draw: async () => (await import("../components/reach.js")).reachView(page) },
+    { label: "Connectivity", draw: async () => (await import("../components/reach.js")).reachView(page) },
   ];
   return Promise.all([problemsOf(page, isOfNetwork(page)), tabs(all, page)]);
 }
@@ -37,7 +37,7 @@ export default async function (page) {
 const isOfNetwork = (page) => (subject) =>
   KINDS.includes(subject.kind) && [subject.namespace, ""].includes(page.namespace);
 
-/** Returns the endpoints of some slices. A pod with addresses of two families is in two slices, and counts once. */
+/** Returns the endpoints of the given slices. A dual-stack pod appears in two slices but is counted once. */
 function endpointsOf(slices) {
   const byTarget = new Map();
   for (const { endpoints, ports } of slices) {
@@ -50,9 +50,9 @@ function endpointsOf(slices) {
   return [...byTarget.values()];
 }
 
-/** Returns tone and word of a Service. `endpoints` is null if the user may not read them. */
+/** Returns the tone and word for a Service. `endpoints` is null if the user may not read them. */
 function serviceState({ spec, endpoints }) {
-  if (spec.type === "ExternalName") return { tone: "idle", word: "Name only" };
+  if (spec.type === "ExternalName") return { tone: "idle", word: "External name" };
   if (!endpoints) return { tone: "unknown", word: "Unknown" };
   const ready = endpoints.filter((each) => each.isReady).length;
   if (!endpoints.length) return { tone: "bad", word: "No endpoints" };
@@ -68,7 +68,7 @@ const balancerAddresses = (object) =>
 function addressesOf(service) {
   const { externalName, clusterIPs = [], externalIPs = [] } = service.spec;
   const inside = externalName ? [externalName] : clusterIPs.map((each) => (each === "None" ? "headless" : each));
-  return [...inside, ...[...externalIPs, ...balancerAddresses(service)].map((each) => `${each} (outside)`)];
+  return [...inside, ...[...externalIPs, ...balancerAddresses(service)].map((each) => `${each} (external)`)];
 }
 
 const portsOf = ({ spec }) =>
@@ -100,7 +100,7 @@ async function services(page) {
     list.show(
       all.map((service) => ({ ...service, endpoints: slices && endpointsOf(slices.get(keyOf(service)) ?? []) })),
     );
-  const takeSlices = (items, error) => {
+  const onSlices = (items, error) => {
     slices = error
       ? null
       : Map.groupBy(items, ({ metadata }) => `${metadata.namespace}/${metadata.labels?.[SERVICE_LABEL]}`);
@@ -108,14 +108,14 @@ async function services(page) {
   };
   await Promise.all([
     page.live(path("Service", page.namespace), (items) => ((all = items), draw())),
-    page.live(path("EndpointSlice", page.namespace), takeSlices, { optional: true }),
+    page.live(path("EndpointSlice", page.namespace), onSlices, { optional: true }),
   ]);
   return list;
 }
 
 async function servicePage(page) {
   const [namespace, name] = page.parts;
-  if (!name) throw new Error("This address names no Service. It has the form network/NAMESPACE/NAME.");
+  if (!name) throw new Error("Invalid URL: expected network/NAMESPACE/NAME.");
   const reference = { kind: "Service", metadata: { namespace, name } };
   page.title(name, h("a", { href: href("network", { namespace }) }, "Network"), `Service in ${namespace}`);
   page.command(`orchestr8 describe ${named(reference)}`);
@@ -125,7 +125,7 @@ async function servicePage(page) {
     label: "Endpoints",
     filter: false,
     key: (endpoint) => endpoint.key,
-    empty: "It has no endpoints: no running pod has the labels of its selector.",
+    empty: "No endpoints: no running pod matches the selector.",
     columns: [
       {
         title: "Pod",
@@ -166,7 +166,7 @@ function endpointState({ isReady, conditions }) {
 const serviceFacts = (service) =>
   facts([
     ["Type", service.spec.type],
-    ["Name for pods", h("span", { class: "mono" }, `${service.metadata.name}.${service.metadata.namespace}`)],
+    ["DNS name", h("span", { class: "mono" }, `${service.metadata.name}.${service.metadata.namespace}`)],
     ["Addresses", lines(addressesOf(service))],
     ["Ports", lines(portsOf(service))],
     [

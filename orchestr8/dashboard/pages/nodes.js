@@ -1,4 +1,4 @@
-// The Nodes page: all nodes with their use and their pods, or nodes/NAME with its graphs, conditions and actions.
+// The Nodes page: all nodes with their usage and pods, or nodes/NAME with its graphs, conditions and actions.
 
 import {
   action,
@@ -27,7 +27,7 @@ import { timeline } from "../components/timeline.js";
 import { cores, SERIES, sparkline, usageGraphs } from "../components/usage_graph.js";
 
 const RESOURCES = { cpuCores: "cpu", memoryBytes: "memory", diskBytes: "ephemeral-storage" };
-const TROUBLE = /Pressure$|Unavailable$/; // the conditions that should not hold
+const TROUBLE = /Pressure$|Unavailable$/; // conditions that should be false
 const ROLE = "node-role.kubernetes.io/";
 
 export default function (page) {
@@ -51,7 +51,7 @@ async function allNodes(page) {
     { title: "State", cell: ({ node }) => h("div", { class: "row" }, statesOf(node)) },
     ...Object.keys(RESOURCES).map((name) => ({
       title: SERIES[name].title,
-      cell: (row) => useCell(row, name),
+      cell: (row) => usageCell(row, name),
       sort: (row) => shareOf(row, name) ?? -1,
     })),
     { title: "Version", cell: ({ node }) => node.status?.nodeInfo?.kubeletVersion ?? "unknown" },
@@ -70,15 +70,16 @@ async function allNodes(page) {
     const names = (some) => some.map(({ metadata }) => metadata.name);
     if (pods) fill(grid, podGrid(names(nodes), pods, new Set(names(nodes.filter(isSilent)))));
   };
-  const takeNodes = (items, error) => {
+  const onNodes = (items, error) => {
     [nodes, list.hidden] = [items, Boolean(error)];
-    fill(refusal, error && notice("idle", `The nodes themselves are not shown: ${error.message}`));
+    fill(refusal, error && notice("idle", `Cannot list nodes: ${error.message}`));
     drawList();
     drawGrid();
   };
-  await page.live(path("node"), takeNodes, { optional: true });
+  await page.live(path("node"), onNodes, { optional: true });
 
-  // The page does not wait for these: a silent node takes seconds to be given up, and the pods may be thousands.
+  // The page does not wait for these: an unresponsive node takes seconds to time out, and there may be thousands of
+  // pods.
   const read = async (query) => {
     const { items } = await api
       .get(`/orchestr8/v1/usage/nodes?${query}`, { signal: page.signal })
@@ -89,9 +90,9 @@ async function allNodes(page) {
     page.every(300, async () => drawList((days = await read("step=30"))));
     page.every(15, async () => drawList((latest = await read("minutes=2"))));
   }
-  const takePods = (items, error) => (error ? fill(grid, notice("idle", error.message)) : drawGrid((pods = items)));
-  page.live(path("pod", page.namespace), takePods, { optional: true });
-  return [refusal, list, section(page.namespace ? `Pods of ${page.namespace} by node` : "Pods by node", grid)];
+  const onPods = (items, error) => (error ? fill(grid, notice("idle", error.message)) : drawGrid((pods = items)));
+  page.live(path("pod", page.namespace), onPods, { optional: true });
+  return [refusal, list, section(page.namespace ? `Pods in ${page.namespace} by node` : "Pods by node", grid)];
 }
 
 function capacityOf(node, name) {
@@ -104,7 +105,7 @@ function shareOf({ node, now }, name) {
   return used === undefined || !capacity || isSilent(node) ? null : used / capacity;
 }
 
-function useCell(row, name) {
+function usageCell(row, name) {
   const share = shareOf(row, name),
     { title, format } = SERIES[name],
     capacity = capacityOf(row.node, name);
@@ -116,7 +117,7 @@ function useCell(row, name) {
     "div",
     { class: "use" },
     h("span", words),
-    sparkline(row.day?.[name] ?? [], capacity, `${title} of the last 24 hours`),
+    sparkline(row.day?.[name] ?? [], capacity, `${title} over the last 24 hours`),
   );
 }
 
@@ -136,20 +137,20 @@ async function oneNode(page, name) {
     filter: false,
     key: (each) => each.type,
     columns: CONDITIONS,
-    empty: "The node has reported none.",
+    empty: "The node has not reported any conditions.",
   });
-  const podList = podTable("", { ofOneNode: true });
+  const podList = podTable("", { singleNode: true });
 
   const change = { verb: "patch", kind: "node", name };
   const cordon = action("Cordon", {
     need: change,
     run: () => setSchedulable(name, false),
-    done: `${name} gets no new pods.`,
+    done: `${name} is cordoned.`,
   });
   const uncordon = action("Uncordon", {
     need: change,
     run: () => setSchedulable(name, true),
-    done: `${name} takes pods again.`,
+    done: `${name} is uncordoned.`,
   });
   const startDrain = async () => {
     const chosen = await confirmDrain(name);
@@ -161,40 +162,40 @@ async function oneNode(page, name) {
   const need = [change, { verb: "list", kind: "pod" }, { verb: "create", kind: "pod", subresource: "eviction" }];
   const drainButton = action("Drain", { need, danger: true, run: startDrain });
   const edit = editButton({ kind: "Node", metadata: { name } });
-  const whatIf = h("a", { class: "button", href: href("whatif", { lose: name }) }, "What if it is lost?");
+  const whatIf = h("a", { class: "button", href: href("whatif", { lose: name }) }, "What if it fails?");
 
   const drawPods = () => {
     podList.show(pods);
     if (node) fill(requested, requestsOf(node, pods));
   };
-  const takeNode = ([found = null], error) => {
+  const onNode = ([found = null], error) => {
     if (drain && node?.spec?.unschedulable && !found?.spec?.unschedulable) fill(draining, drain.stop());
     [node, isRefused] = [found, Boolean(error)];
     page.actions(node && [whatIf, node.spec?.unschedulable ? uncordon : cordon, edit, drainButton]);
     const silence =
-      node && isSilent(node) && notice("warn", "No master hears this node. What follows is what it said last.");
-    const missing = error ? `The node itself is not shown: ${error.message}` : "The cluster has no node of this name.";
+      node && isSilent(node) && notice("warn", "This node is not responding. The page shows its last reported state.");
+    const missing = error ? `Cannot read the node: ${error.message}` : "Node not found.";
     fill(head, node ? [h("div", { class: "row" }, statesOf(node)), silence] : notice("idle", missing));
     fill(about, node && factsOf(node));
     conditions.show(node?.status?.conditions ?? []);
     drawPods();
   };
-  const takePods = (items, error) => {
+  const onPods = (items, error) => {
     pods = items;
     if (!error) drain?.update(pods);
     drawPods();
   };
   const selector = new URLSearchParams({ fieldSelector: `metadata.name=${name}` });
-  await page.live(`${path("node")}?${selector}`, takeNode, { optional: true });
-  // A drain is about all pods, whichever namespace is chosen. Who may not list them all sees those of that one.
-  const namespace = await page.live(podsOn(name), takePods).then(
+  await page.live(`${path("node")}?${selector}`, onNode, { optional: true });
+  // A drain affects the pods of all namespaces. Users who may not list them all see only the selected namespace.
+  const namespace = await page.live(podsOn(name), onPods).then(
     () => "",
     (error) =>
       error.status === 403 && page.namespace
-        ? page.live(podsOn(name, page.namespace), takePods).then(() => page.namespace)
+        ? page.live(podsOn(name, page.namespace), onPods).then(() => page.namespace)
         : Promise.reject(error),
   );
-  const podSection = section(namespace ? `Pods of ${namespace}` : "Pods", podList);
+  const podSection = section(namespace ? `Pods in ${namespace}` : "Pods", podList);
   if (!node) return [head, (isRefused || pods.length > 0) && podSection];
   const capacities = Object.fromEntries(Object.keys(RESOURCES).map((each) => [each, capacityOf(node, each)]));
   return [
@@ -212,11 +213,11 @@ async function oneNode(page, name) {
 const CONDITIONS = [
   { title: "Condition", cell: (each) => each.type },
   {
-    title: "Holds",
+    title: "Status",
     cell: (each) => status(toneOfCondition(each), { True: "yes", False: "no" }[each.status] ?? "unknown"),
   },
-  { title: "For", cell: (each) => age(each.lastTransitionTime), sort: (each) => each.lastTransitionTime },
-  { title: "Why", class: "wide", cell: (each) => each.message ?? each.reason },
+  { title: "Age", cell: (each) => age(each.lastTransitionTime), sort: (each) => each.lastTransitionTime },
+  { title: "Message", class: "wide", cell: (each) => each.message ?? each.reason },
 ];
 
 function toneOfCondition({ type, status: holds }) {
@@ -261,7 +262,7 @@ function factsOf({ metadata, spec = {}, status: { nodeInfo = {}, addresses = [] 
         .map(({ address }) => address)
         .join(", "),
     ],
-    ["Pod addresses", spec.podCIDRs?.join(", ") ?? spec.podCIDR],
+    ["Pod CIDRs", spec.podCIDRs?.join(", ") ?? spec.podCIDR],
     ["System", [nodeInfo.osImage, nodeInfo.kernelVersion, nodeInfo.architecture].filter(Boolean).join(", ")],
     ["Runtime", nodeInfo.containerRuntimeVersion],
     ["Joined", [age(metadata.creationTimestamp), " ago"]],
@@ -281,8 +282,8 @@ function requestsOf(node, pods) {
       (each) => quantity(each.resources?.requests?.[resource]),
     );
   const share = (amount, resource, format) => {
-    const room = quantity(node.status?.allocatable?.[resource]);
-    return room ? meter(amount / room, `${format(amount)} of ${format(room)}`) : "unknown";
+    const allocatable = quantity(node.status?.allocatable?.[resource]);
+    return allocatable ? meter(amount / allocatable, `${format(amount)} of ${format(allocatable)}`) : "unknown";
   };
   return facts([
     ["CPU", share(requested("cpu"), "cpu", cores)],

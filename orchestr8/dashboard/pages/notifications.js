@@ -1,9 +1,9 @@
-// Shows the channels to which problems are told, and adds, tests and removes them.
+// The Notifications page: lists, adds, tests and removes notification channels.
 
-import { action, age, api, dialog, field, fill, h, missingRight, notice, quote, status, table } from "../lib/ui.js";
+import { action, age, api, dialog, field, fill, h, missingPermission, notice, quote, status, table } from "../lib/ui.js";
 
 const PATH = "/orchestr8/v1/notifications";
-const OF_CLUSTER = "kube-system";
+const CLUSTER_NAMESPACE = "kube-system";
 const TONES = { Working: "ok", Idle: "idle", Failing: "bad", Unusable: "bad" };
 
 export default async function (page) {
@@ -20,7 +20,7 @@ export default async function (page) {
     return !error;
   }
 
-  const nameOf = (each) => ([namespace, OF_CLUSTER].includes(each.namespace) ? "" : `${each.namespace}/`) + each.name;
+  const nameOf = (each) => ([namespace, CLUSTER_NAMESPACE].includes(each.namespace) ? "" : `${each.namespace}/`) + each.name;
   const buttons = (channel) =>
     h(
       "div",
@@ -28,26 +28,26 @@ export default async function (page) {
       action("Send a test", {
         need: secrets("update", channel.namespace, channel.name),
         run: () => test(channel),
-        done: `${channel.name} took the test message.`,
+        done: `Test message sent to ${channel.name}.`,
       }),
       action("Remove", {
         need: secrets("delete", channel.namespace, channel.name),
-        confirm: `${channel.name} will hear of no more problems.`,
+        confirm: `${channel.name} will no longer receive alerts.`,
         danger: true,
         run: () => api.delete(pathOf(channel)).then(refresh),
-        done: `${channel.name} is removed.`,
+        done: `${channel.name} was removed.`,
       }),
     );
   const list = table({
     label: "Channels",
     key: pathOf,
     filter: false,
-    empty: `Nobody is told of problems${namespace ? ` by a channel of ${namespace}` : ""} yet.`,
+    empty: `No notification channels${namespace ? ` in ${namespace}` : ""} yet.`,
     columns: [
       { title: "Name", cell: nameOf },
       { title: "To", cell: (each) => each.target },
-      { title: "About", cell: (each) => each.hears },
-      { title: "Last told", cell: ({ sentAt }) => (sentAt ? [age(sentAt), " ago"] : "never"), sort: ({ sentAt }) => sentAt ?? "" },
+      { title: "Scope", cell: (each) => each.hears },
+      { title: "Last sent", cell: ({ sentAt }) => (sentAt ? [age(sentAt), " ago"] : "never"), sort: ({ sentAt }) => sentAt ?? "" },
       {
         title: "State",
         cell: (each) => [status(TONES[each.state], each.state), each.error && h("div", { class: "muted" }, each.error)],
@@ -62,13 +62,13 @@ export default async function (page) {
     if (shown !== (shown = JSON.stringify(channels))) list.show(channels);
   }
 
-  const target = namespace || OF_CLUSTER;
+  const target = namespace || CLUSTER_NAMESPACE;
   const adding = (label, fields, primary) =>
     action(label, {
       need: secrets("create", target),
       primary,
       run: () => dialog({ title: label, body: [scope(target), fields(target)], submit: "Add", run: add }),
-      done: "The channel is added. Send it a test.",
+      done: "Channel added. Send a test to check it.",
     });
 
   async function add(form) {
@@ -78,17 +78,17 @@ export default async function (page) {
   }
 
   page.command(`orchestr8 notify list${namespace ? ` -n ${quote(namespace)}` : ""}`);
-  page.actions(adding("Add a webhook", webhookFields, true), adding("Add mail", mailFields));
-  const missing = await missingRight(secrets("list", namespace));
-  if (missing) return notice("idle", "Channels are Secrets, because their addresses are credentials. ", missing);
+  page.actions(adding("Add a webhook", webhookFields, true), adding("Add email", mailFields));
+  const missing = await missingPermission(secrets("list", namespace));
+  if (missing) return notice("idle", "Channels are Secrets, because their URLs are credentials. ", missing);
   await page.every(5, refresh);
-  const about = "Each problem is told once when it has lasted half a minute, and once when it is mended.";
+  const about = "An alert is sent when a problem has lasted 30 seconds, and again when it is resolved.";
   return [h("p", { class: "muted" }, about), outcome, list];
 }
 
 function scope(namespace) {
-  const what = namespace === OF_CLUSTER ? "the whole cluster" : `the namespace ${namespace}`;
-  return h("p", { class: "muted" }, `The channel will hear of the problems of ${what}.`);
+  const what = namespace === CLUSTER_NAMESPACE ? "the whole cluster" : `the namespace ${namespace}`;
+  return h("p", { class: "muted" }, `The channel will receive alerts for ${what}.`);
 }
 
 function input(name, more) {
@@ -100,22 +100,22 @@ function checkbox(label, name, value) {
 }
 
 function nameField() {
-  return field("Name", input("name", { required: true, pattern: "[a-z0-9.\\-]+" }), "Small letters, digits and dashes.");
+  return field("Name", input("name", { required: true, pattern: "[a-z0-9.\\-]+" }), "Lower-case letters, digits and dashes.");
 }
 
 function sharedFields(namespace) {
   const authority = h("textarea", { name: "ca.crt", rows: 3, class: "mono", spellcheck: "false" });
   return [
-    namespace === OF_CLUSTER && checkbox("Only failures of the cluster itself", "severity", "failure"),
-    h("details", h("summary", "The server has a private CA"), field("Certificate of the CA", authority, "In PEM.")),
+    namespace === CLUSTER_NAMESPACE && checkbox("Only cluster failures", "severity", "failure"),
+    h("details", h("summary", "The server has a private CA"), field("CA certificate", authority, "In PEM format.")),
   ];
 }
 
 function webhookFields(namespace) {
   return [
     nameField(),
-    field("Address", input("url", { required: true }), "As your chat service gives it. It is not shown here again."),
-    checkbox("Post only the text, for services that refuse other fields", "format", "text"),
+    field("URL", input("url", { required: true }), "The webhook URL from your chat service. It will not be shown again."),
+    checkbox("Post only the text, for services that reject other fields", "format", "text"),
     sharedFields(namespace),
   ];
 }
@@ -124,7 +124,7 @@ function mailFields(namespace) {
   return [
     nameField(),
     field("Server", input("url", { required: true }), "smtp://HOST:587 for STARTTLS, or smtps://HOST:465 for TLS."),
-    field("Recipients", input("to", { required: true }), "With commas between them."),
+    field("Recipients", input("to", { required: true }), "Separate addresses with commas."),
     field("Sender", input("from", { required: true })),
     field("Username", input("username")),
     field("Password", input("password", { type: "password", autocomplete: "new-password" })),

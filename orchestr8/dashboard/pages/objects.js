@@ -1,22 +1,22 @@
-// Lists the objects of any kind that the cluster serves, with the columns that `orchestr8 get` prints.
+// The Objects page: lists the objects of any served kind, with the same columns as `orchestr8 get`.
 
 import { listedKinds } from "../lib/discovery.js";
 import { action, api, command, failure, field, fill, go, h, href, kindOf, notice, path, quote, table } from "../lib/ui.js";
 import { editButton, scopeOption, textColumn } from "../components/object_parts.js";
 
-const READ_SECONDS = 5; // not a watch, which would send whole objects
+const READ_SECONDS = 5; // polls, because a watch would send whole objects
 const AS_TABLE = { accept: "application/json;as=Table;g=meta.k8s.io;v=v1" };
-const GOES_WITH_IT = {
-  namespaces: "Everything in it is deleted too.",
-  "customresourcedefinitions.apiextensions.k8s.io": "All objects of its kind are deleted too.",
-  persistentvolumeclaims: "The data of its volume may be deleted too, for good.",
+const DELETE_WARNINGS = {
+  namespaces: "Everything in it will be deleted too.",
+  "customresourcedefinitions.apiextensions.k8s.io": "All objects of this kind will be deleted too.",
+  persistentvolumeclaims: "The data in its volume may be permanently deleted too.",
 };
 
 export default async function (page) {
   const [resource = "configmaps"] = page.parts;
   const kinds = await listedKinds(page.signal);
   const kind = kinds.find((each) => each.resource === resource);
-  if (!kind) return [chooser(kinds, ""), notice("warn", `The cluster serves no kind ${resource}.`)];
+  if (!kind) return [chooser(kinds, ""), notice("warn", `The cluster does not serve the kind ${resource}.`)];
   const namespace = kind.namespaced ? page.namespace : "";
   page.command(`orchestr8 get ${quote(resource)}${kind.namespaced ? ` ${scopeOption(namespace)}` : ""}`);
 
@@ -35,10 +35,10 @@ export default async function (page) {
     if (!error.status) throw error;
     fill(box, failure(error));
   });
-  return [chooser(kinds, resource), box, list && h("p", { class: "muted" }, `This list is read anew every ${READ_SECONDS} seconds.`)];
+  return [chooser(kinds, resource), box, list && h("p", { class: "muted" }, `This list refreshes every ${READ_SECONDS} seconds.`)];
 }
 
-/** Returns a form, because a choice that leads away at once cannot be looked through with the arrow keys. */
+/** Returns a form with a submit button, because a select that navigates on change cannot be browsed with arrow keys. */
 function chooser(kinds, resource) {
   const option = (each) => h("option", { value: each.resource }, each.kind);
   const groups = [...Map.groupBy(kinds, (each) => each.group)].map(([group, own]) => h("optgroup", { label: group || "core" }, own.map(option)));
@@ -52,8 +52,8 @@ function chooser(kinds, resource) {
 }
 
 /**
- * Resolves to the server's columns, and to rows of {namespace, name, cells}. Secrets are read without their metadata,
- * and so namespace by namespace, because the annotation that `apply` leaves repeats their values.
+ * Resolves to the server's columns and rows of {namespace, name, cells}. Secrets are read without metadata, and
+ * therefore one namespace at a time, because the last-applied annotation contains their values.
  */
 async function readTable(kind, namespace, page) {
   const isSecret = kind.resource === "secrets";
@@ -96,12 +96,12 @@ function deleteButton(kind, namespace, name, refresh) {
   const confirm = h(
     "div",
     { class: "stack" },
-    h("p", `${kind.kind} ${name} is deleted. ${GOES_WITH_IT[kind.resource] ?? "What it owns goes with it."}`),
+    h("p", `${kind.kind} ${name} will be deleted. ${DELETE_WARNINGS[kind.resource] ?? "The objects that it owns will be deleted too."}`),
     command(`orchestr8 delete ${quote(`${kind.resource}/${name}`)}${namespace && ` ${scopeOption(namespace)}`}`),
   );
   const run = () => api.delete(path(kind, namespace, name), { propagationPolicy: "Background" }).then(refresh);
   const need = { verb: "delete", group: kind.group, resource: kind.plural, namespace, name };
-  return action("Delete", { need, run, confirm, danger: true, done: `${name} is deleted.` });
+  return action("Delete", { need, run, confirm, danger: true, done: `${name} was deleted.` });
 }
 
 function createButton({ kind, group, version, plural }, namespace, refresh) {

@@ -1,4 +1,4 @@
-// Lists the pods. With namespace and name in the address, shows that one.
+// The Pods page: lists the pods, or shows one pod if the URL has a namespace and name.
 import { path } from "../lib/ui.js";
 import { podTable, scopeOption } from "../components/object_parts.js";
 

@@ -1,8 +1,8 @@
-// Shows the first page: what is wrong now, or that all is well.
+// The Problems page, which is also the start page.
 
 import { duration, fill, h, kindOf, problemList, status } from "../lib/ui.js";
 
-const CARDS_AT_ONCE = 50;
+const MAX_CARDS = 50;
 
 export default async function (page) {
   page.command("orchestr8 status");
@@ -12,7 +12,7 @@ export default async function (page) {
   const search = h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter the problems", oninput });
   let report, drawn, workloadActions;
 
-  // Its module is loaded only on the day that a rollout is stuck.
+  // The workload actions are loaded only if a rollout is stuck.
   const isStuck = ({ remedy }) => /^orchestr8 (rollout undo|rollback) /.test(remedy);
   const loadActions = async () => {
     if (workloadActions || !report.problems.some(isStuck)) return;
@@ -27,11 +27,11 @@ export default async function (page) {
 
   function draw() {
     const { summary, problems, total } = report;
-    // What has no namespace may hurt every one.
+    // A problem without a namespace can affect every namespace.
     const own = problems.filter(({ subject }) => !page.namespace || [page.namespace, ""].includes(subject.namespace));
     const words = search.value.toLowerCase().split(/\s+/);
     const found = own.filter((each) => words.every((word) => textOf(each).includes(word)));
-    const more = found.length - CARDS_AT_ONCE;
+    const more = found.length - MAX_CARDS;
     const notes = [
       own.length > 0 && !found.length && "Nothing matches the filter.",
       more > 0 && `${more} more: filter to see them.`,
@@ -41,11 +41,11 @@ export default async function (page) {
     tiles.hidden = !summary;
     search.hidden = !own.length;
     fill(tiles, summary && tilesOf(summary, problems));
-    // Drawing the same again would take away the text that somebody is selecting.
-    if (drawn === (drawn = JSON.stringify([found.slice(0, CARDS_AT_ONCE), notes, own.length || summary]))) return;
+    // Skip identical redraws, which would clear the user's text selection.
+    if (drawn === (drawn = JSON.stringify([found.slice(0, MAX_CARDS), notes, own.length || summary]))) return;
     fill(
       list,
-      own.length ? problemList(found.slice(0, CARDS_AT_ONCE), buttonsOf) : allWell(summary, page.namespace),
+      own.length ? problemList(found.slice(0, MAX_CARDS), buttonsOf) : noProblems(summary, page.namespace),
       notes.map((note) => h("p", { class: "muted" }, note)),
     );
   }
@@ -64,17 +64,17 @@ function textOf({ hurts, reason, cause }) {
   return `${hurts} ${reason} ${cause}`.toLowerCase();
 }
 
-function allWell(summary, namespace) {
+function noProblems(summary, namespace) {
   const detail = summary
     ? `${summary.nodes.ready}/${summary.nodes.all} nodes, ${backupText(summary, "backup ", "no backup yet")}`
-    : "Nothing is wrong with what you may see.";
-  const heading = status("ok", namespace ? `All well in ${namespace}` : "All well");
+    : "No problems in the objects that you can access.";
+  const heading = status("ok", namespace ? `No problems in ${namespace}` : "No problems");
   return h("section", { class: "card all-well" }, h("h2", heading), h("p", { class: "muted" }, detail));
 }
 
 function backupText({ backupMinutes }, prefix, none) {
   if (backupMinutes === null) return none;
-  return prefix + (backupMinutes < 2 ? "just made" : `${duration(backupMinutes * 60)} old`);
+  return prefix + (backupMinutes < 2 ? "just created" : `${duration(backupMinutes * 60)} old`);
 }
 
 function tilesOf(summary, problems) {

@@ -1,4 +1,4 @@
-// Lists the git sources with their commits, last errors and drift; adds, runs and removes them.
+// The Sources page: lists git sources with their commit, last error and drift, and adds, syncs and removes them.
 
 import {
   action, age, api, command, dialog, duration, empty, facts, field, fill, h, kindOf, notice, objectLink, quote, status,
@@ -11,14 +11,14 @@ export default async function (page) {
   page.title("Sources");
   page.command(`orchestr8 source list ${page.namespace ? `-n ${quote(page.namespace)}` : "-A"}`);
   const list = h("div", { class: "stack" });
-  let cards = new Map(); // by what they show, so that one that says the same stays as it is
+  let cards = new Map(); // keyed by content, so that an unchanged card is not re-rendered
   const refresh = async () => {
     const { items } = await api.get(address(page.namespace), { signal: page.signal });
     cards = new Map(items.map((each) => [JSON.stringify(each), cards.get(JSON.stringify(each)) ?? card(each, refresh)]));
-    const none = "No sources yet. A source keeps objects as the manifests in a git repository say.";
+    const none = "No sources yet. A source keeps objects in sync with the manifests in a git repository.";
     fill(list, items.length ? [...cards.values()] : h("div", { class: "card" }, empty(none)));
   };
-  page.actions(action("Add source", { need: right("create", page.namespace), primary: true, run: () => add(page, refresh) }));
+  page.actions(action("Add source", { need: permission("create", page.namespace), primary: true, run: () => add(page, refresh) }));
   await page.every(2, refresh);
   return list;
 }
@@ -27,16 +27,16 @@ function card(source, refresh) {
   const { namespace, name, spec, status: found } = source;
   const request = (send) => async () => void (await send(), await refresh());
   const sync = action("Sync now", {
-    need: right("update", namespace),
+    need: permission("update", namespace),
     run: request(() => api.post(address(namespace, name, "sync"), {})),
-    done: `${name} is being fetched.`,
+    done: `${name} is syncing.`,
   });
   const remove = action("Remove", {
-    need: right("delete", namespace),
+    need: permission("delete", namespace),
     danger: true,
-    confirm: `The cluster stops following ${spec.url}. The objects that ${name} has applied stay.`,
+    confirm: `The cluster will stop syncing ${spec.url}. The objects that ${name} applied are kept.`,
     run: request(() => api.delete(address(namespace, name))),
-    done: `${name} is removed.`,
+    done: `${name} was removed.`,
   });
   const title = `${namespace}/${name}`;
   const since = found.failingSince && [" for ", age(found.failingSince)];
@@ -47,10 +47,10 @@ function card(source, refresh) {
     found.error && [notice("bad", h("strong", "Failing", since, ": "), found.error), remedy(found.remedy)],
     facts([
       ["Repository", h("span", { class: "mono" }, spec.url)],
-      ["Reads", `${spec.path || "all folders"} of ${spec.branch || "the default branch"}, every ${duration(spec.everySeconds)}`],
+      ["Syncs", `${spec.path || "all directories"} of ${spec.branch || "the default branch"}, every ${duration(spec.everySeconds)}`],
       ["Secret", spec.secret],
       ["Commit", found.commit && [h("code", found.commit.slice(0, 7)), ` ${found.subject}`]],
-      ["Applied", found.appliedAt ? [age(found.appliedAt), ` ago, with the rights of ${source.owner}`] : "not yet"],
+      ["Applied", found.appliedAt ? [age(found.appliedAt), ` ago, with the permissions of ${source.owner}`] : "not yet"],
       ["Drift", found.drift.length ? h("ul", found.drift.map(driftItem)) : found.commit && "none since this commit"],
       ["Objects", found.objects.length > 0 && objectList(found.objects)],
     ]),
@@ -67,13 +67,13 @@ function remedy(text) {
 }
 
 function driftItem(each) {
-  return h("li", link(each), `: ${each.change}; put back `, age(each.at), " ago");
+  return h("li", link(each), `: ${each.change}; reverted `, age(each.at), " ago");
 }
 
 function objectList(objects) {
   const items = objects.slice(0, OBJECTS_SHOWN).map((each) => h("li", link(each)));
   const more = objects.length > OBJECTS_SHOWN && h("li", `and ${objects.length - OBJECTS_SHOWN} more`);
-  return h("details", h("summary", `${objects.length} in all`), h("ul", items, more));
+  return h("details", h("summary", `${objects.length} in total`), h("ul", items, more));
 }
 
 function link({ kind, namespace, name }) {
@@ -89,11 +89,11 @@ async function add(page, refresh) {
   const body = [
     field("Repository", url, "https://HOST/PATH, or USER@HOST:PATH for ssh"),
     h("div", { class: "row" }, field("Name", name), field("Namespace", namespace)),
-    field("Branch", branch, "Empty: the repository's default"),
-    field("Path", path, "A folder or a file. Empty: all folders"),
+    field("Branch", branch, "Leave empty for the default branch"),
+    field("Path", path, "A directory or file. Leave empty for the whole repository"),
     field("Secret", secret, "For a private repository: username and password, or ssh-privatekey and known_hosts"),
-    field("Seconds between looks", every),
-    notice("busy", "It is applied with your rights. What is taken out of the repository is deleted."),
+    field("Sync interval (seconds)", every),
+    notice("busy", "Manifests are applied with your permissions. Objects removed from the repository are deleted."),
   ];
   let added;
   const run = async () => {
@@ -102,11 +102,11 @@ async function add(page, refresh) {
   };
   if (!(await dialog({ title: "Add source", body, submit: "Add", run }))) return;
   await refresh();
-  const words = "To apply a push at once, let the git server send a webhook to this address. It is shown only now.";
-  await dialog({ title: `${added.name} is added`, body: [h("p", words), h("code", location.origin + added.webhook)] });
+  const words = "To sync on every push, add this URL as a webhook on your git server. It will not be shown again.";
+  await dialog({ title: `${added.name} was added`, body: [h("p", words), h("code", location.origin + added.webhook)] });
 }
 
-function right(verb, namespace) {
+function permission(verb, namespace) {
   return { verb, kind: "configmap", namespace };
 }
 

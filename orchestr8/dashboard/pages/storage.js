@@ -1,10 +1,10 @@
-// Shows claims, volumes and storage classes: where the data lies, who uses it, and why a claim waits.
+// The Storage page: claims, volumes and storage classes, with data locations, users and reasons for pending claims.
 import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
 import { ageColumn, editButton, keyOf, lines, listOrReason, muted, nameColumns, problemsOf } from "../components/object_parts.js";
 import { scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
 
 const VOLUMES = "/orchestr8/v1/volumes";
-const USAGE_SECONDS = 30; // each answer asks every node
+const USAGE_SECONDS = 30; // each request contacts every node
 const SELECTED_NODE = "volume.kubernetes.io/selected-node";
 const DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class";
 const TONES = { Bound: "ok", Available: "idle", Pending: "busy", Terminating: "busy", Released: "warn" };
@@ -24,7 +24,7 @@ export default async function (page) {
   const claims = claimTable(namespace);
   const redraw = () => claims.show(claimRows(known));
   const keep = (name) => (items, error) => ((known[name] = error && name === "pods" ? null : items), redraw(), items);
-  const ofClaims = `${path("Event", namespace)}?fieldSelector=involvedObject.kind%3DPersistentVolumeClaim`;
+  const claimEventsPath = `${path("Event", namespace)}?fieldSelector=involvedObject.kind%3DPersistentVolumeClaim`;
   const inScope = (volume) => !namespace || [undefined, namespace].includes(volume.spec.claimRef?.namespace);
   const [problems, volumes, classes] = await Promise.all([
     problemsOf(
@@ -35,10 +35,10 @@ export default async function (page) {
     listOrReason(page, path("StorageClass"), classTable()),
     page.live(path("PersistentVolumeClaim", namespace), keep("claims")),
     page.live(path("Pod", namespace), keep("pods"), { optional: true }),
-    page.live(ofClaims, keep("events"), { optional: true }),
+    page.live(claimEventsPath, keep("events"), { optional: true }),
   ]);
   if (await may({ verb: "get", path: VOLUMES })) {
-    // Not waited for: a silent node holds this answer up for seconds.
+    // Not awaited, because an unresponsive node delays the response by seconds.
     page.every(USAGE_SECONDS, async () => {
       const answer = await api.get(VOLUMES, { signal: page.signal }).catch(() => ({ volumes: [] }));
       keep("usage")(new Map(answer.volumes.map((each) => [each.volume, each.usedBytes])));
@@ -47,7 +47,7 @@ export default async function (page) {
   return [problems, section("Claims", claims), section("Volumes", volumes), section("Storage classes", classes)];
 }
 
-/** Returns the keys of the claims that a pod uses, those that are made for it included. */
+/** Returns the keys of the claims that a pod uses, including those of its ephemeral volumes. */
 const claimsOf = ({ metadata, spec }) =>
   (spec.volumes ?? [])
     .map((each) => (each.ephemeral ? `${metadata.name}-${each.name}` : each.persistentVolumeClaim?.claimName))
@@ -61,47 +61,47 @@ function claimRows({ claims, pods, events, volumes, usage }) {
     (each) => each.key,
   );
   const inOrder = events.toSorted((a, b) => a.metadata.resourceVersion - b.metadata.resourceVersion);
-  const lastWords = new Map(inOrder.map((event) => [event.involvedObject.uid, event.message]));
+  const lastMessages = new Map(inOrder.map((event) => [event.involvedObject.uid, event.message]));
   const volumeByName = new Map(volumes.map((volume) => [volume.metadata.name, volume]));
   return claims.map((claim) => ({
     ...claim,
     users: pods && (uses.get(keyOf(claim)) ?? []).map((each) => each.pod),
-    lastWord: lastWords.get(claim.metadata.uid),
+    lastMessage: lastMessages.get(claim.metadata.uid),
     volume: volumeByName.get(claim.spec.volumeName),
     usedBytes: usage.get(claim.spec.volumeName),
   }));
 }
 
-function whyItWaits({ metadata, status: { phase } = {}, users, lastWord }) {
-  if (metadata.deletionTimestamp) return users?.length ? "It goes when no pod uses it any more." : "";
+function pendingReason({ metadata, status: { phase } = {}, users, lastMessage }) {
+  if (metadata.deletionTimestamp) return users?.length ? "It will be deleted once no pod uses it." : "";
   if (phase === "Bound") return "";
   const unplaced = users
     ?.flatMap((pod) => pod.status?.conditions ?? [])
     .find((each) => each.reason === "Unschedulable");
-  return unplaced ? `${lastWord ?? "It has no volume"}. Its pod has no node: ${unplaced.message}` : (lastWord ?? "");
+  return unplaced ? `${lastMessage ?? "It has no volume"}. Its pod cannot be scheduled: ${unplaced.message}` : (lastMessage ?? "");
 }
 
-/** Returns where a volume's data lies: on which node or server, and in which folder. */
-function placeOf({ spec }) {
+/** Returns the location of a volume's data: the node or server, and the directory. */
+function volumeLocation({ spec }) {
   const terms = spec.nodeAffinity?.required?.nodeSelectorTerms ?? [];
   const nodes = terms
     .flatMap((term) => term.matchExpressions ?? [])
     .filter((each) => each.key === "kubernetes.io/hostname" && each.operator === "In");
   const host = nodes.length ? `node ${nodes.flatMap((each) => each.values).join(" or ")}` : "the node of its pod";
-  const [where, folder] = spec.nfs
+  const [where, directory] = spec.nfs
     ? [`NFS server ${spec.nfs.server}`, spec.nfs.path]
     : spec.csi
       ? [`driver ${spec.csi.driver}`, spec.csi.volumeHandle]
       : [host, (spec.local ?? spec.hostPath)?.path];
-  return { where, folder };
+  return { where, directory };
 }
 
-/** Returns the place of a claim's data. Without the right to read volumes, only a pod that uses it tells. */
-function claimPlace({ metadata, spec, volume, users }) {
-  if (volume) return placeOf(volume).where;
-  if (!spec.volumeName) return muted("nowhere yet");
+/** Returns the location of a claim's data. Without access to volumes, it is inferred from a pod that uses it. */
+function claimLocation({ metadata, spec, volume, users }) {
+  if (volume) return volumeLocation(volume).where;
+  if (!spec.volumeName) return muted("not provisioned yet");
   const [user, first] = [users?.find((pod) => pod.spec.nodeName), metadata.annotations?.[SELECTED_NODE]];
-  return user ? `in use on node ${user.spec.nodeName}` : first ? `made on node ${first}` : muted("unknown");
+  return user ? `in use on node ${user.spec.nodeName}` : first ? `created on node ${first}` : muted("unknown");
 }
 
 function sizeOf({ spec, status, usedBytes }) {
@@ -110,7 +110,7 @@ function sizeOf({ spec, status, usedBytes }) {
 }
 
 function claimState(claim) {
-  const [{ tone, word }, why] = [phaseState(claim), whyItWaits(claim)];
+  const [{ tone, word }, why] = [phaseState(claim), pendingReason(claim)];
   return [status(tone, word), why && h("div", { class: "muted" }, why)];
 }
 
@@ -125,14 +125,14 @@ const claimTable = (namespace) =>
       ...nameColumns(namespace, plainName),
       { title: "State", cell: claimState },
       textColumn("Size", sizeOf),
-      { title: "Data", cell: claimPlace },
+      { title: "Data", cell: claimLocation },
       { title: "Used by", cell: podLinks },
       textColumn("Class", (claim) => claim.spec.storageClassName || "none"),
       { title: "", cell: editButton },
     ],
   });
 
-const afterItsClaim = (policy) => (policy === "Delete" ? "data is deleted" : "data is kept");
+const reclaimText = (policy) => (policy === "Delete" ? "data is deleted" : "data is kept");
 
 const volumeTable = () =>
   table({
@@ -144,10 +144,10 @@ const volumeTable = () =>
       textColumn("Size", (volume) => volume.spec.capacity?.storage ?? ""),
       {
         title: "Data",
-        cell: (volume) => [placeOf(volume).where, h("div", { class: "muted mono" }, placeOf(volume).folder)],
+        cell: (volume) => [volumeLocation(volume).where, h("div", { class: "muted mono" }, volumeLocation(volume).directory)],
       },
       textColumn("Claim", ({ spec }) => (spec.claimRef ? keyOf({ metadata: spec.claimRef }) : "none")),
-      textColumn("After its claim", (volume) => afterItsClaim(volume.spec.persistentVolumeReclaimPolicy)),
+      textColumn("Reclaim policy", (volume) => reclaimText(volume.spec.persistentVolumeReclaimPolicy)),
       ageColumn,
     ],
   });
@@ -167,10 +167,10 @@ const classTable = () =>
         ],
       },
       textColumn("Provisioner", (each) => each.provisioner),
-      textColumn("Volume is made", (each) =>
-        each.volumeBindingMode === "WaitForFirstConsumer" ? "with the first pod" : "at once",
+      textColumn("Volume binding", (each) =>
+        each.volumeBindingMode === "WaitForFirstConsumer" ? "with the first pod" : "immediate",
       ),
-      textColumn("After its claim", (each) => afterItsClaim(each.reclaimPolicy)),
-      textColumn("Can grow", (each) => (each.allowVolumeExpansion ? "yes" : "no")),
+      textColumn("Reclaim policy", (each) => reclaimText(each.reclaimPolicy)),
+      textColumn("Expandable", (each) => (each.allowVolumeExpansion ? "yes" : "no")),
     ],
   });

@@ -1,4 +1,4 @@
-// Shows the timeline of the cluster, of the chosen namespace, or of one object.
+// The Timeline page for the cluster, the selected namespace or one object.
 
 import { h, href, objectLink, quote } from "../lib/ui.js";
 import { subjectOf, timeline } from "../components/timeline.js";

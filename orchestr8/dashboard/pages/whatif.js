@@ -1,15 +1,15 @@
-// Asks what a drain, a lost host, more replicas or a manifest would do. It changes nothing.
+// The What if page: simulates a drain, a host failure, more replicas or a manifest, without changing anything.
 
-import { action, api, empty, failure, field, fill, h, href, missingRight, notice, path, quote, section } from "../lib/ui.js";
+import { action, api, empty, failure, field, fill, h, href, missingPermission, notice, path, quote, section } from "../lib/ui.js";
 import { outcomeView, whatIf } from "../components/outcome.js";
 
 const SCALED = ["deployment", "statefulset"];
-const ASSUMED = "The real scheduler and controllers work on a copy of the state. Every pod that finds a node is taken to become ready.";
+const ASSUMED = "The simulation runs the real scheduler and controllers on a copy of the state, and assumes that every scheduled pod becomes ready.";
 
 export default async function (page) {
   page.title("What if");
   page.actions(h("a", { class: "button", href: href("edit") }, "New object"));
-  const nodesRefusal = await missingRight({ verb: "list", kind: "node" });
+  const nodesRefusal = await missingPermission({ verb: "list", kind: "node" });
   const [nodes, workloads] = await Promise.all([nodesRefusal ? [] : listed("node"), workloadsOf(page)]);
   const forms = {
     drain: ["nodes are drained", nodeForm("drain", nodes, nodesRefusal, page)],
@@ -22,7 +22,7 @@ export default async function (page) {
   const choice = h("select", { value: linked ?? (nodesRefusal ? "add" : "drain") }, options);
   const inputs = h("div", { class: "stack" }), answer = h("div", { "aria-live": "polite" });
   const form = () => forms[choice.value][1];
-  let edits = 0; // an answer is shown only beside the question that it is for
+  let edits = 0; // used to discard an outcome if the form has changed since it was requested
 
   const changed = () => {
     edits++;
@@ -32,7 +32,7 @@ export default async function (page) {
   };
   const ask = async () => {
     const asked = edits, at = new Date().toLocaleTimeString();
-    fill(answer, empty("Working it out…"));
+    fill(answer, empty("Simulating…"));
     const shown = await Promise.resolve()
       .then(() => whatIf(form().question(), { signal: page.signal }))
       .then((outcome) => [outcomeView(outcome), h("p", { class: "muted" }, `As of ${at}. Nothing was changed. ${ASSUMED}`)], failure);
@@ -76,7 +76,7 @@ function replicasForm(workloads) {
     },
     question() {
       if (!chosen()) throw new Error("There is no Deployment or StatefulSet here.");
-      if (!replicas.value || !replicas.validity.valid) throw new Error("More replicas: give a whole number, 1 or more.");
+      if (!replicas.value || !replicas.validity.valid) throw new Error("More replicas must be a whole number, 1 or more.");
       return { action: "add", replicas: replicas.valueAsNumber, ...chosen() };
     },
   };
@@ -85,7 +85,7 @@ function replicasForm(workloads) {
 function manifestForm(namespace) {
   const text = h("textarea", { rows: 12, wrap: "off", spellcheck: false, autocapitalize: "off" });
   return {
-    inputs: field("Manifest", text, `One or more objects as YAML. Those without a namespace go into ${namespace}.`),
+    inputs: field("Manifest", text, `One or more objects as YAML. The default namespace is ${namespace}.`),
     command: () => `orchestr8 whatif apply -f FILE -n ${quote(namespace)}`,
     question: () => ({ action: "apply", namespace, text: text.value }),
   };
@@ -96,7 +96,7 @@ async function workloadsOf(page) {
   return lists.flatMap((items, index) => items.map(({ metadata: { namespace, name } }) => ({ kind: SCALED[index], namespace, name })));
 }
 
-/** Resolves to the metadata of the objects of a kind; to none if the user may not list them. */
+/** Resolves to the metadata of all objects of a kind, or to an empty list if the user may not list them. */
 async function listed(kind, namespace) {
   const headers = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
   try {

@@ -1,4 +1,4 @@
-// Lists the workloads of all kinds. With namespace, kind and name in the address, shows that one.
+// The Workloads page: lists workloads of all kinds, or shows one if the URL has a namespace, kind and name.
 import { action, fill, h, notice, path, table } from "../lib/ui.js";
 import { ageColumn, imagesColumn, keyOf, nameColumns, scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
 import { restartButton, rollBackButton } from "../components/workload_actions.js";
@@ -21,7 +21,7 @@ spec:
           image: docker.io/library/nginx:stable
 `;
 
-/** Tells whether a workload is a part of another one, as the ReplicaSets of a Deployment are. */
+/** Returns whether another workload owns this one, as a Deployment owns its ReplicaSets. */
 const isPart = (workload) => WORKLOAD_KINDS.includes(controllerOf(workload)?.kind);
 
 const buttons = (workload) =>
@@ -55,7 +55,7 @@ export default async function (page) {
     const refused = WORKLOAD_KINDS.filter((each) => byKind.get(each) === null);
     fill(
       refusal,
-      refused.length > 0 && notice("idle", `Not shown, because you may not list them: ${refused.join(", ")}.`),
+      refused.length > 0 && notice("idle", `You do not have permission to list: ${refused.join(", ")}.`),
     );
   };
   await Promise.all(WORKLOAD_KINDS.map((kind) => page.live(path(kind, namespace), draw(kind), { optional: true })));

@@ -49,8 +49,8 @@ def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login
     expect(page.get_by_role("button", name="Save")).to_be_visible()
     shop.patch("Deployment", "edited", {"metadata": {"annotations": {"note": HOSTILE}}})
     press(page, "Save")
-    expect(page.get_by_role("group", name="As it is now")).to_contain_text("<img src=x")
-    expect(page.get_by_role("group", name="As you opened it")).to_contain_text("replicas: 0")
+    expect(page.get_by_role("group", name="Current")).to_contain_text("<img src=x")
+    expect(page.get_by_role("group", name="Original")).to_contain_text("replicas: 0")
     expect(page.get_by_role("group", name="Yours")).to_contain_text("replicas: 1")
     expect(area).to_have_value(mine)
     assert page.locator("main img").count() == 0
@@ -60,8 +60,8 @@ def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login
 
     shop.patch("Deployment", "edited", {"spec": {"replicas": 2, "paused": True}})
     press(page, "Save")
-    expect(page.get_by_text("You have changed the same lines")).to_be_visible()
-    press(page, "Keep my text")
+    expect(page.get_by_text("Your edits conflict with their change")).to_be_visible()
+    press(page, "Keep my version")
     expect(page.locator(".diff .removed")).to_have_text(["-   paused: true", "-   replicas: 2"])
     press(page, "Save")
     expect(page).to_have_url(re.compile("workloads/shop/deployment/edited"))
@@ -73,7 +73,7 @@ def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login
     page.keyboard.press("Escape")
     press(page, "Edit")
     expect(area).to_have_value(re.compile("replicas: 9"))
-    press(page, "Discard it")
+    press(page, "Discard draft")
     expect(area).to_have_value(re.compile("replicas: 1"))
     press(page, "Close")
 
@@ -82,7 +82,7 @@ def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login
     press(page, "Review")
     assert "sesame" not in page.evaluate("JSON.stringify(sessionStorage)")
     press(page, "Create")
-    expect(page.get_by_role("status")).to_contain_text("Secret edited is created.")
+    expect(page.get_by_role("status")).to_contain_text("Secret edited was created.")
     assert shop.get("Secret", "edited")["data"] == {"word": "c2VzYW1l"}
 
     viewer = visit("viewer", "edit/shop/deployment/edited").page
@@ -97,9 +97,9 @@ def test_each_question_is_answered_for_those_who_may_ask_it(shop, visit):
     shop.backends_when("supposed", {pod["status"]["podIP"] for pod in shop.live_pods("supposed", 1)})
     tab = visit("admin", "whatif?drain=w1")
     page, outcome = tab.page, tab.page.locator(".outcome")
-    expect(outcome).to_contain_text("Service shop/supposed would be without endpoints")
+    expect(outcome).to_contain_text("Service shop/supposed would have no endpoints")
     expect(outcome).to_contain_text("Would fit if")
-    expect(outcome.get_by_role("row").filter(has_text="shop/supposed-")).to_contain_text("finds no node")
+    expect(outcome.get_by_role("row").filter(has_text="shop/supposed-")).to_contain_text("cannot be scheduled")
     expect(page.locator(".page-command")).to_contain_text("orchestr8 whatif drain w1")
     tab.check_accessibility()
     page.get_by_label("Suppose that").select_option("apply")
@@ -118,9 +118,9 @@ def test_each_question_is_answered_for_those_who_may_ask_it(shop, visit):
     page.get_by_label("Workload").select_option("shop/supposed (deployment)")
     page.get_by_label("More replicas").fill("3")
     page.keyboard.press("Enter")
-    expect(page.locator(".outcome")).to_contain_text("3 pods would start, of what you may read")
+    expect(page.locator(".outcome")).to_contain_text("3 pods would start, counting only objects that you can read")
     page.get_by_label("Suppose that").select_option("drain")
-    expect(page.locator(".question")).to_contain_text("You lack the right to list nodes")
+    expect(page.locator(".question")).to_contain_text("You do not have permission to list nodes")
     assert len(shop.pods("supposed")) == 1
     shop.delete("Deployment", "supposed")
     shop.delete("Service", "supposed")
@@ -136,7 +136,7 @@ def test_a_member_adds_a_source_and_sees_its_commit_drift_and_error(cluster, sho
         page.get_by_label("Name", exact=True).fill("menu")
         page.get_by_label("Path").fill("k8s")
         press(page, "Add")
-        expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("give https://HOST/PATH")
+        expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("must be https://HOST/PATH")
         page.get_by_label("Repository").fill(repository.url)
         press(page, "Add")
         expect(page.get_by_role("dialog")).to_contain_text("/orchestr8/v1/wake/shop/menu?token=")

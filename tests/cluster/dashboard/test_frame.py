@@ -59,7 +59,7 @@ def test_each_sees_the_problems_of_what_he_may_read_as_text_and_while_they_last(
         expect(card(tab, "frame-foreign")).to_be_visible()
         expect(tab.page.locator(".tiles")).to_contain_text("Masters3/3Nodes ready2/2")
     expect(card(member, "frame-own")).to_contain_text(HOSTILE_SHOWN)
-    expect(card(member, "frame-own")).to_contain_text(re.compile(r"for \d+ s.*Next: correct the image's name"))
+    expect(card(member, "frame-own")).to_contain_text(re.compile(r"for \d+ s.*Next: fix the image name"))
     expect(card(member, "frame-foreign")).to_have_count(0)
     expect(member.page.locator(".tiles")).to_be_hidden()
     admin.check_accessibility()
@@ -110,7 +110,7 @@ def test_the_keyboard_reaches_all_and_a_phone_too(cluster, visit):
     keyboard.press("Enter")
     expect(page.get_by_role("heading", name="w2", level=1)).to_be_focused()
     keyboard.type("?")
-    expect(page.get_by_role("dialog", name="Keys")).to_contain_text("g nNodes")
+    expect(page.get_by_role("dialog", name="Keyboard shortcuts")).to_contain_text("g nNodes")
     keyboard.press("Escape")
 
     with tab.narrow():

@@ -21,7 +21,7 @@ def test_a_member_finds_a_change_and_a_deletion_and_takes_both_back(shop, visit)
     shop.patch("ConfigMap", "history-menu", {"data": {"soup": HOSTILE}})
     expect(newest).to_contain_text(f"data.soup: leek → {HOSTILE_SHOWN}")
     expect(newest).to_contain_text("by kubernetes-admin")
-    newest.get_by_role("button", name="Difference").click()
+    newest.get_by_role("button", name="Diff").click()
     expect(dialog.locator(".removed")).to_have_text("-   soup: leek")
     dialog.get_by_role("button", name="Close").click()
 
@@ -30,7 +30,7 @@ def test_a_member_finds_a_change_and_a_deletion_and_takes_both_back(shop, visit)
     tab.check_accessibility()
     shop.patch("ConfigMap", "history-menu", {"data": {"bread": "rye"}})
     dialog.get_by_role("button", name="Revert").click()
-    expect(dialog.get_by_role("alert")).to_contain_text("has changed since the difference was shown")
+    expect(dialog.get_by_role("alert")).to_contain_text("has changed since the diff was shown")
     dialog.get_by_role("button", name="Cancel").click()
     page.get_by_role("listitem").filter(has_text="leek →").get_by_role("button", name="Revert").click()
     dialog.get_by_role("button", name="Revert").click()
@@ -41,9 +41,9 @@ def test_a_member_finds_a_change_and_a_deletion_and_takes_both_back(shop, visit)
     tab.go("timeline")
     page.get_by_role("button", name="Deletions").click()
     expect(newest).to_contain_text("configmap history-menu")
-    newest.get_by_role("button", name="Bring back").click()
-    dialog.get_by_role("button", name="Bring back").click()
-    expect(page.get_by_role("status")).to_contain_text("Brought back configmap history-menu.")
+    newest.get_by_role("button", name="Restore").click()
+    dialog.get_by_role("button", name="Restore").click()
+    expect(page.get_by_role("status")).to_contain_text("Restored configmap history-menu.")
     assert shop.get("ConfigMap", "history-menu")["data"] == {"soup": "leek"}
     assert page.locator("main img").count() == 0
 
@@ -70,7 +70,7 @@ def test_a_viewer_reads_the_timeline_without_secrets_and_cannot_revert(shop, vis
     expect(page.get_by_role("heading", level=1)).to_have_text("Timeline of history-sign")
     expect(page.locator("ol.timeline > li")).to_have_count(50)
     revert = page.get_by_role("button", name="Revert").first
-    expect(revert).to_have_attribute("title", re.compile("right to update configmaps"))
+    expect(revert).to_have_attribute("title", re.compile("permission to update configmaps"))
     page.get_by_role("button", name="Show older").click()
     expect(page.locator("ol.timeline > li")).to_have_count(53)
     page.get_by_role("button", name="Warnings").click()
@@ -113,10 +113,10 @@ def test_an_administrator_searches_the_audit_log_and_brings_a_namespace_back(clu
         holds=lambda text: "history-gone" not in text,
         seconds=60,
     )
-    page.get_by_role("button", name="Bring back").click()
+    page.get_by_role("button", name="Restore").click()
     dialog.get_by_text("create role").click()
     expect(dialog).to_contain_text("kind: Role")
-    dialog.get_by_role("button", name="Bring back").click()
-    expect(page.get_by_role("status")).to_contain_text("Brought back namespace history-gone.")
+    dialog.get_by_role("button", name="Restore").click()
+    expect(page.get_by_role("status")).to_contain_text("Restored namespace history-gone.")
     assert [each["metadata"]["name"] for each in cluster.api.items(roles)] == [name]
     cluster.api.request("DELETE", namespace)

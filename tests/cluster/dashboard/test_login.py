@@ -45,14 +45,14 @@ def test_a_link_opens_its_object_once_and_a_new_login_keeps_the_page(cluster, sh
     shop.delete("Pod", "login")
 
     late = visit.open(link.replace(link.split("/ui/")[0], visit.server("m3")))
-    expect(login_dialog(late)).to_contain_text("this link was used already")
+    expect(login_dialog(late)).to_contain_text("this link has expired or was already used")
     late.check_accessibility()
 
     tab.go("nodes")
     tab.page.get_by_role("searchbox").first.fill("half a thou")
     tab.page.context.clear_cookies()
     tab.page.get_by_label("Namespace", exact=True).focus()
-    expect(login_dialog(tab)).to_contain_text("Your session has ended")
+    expect(login_dialog(tab)).to_contain_text("Your session has expired")
     tab.page.keyboard.press("Escape")
     paste(tab, cluster.cli("dashboard"))
     expect(login_dialog(tab)).to_have_count(0)
@@ -64,7 +64,7 @@ def test_a_session_of_a_token_ends_with_its_account_and_a_logout_with_all_tabs(c
     token = cluster.api.request("POST", shop.path("ServiceAccount", "login", "token"), {})["status"]["token"]
     tab = visit.open(f"{visit.server()}/ui")
     paste(tab, f"{token}ü")
-    expect(login_dialog(tab)).to_contain_text("This token is not valid here")
+    expect(login_dialog(tab)).to_contain_text("This token is invalid")
     paste(tab, f" {token} ")
     expect(tab.page.locator("#user")).to_have_text("system:serviceaccount:shop:login")
     assert tab.page.evaluate("document.cookie") == ""

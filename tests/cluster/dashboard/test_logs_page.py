@@ -42,13 +42,13 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     expect(lines.locator("> span")).to_have_text([SHOWN])
     page.get_by_label("Level").select_option("")
     page.get_by_label("Search").fill("GOODBYE")
-    expect(page.get_by_role("log")).to_have_text("No line.")
-    page.get_by_label("Deleted pods too").check()
+    expect(page.get_by_role("log")).to_have_text("No log lines.")
+    page.get_by_label("Include deleted pods").check()
     expect(lines).to_have_text([re.compile(f"{first} \\(deleted\\) goodbye")])
     page.evaluate("() => { WebSocket = class extends WebSocket { last = (window.socket = this); }; }")
     page.get_by_label("Since").select_option("3600")
     page.evaluate("socket.close()")
-    expect(page.get_by_text("interrupted, connecting again")).to_be_visible()
+    expect(page.get_by_text("interrupted, reconnecting")).to_be_visible()
     expect(page.get_by_text("following", exact=True)).to_be_visible()
     command = "orchestr8 logs deployment/logs-talk -n shop --all-containers -f --grep GOODBYE --since 60m --deleted"
     expect(page.locator(".page-command code")).to_have_text(command)
@@ -72,7 +72,7 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     expect(tab.page.locator(".log > div:first-child > span")).to_have_text("2001")
     expect(tab.page.get_by_text("the last 5,000 lines")).to_be_visible()
     tab.page.locator(".log").evaluate("(log) => log.scrollTo(0, 0)")
-    tab.page.get_by_text("Go to the newest").click()
+    tab.page.get_by_text("Jump to latest").click()
     expect(tab.page.locator(".log > div:last-child")).to_be_in_viewport()
 
     # More readers than a browser has connections to one host.

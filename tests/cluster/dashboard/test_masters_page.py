@@ -11,7 +11,7 @@ from tests.cluster.manifests import config_map
 _PAGE_NAMES = "async () => (await import('/ui/frame/pages.js')).PAGES.map((each) => each.name)"
 _OF_ONE_OBJECT = ("history", "edit")
 _USABLE_BUTTONS = "main button:visible:not([aria-disabled=true], [aria-pressed], [role=tab], th *)"
-_ONLY_READING = {"Copy", "Show", "Search", "Difference", "Show older", "Search older"}
+_ONLY_READING = {"Copy", "Show", "Search", "Diff", "Show older", "Search older"}
 
 
 def _open_every_page(tabs, addresses, header):
@@ -36,16 +36,16 @@ def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluste
     page = tab.page
     shop.create(config_map("masters"))  # so that there is an fsync to tell of
     expect(page.get_by_role("table", name="Masters").get_by_text("connected")).to_have_count(3)
-    expect(page.locator("main")).to_contain_text(re.compile(r"fsync, 99 %[\d.]+ ms.*One version"))
+    expect(page.locator("main")).to_contain_text(re.compile(r"fsync p99[\d.]+ ms.*All hosts run the same version"))
     expect(page.get_by_role("table", name="Certificates").get_by_role("row", name="w2 node in")).to_be_visible()
     page.get_by_role("button", name="Back up now").first.click()
-    expect(page.get_by_role("status")).to_contain_text("The backup is made.")
+    expect(page.get_by_role("status")).to_contain_text("Backup created.")
     expect(page.get_by_role("table", name="Backups")).to_contain_text("by hand")
     tab.check_accessibility()
     tab.screenshot("masters")
     follower = next(name for name in ("m1", "m2") if name != cluster.leader())
-    page.get_by_role("button", name=f"Let {follower} lead").click()
-    page.get_by_role("dialog").get_by_role("button", name=f"Let {follower} lead").click()
+    page.get_by_role("button", name=f"Make {follower} leader").click()
+    page.get_by_role("dialog").get_by_role("button", name=f"Make {follower} leader").click()
     expect(page.get_by_role("status")).to_contain_text(f"{follower} leads.")
     until(f"{follower} leads", cluster.leader, holds=lambda name: name == follower)
 
@@ -54,8 +54,8 @@ def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluste
     button = page.get_by_role("button", name="Back up now").first
     expect(button).to_be_disabled()
     button.press("Enter")
-    expect(page.get_by_role("status")).to_contain_text("You lack the right")
-    expect(visit("member", "masters").page.locator("main")).to_contain_text("right to get /orchestr8/v1/status")
+    expect(page.get_by_role("status")).to_contain_text("You need administrator permissions")
+    expect(visit("member", "masters").page.locator("main")).to_contain_text("permission to get /orchestr8/v1/status")
 
 
 def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_both(cluster, shop, visit):
@@ -77,14 +77,14 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
     expect(header).to_contain_text(re.compile(r"reconnecting, as of \d+ s ago"))
     expect(button).to_be_disabled()
     page.get_by_role("link", name="Audit").click()
-    expect(page.locator("main")).to_contain_text("The master does not answer.")
+    expect(page.locator("main")).to_contain_text("The master is not responding.")
     _open_every_page([tab, *others], addresses, re.compile(r"reconnecting, as of \d+ \w+ ago"))
     for other in others:
         other.page.close()
     tab.go("masters")
     page.get_by_role("button", name="Continue on m2").click()
     expect(page).to_have_url(f"{visit.server('m2')}/ui/#/masters")
-    expect(page.get_by_role("row", name="m1 not reached")).to_be_visible()
+    expect(page.get_by_role("row", name="m1 unreachable")).to_be_visible()
     expect(header).to_have_text("live")
 
     cluster.kill("m3", "master")
@@ -105,7 +105,7 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
         ("workloads/shop/deployment/lasting", "current"),
         (f"pod/shop/{pod}?tab=why", "nodes would fit"),
         (f"pod/shop/{pod}?tab=yaml", "kind: Pod"),
-        ("network?tab=who+may+talk+to+whom", "any address outside"),
+        ("network?tab=connectivity", "any external address"),
         ("timeline/shop/deployment/lasting", "by kubernetes-admin"),
         ("storage", "orchestr8.io/local"),
     ):

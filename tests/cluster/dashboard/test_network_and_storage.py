@@ -87,9 +87,9 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
     _try_edit(tab, who, button(row(tab, "Ingresses", "till.example"), "Edit"), "Ingress")
     look()
 
-    open_tab(tab, "Who may talk to whom").get_by_label("Pod", exact=True).select_option("shop/till")
-    expect(row(tab, "Who may connect to it", "shop/cashier")).to_contain_text("TCP 8080")
-    expect(row(tab, "To whom it may connect", "shop/cashier")).to_contain_text("closed by the receiver")
+    open_tab(tab, "Connectivity").get_by_label("Pod", exact=True).select_option("shop/till")
+    expect(row(tab, "Incoming connections", "shop/cashier")).to_contain_text("TCP 8080")
+    expect(row(tab, "Outgoing connections", "shop/cashier")).to_contain_text("blocked by the receiver")
     expect(tab.page.get_by_text("Only namespaces whose")).to_have_count(int(who == "member"))
     check_commands(tab, "network?namespace=shop")
     look()

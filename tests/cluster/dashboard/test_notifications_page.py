@@ -55,25 +55,25 @@ def test_channels_are_added_tested_and_told_what_status_lists(cluster, shop, vis
 
 
 def _as_member(cluster, tab, hook):
-    expect(tab.page.get_by_text("Nobody is told of problems by a channel of shop yet.")).to_be_visible()
-    add(tab, "Add a webhook", Name="team", Address=f"http://{cluster.workers[0].ip}/team")
+    expect(tab.page.get_by_text("No notification channels in shop yet.")).to_be_visible()
+    add(tab, "Add a webhook", Name="team", URL=f"http://{cluster.workers[0].ip}/team")
     dialog = tab.page.get_by_role("dialog")
     expect(dialog.get_by_role("alert")).to_contain_text("one of the cluster's hosts")
-    dialog.get_by_label("Address").fill(f"http://{hook.place}/team")
+    dialog.get_by_label("URL").fill(f"http://{hook.place}/team")
     button(dialog, "Add").click()
     button(tab.page, "Send a test").click()
-    expect(tab.page.get_by_text("team took the test message.")).to_be_visible()
+    expect(tab.page.get_by_text("Test message sent to team.")).to_be_visible()
     assert [path for path, body in hook.got if body["test"]] == ["/team"]
 
 
 def _as_admin(cluster, tab, hook):
-    button(tab.page, "Add mail").click()
+    button(tab.page, "Add email").click()
     tab.check_accessibility()
     button(tab.page, "Cancel").click()
-    add(tab, "Add mail", Name="mail", Server="smtp://127.0.0.1:1", Recipients="a@example.org", Sender="b@example.org")
+    add(tab, "Add email", Name="mail", Server="smtp://127.0.0.1:1", Recipients="a@example.org", Sender="b@example.org")
     row = tab.page.get_by_role("row").filter(has_text="a@example.org")
     button(row, "Send a test").click()
-    expect(tab.page.get_by_text("could not send to mail: it cannot be reached: connection refused")).to_be_visible()
+    expect(tab.page.get_by_text("could not send to mail: the server is unreachable: connection refused")).to_be_visible()
     expect(tab.page.get_by_role("row").filter(has_text="shop/team")).to_contain_text(f"webhook at {hook.place}")
     tab.check_accessibility()
     tab.screenshot("notifications")
@@ -83,7 +83,7 @@ def _as_admin(cluster, tab, hook):
 
 
 def _as_viewer(tab):
-    expect(tab.page.get_by_role("main")).to_contain_text("right to list secrets")
+    expect(tab.page.get_by_role("main")).to_contain_text("permission to list secrets")
     expect(button(tab.page, "Add a webhook")).to_be_disabled()
 
 

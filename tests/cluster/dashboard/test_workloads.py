@@ -103,7 +103,7 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
         expect_refused(viewer, button(head, name), f"{right} deployments")
     expect_refused(viewer, button(head, "Delete"), "delete deployments")
     expect(row(viewer, "Revisions", "was healthy for").first).to_contain_text(BUSYBOX)
-    button(viewer.page, "Difference").first.click()
+    button(viewer.page, "Diff").first.click()
     expect(viewer.page.get_by_role("dialog").locator(".removed")).to_contain_text([MISSING])
     button(viewer.page, "Close").click()
 
@@ -138,7 +138,7 @@ def test_other_kinds_have_their_pages_and_a_paused_deployment_is_resumed_first(s
     expect(fact(tab, "State")).to_have_text("Stopped")
     button(tab.page, "Delete").click()
     submit(tab, "Delete")
-    expect(tab.page.locator("main")).to_contain_text("There is no Deployment paused")
+    expect(tab.page.locator("main")).to_contain_text("Deployment paused was not found")
     shop.create(manifests.deployment("paused", replicas=0))
     expect(row(tab, "Revisions", "current")).to_be_visible()
     expect(fact(tab, "State")).to_have_text("Stopped")
@@ -181,20 +181,20 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     open_tab(tab, "Terminal")
     expect(shell.get_by_text("42red")).to_be_visible()  # the same shell
     shell.get_by_label("Terminal input").press_sequentially("exit\n")
-    expect(shell.get_by_role("status")).to_have_text("The shell has ended.")
+    expect(shell.get_by_role("status")).to_have_text("The shell has exited.")
 
     button(tab.page.locator(".page-head"), "Edit").click()
     expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile("kind: Pod"))
     tab.page.keyboard.press("Escape")
     button(tab.page, "Delete").click()
     submit(tab, "Delete")
-    expect(tab.page.locator("main")).to_contain_text(f"There is no Pod {name}")
+    expect(tab.page.locator("main")).to_contain_text(f"Pod {name} was not found")
 
 
 def test_why_a_pod_waits_is_a_table_that_names_nodes_only_for_those_who_may_list_them(shop, visit):
     shop.create(manifests.pod("waiting", nodeSelector={"disk": "gold"}))
     viewer = visit("viewer", "pod/shop/waiting")
-    expect(viewer.page.locator(".problem")).to_contain_text("no node takes it")
+    expect(viewer.page.locator(".problem")).to_contain_text("cannot be scheduled")
     expect(viewer.page.get_by_role("link", name="Why")).to_have_attribute("href", "#/pod/shop/waiting?tab=why")
     expect_refused(viewer, button(viewer.page, "Delete"), "delete pods")
     expect_refused(viewer, button(open_tab(viewer, "Terminal"), "Open shell"), "create pods/exec")

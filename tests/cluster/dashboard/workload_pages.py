@@ -39,7 +39,7 @@ def submit(tab, name):
 def expect_refused(tab, control, right):
     expect(control).to_be_disabled()
     control.click(force=True)
-    expect(tab.page.get_by_role("status")).to_contain_text(re.compile(f"right to {right}"))
+    expect(tab.page.get_by_role("status")).to_contain_text(re.compile(f"permission to {right}"))
     expect(tab.page.get_by_role("dialog")).to_have_count(0)
 
 

@@ -139,7 +139,8 @@ async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_mi
         assert leader.outside.tries.count("/own") == 5
         (failing,) = state_problems(leader.api.store.view(), NOW)
         assert failing.text() == (
-            "secret default/own: notifications cannot be delivered to this channel: the server responded with status 500."
+            "secret default/own: notifications cannot be delivered to this channel:"
+            " the server responded with status 500."
             " Next: orchestr8 notify test own -n default"
         )
         assert [each["state"] for each in (await leader.api.made("GET", PATH))["channels"]] == ["Working", "Failing"]

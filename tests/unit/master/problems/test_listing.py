@@ -117,7 +117,8 @@ NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "s
         ),
         (
             [node(condition("Ready", "False"), condition("RuntimeReady", "False"))],
-            "node w1 is not ready for pods: Podman's service is not responding, for 5 m. Next, on w1: systemctl restart",
+            "node w1 is not ready for pods: Podman's service is not responding, for 5 m."
+            " Next, on w1: systemctl restart",
         ),
         (
             [node(condition("Ready", "False"), condition("RuntimeReady", "False", message="no answer: it is locked"))],

@@ -1,25 +1,28 @@
-// Tells beforehand what the user may do, from the rules that the API lists. The API still decides.
+// Predicts what the user may do from the rules that the API lists. The API server still makes the real decision.
 
 import { kindOf } from "./addresses.js";
 import { api } from "./api.js";
 
-const KEPT_MS = 60_000;
+const CACHE_MS = 60_000;
 const REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
-const known = new Map(); // by namespace; "" for the rules that hold everywhere
+const known = new Map(); // by namespace; "" holds the cluster-wide rules
 
-/** `need` is {verb, kind (or group and resource), subresource, namespace, name}, {verb, path}, or a list of them. */
+/**
+ * Resolves to whether the user has a permission. `need` is {verb, kind (or group and resource), subresource, namespace,
+ * name}, {verb, path}, or an array of these.
+ */
 export async function may(need) {
-  return !(await missingRight(need));
+  return !(await missingPermission(need));
 }
 
-/** Returns a sentence that names the first right that is missing, or "". */
-export async function missingRight(need) {
+/** Resolves to a sentence that names the first missing permission, or "". */
+export async function missingPermission(need) {
   for (const each of [need ?? []].flat().map(withResource)) {
     const isAllowed = allows(await rules(""), each) || (each.namespace && allows(await rules(each.namespace), each));
-    if (!isAllowed && each.verb === "*") return "You lack the rights of an administrator.";
+    if (!isAllowed && each.verb === "*") return "You need administrator permissions.";
     if (!isAllowed) {
-      const where = each.namespace ? ` in the namespace ${each.namespace}` : "";
-      return `You lack the right to ${each.verb} ${each.path ?? each.resource}${where}.`;
+      const where = each.namespace ? ` in namespace ${each.namespace}` : "";
+      return `You do not have permission to ${each.verb} ${each.path ?? each.resource}${where}.`;
     }
   }
   return "";
@@ -39,13 +42,13 @@ function rules(namespace) {
       ({ status }) => status,
       () => void known.delete(namespace),
     );
-    known.set(namespace, { answer, until: Date.now() + KEPT_MS });
+    known.set(namespace, { answer, until: Date.now() + CACHE_MS });
   }
   return known.get(namespace).answer;
 }
 
 function allows(status, need) {
-  if (!status) return true; // unknown: the API will say
+  if (!status) return true; // the rules are unknown, so let the API server decide
   const has = (list, value) => list?.includes("*") || list?.includes(value);
   if (need.path) {
     const covers = (url) => (url.endsWith("*") ? need.path.startsWith(url.slice(0, -1)) : url === need.path);
