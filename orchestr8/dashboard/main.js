@@ -16,7 +16,8 @@ const NAMESPACE = "orchestr8.namespace";
 const part = (id) => document.getElementById(id);
 const problemCount = h("span", { class: "badge", hidden: true });
 let namespace = sessionStorage.getItem(NAMESPACE) ?? "";
-let stateBefore = "connecting", mastersBefore;
+let stateBefore = "connecting",
+  mastersBefore;
 
 await startSession();
 await joinStream();
@@ -44,15 +45,26 @@ function show(how) {
 function drawNamespaces() {
   const names = [...new Set([...(session.everywhere ? [""] : []), ...session.namespaces, namespace])];
   if (names.join() !== [...part("namespace").options].map(({ value }) => value).join() || !part("namespace").length) {
-    fill(part("namespace"), names.map((name) => h("option", { value: name }, name || "All namespaces")));
+    fill(
+      part("namespace"),
+      names.map((name) => h("option", { value: name }, name || "All namespaces")),
+    );
   }
   part("namespace").value = namespace;
 }
 
 function drawFrame() {
   const link = ({ name, title }) => h("li", h("a", { href: href(name) }, title, name === "problems" && problemCount));
-  const groups = Object.entries(Object.groupBy(PAGES.filter((page) => page.group), (page) => page.group));
-  fill(part("pages"), groups.map(([group, pages]) => [h("p", group), h("ul", { "aria-label": group }, pages.map(link))]));
+  const groups = Object.entries(
+    Object.groupBy(
+      PAGES.filter((page) => page.group),
+      (page) => page.group,
+    ),
+  );
+  fill(
+    part("pages"),
+    groups.map(([group, pages]) => [h("p", group), h("ul", { "aria-label": group }, pages.map(link))]),
+  );
   fill(part("user"), session.user);
   part("skip").onclick = () => document.querySelector("main").focus();
   part("menu-button").onclick = ({ target }) => (target.ariaExpanded = target.ariaExpanded !== "true");
@@ -76,7 +88,8 @@ function drawConnection({ name, tone, text, master, revision }) {
   if (part("connection").textContent !== text) fill(part("connection"), status(tone, text));
   if (master) part("connection").title = `Master ${master}, revision ${revision}`;
   if (!isPaused() && !document.hidden) updateAges();
-  if (name !== stateBefore && (stateBefore !== "connecting" || name !== "live")) announce(`Connection: ${text}`, "spoken");
+  if (name !== stateBefore && (stateBefore !== "connecting" || name !== "live"))
+    announce(`Connection: ${text}`, "spoken");
   // A hidden tab that reads the stream may be waiting for a login.
   if (name !== stateBefore && name === "stale") refresh();
   if (name !== stateBefore || session.masters !== mastersBefore) drawOtherMasters(name, master);
@@ -84,16 +97,24 @@ function drawConnection({ name, tone, text, master, revision }) {
 }
 
 function drawOtherMasters(state, master) {
-  const problem = { reconnecting: "is not responding", "no quorum": "has no quorum; another master may have one" }[state];
+  const problem = { reconnecting: "is not responding", "no quorum": "has no quorum; another master may have one" }[
+    state
+  ];
   part("elsewhere").hidden = !problem || !session.masters.length;
-  fill(part("elsewhere"), problem && h("span", `${master ?? "This master"} ${problem}.`), session.masters.map(moveButton));
+  fill(
+    part("elsewhere"),
+    problem && h("span", `${master ?? "This master"} ${problem}.`),
+    session.masters.map(moveButton),
+  );
 }
 
 /** Returns a button that opens this page on another master. Cookies are per host, so it uses a login link. */
 function moveButton({ name, server, code }) {
   const onclick = () => {
     const { parts, query } = here();
-    location.assign(`${server}/ui/${href(...parts, { query: { ...Object.fromEntries(query), namespace, login: code } })}`);
+    location.assign(
+      `${server}/ui/${href(...parts, { query: { ...Object.fromEntries(query), namespace, login: code } })}`,
+    );
   };
   return h("button", { type: "button", onclick }, `Continue on ${name}`);
 }

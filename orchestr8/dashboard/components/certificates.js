@@ -11,7 +11,9 @@ export async function certificatesOf(page, owner, list) {
   let [all, dates] = [[], {}];
   async function read() {
     const before = JSON.stringify(dates);
-    dates = await api.get(`/orchestr8/v1/${owner}-certificates/${encodeURIComponent(page.namespace)}`).catch(() => ({}));
+    dates = await api
+      .get(`/orchestr8/v1/${owner}-certificates/${encodeURIComponent(page.namespace)}`)
+      .catch(() => ({}));
     if (JSON.stringify(dates) !== before) list.show(all.map((each) => ({ ...each })));
   }
   await page.every(READ_SECONDS, read);

@@ -33,7 +33,13 @@ export async function editForm({ path = "", namespace, text = "", onSaved, onClo
 }
 
 class EditForm {
-  area = h("textarea", { rows: 22, wrap: "off", spellcheck: false, autocapitalize: "off", oninput: () => this.typed() });
+  area = h("textarea", {
+    rows: 22,
+    wrap: "off",
+    spellcheck: false,
+    autocapitalize: "off",
+    oninput: () => this.typed(),
+  });
   hint = h("div");
   errors = h("div", { role: "alert" });
   versions = h("div");
@@ -55,7 +61,11 @@ class EditForm {
       this.area.focus();
     };
     this.reviewButton = action("Review", { need, run: () => this.attempt(() => this.review()) });
-    this.saveButton = action(this.path ? "Save" : "Create", { need, primary: true, run: () => this.attempt(() => this.save()) });
+    this.saveButton = action(this.path ? "Save" : "Create", {
+      need,
+      primary: true,
+      run: () => this.attempt(() => this.save()),
+    });
     this.area.readOnly = Boolean(refusal);
     this.show(draft ? draft.base : opened, draft ? draft.text : opened.text);
     if (refusal) fill(this.hint, notice("warn", refusal));
@@ -88,7 +98,10 @@ class EditForm {
   typed() {
     this.keepDraft(this.area.value === this.base.text ? null : { base: this.base, text: this.area.value });
     fill(this.versions);
-    fill(this.panel, h("p", { class: "empty" }, "Click Review to see the diff and its effects. Nothing is saved until then."));
+    fill(
+      this.panel,
+      h("p", { class: "empty" }, "Click Review to see the diff and its effects. Nothing is saved until then."),
+    );
   }
 
   keepDraft(draft) {
@@ -124,7 +137,10 @@ class EditForm {
     const text = this.area.value;
     const { before, after, object, warnings } = await this.send(text, "?dryRun=All");
     const asked = this.path ? { objects: [object] } : { text, namespace: this.namespace };
-    const outcome = await whatIf({ action: "apply", ...asked }).then((each) => outcomeView(each, { withObjects: false }), failure);
+    const outcome = await whatIf({ action: "apply", ...asked }).then(
+      (each) => outcomeView(each, { withObjects: false }),
+      failure,
+    );
     if (text !== this.area.value) return;
     fill(
       this.panel,
@@ -150,7 +166,8 @@ class EditForm {
 
   async showConflict() {
     const theirs = await this.read(false);
-    const mine = this.area.value, both = merged(this.base.text, mine, theirs.text);
+    const mine = this.area.value,
+      both = merged(this.base.text, mine, theirs.text);
     const choice = (label, text) => {
       const onclick = () => {
         this.show(theirs, text);
@@ -159,14 +176,32 @@ class EditForm {
       return h("button", { type: "button", onclick }, label);
     };
     const version = (label, text) =>
-      h("div", { class: "field" }, h("h3", label), h("pre", { class: "text", tabindex: 0, role: "group", "aria-label": label }, text));
-    fill(this.versions, h("div", { class: "versions" }, version("Original", this.base.text), version("Current", theirs.text), version("Yours", mine)));
+      h(
+        "div",
+        { class: "field" },
+        h("h3", label),
+        h("pre", { class: "text", tabindex: 0, role: "group", "aria-label": label }, text),
+      );
+    fill(
+      this.versions,
+      h(
+        "div",
+        { class: "versions" },
+        version("Original", this.base.text),
+        version("Current", theirs.text),
+        version("Yours", mine),
+      ),
+    );
     fill(
       this.panel,
       notice("warn", "This object has changed since you opened it. Nothing was saved, and your edits are kept."),
       h("h2", "Their change"),
       diffView(this.base.text, theirs.text, { label: "Their change" }),
-      both === null && h("p", "Your edits conflict with their change. If you keep your version, the review shows what it would overwrite."),
+      both === null &&
+        h(
+          "p",
+          "Your edits conflict with their change. If you keep your version, the review shows what it would overwrite.",
+        ),
       h("div", { class: "row" }, both !== null && choice("Merge both changes", both), choice("Keep my version", mine)),
     );
     this.panel.focus();

@@ -4,20 +4,30 @@ import { api, h, kindOf, objectLink, path, section, table } from "../lib/ui.js";
 import { editButton, lines, listOrReason, muted, nameColumns, stateColumn, textColumn } from "./object_parts.js";
 
 const ROUTE_KINDS = ["HTTPRoute", "GRPCRoute", "TLSRoute"];
-const HEALTHY_CONDITIONS = { Accepted: "True", Programmed: "True", ResolvedRefs: "True", PartiallyInvalid: "False", HostConflict: "False" };
+const HEALTHY_CONDITIONS = {
+  Accepted: "True",
+  Programmed: "True",
+  ResolvedRefs: "True",
+  PartiallyInvalid: "False",
+  HostConflict: "False",
+};
 
 /** Resolves to the Gateway API kinds that the cluster serves. */
 export async function servedKinds(signal) {
   const { group, version } = kindOf("Gateway");
   const { groups } = await api.get("/apis", { signal });
-  const isServed = groups.some(({ name, versions }) => name === group && versions.some((each) => each.version === version));
+  const isServed = groups.some(
+    ({ name, versions }) => name === group && versions.some((each) => each.version === version),
+  );
   return isServed ? (await api.get(`/apis/${group}/${version}`, { signal })).resources.map((each) => each.kind) : [];
 }
 
 export async function gatewaysView(page, served) {
   const certificateLines = ({ metadata, spec }) =>
     spec.listeners.flatMap(({ name, tls }) =>
-      (tls?.certificateRefs ?? []).map((each) => certificates.line(each.namespace || metadata.namespace, each.name, [name])),
+      (tls?.certificateRefs ?? []).map((each) =>
+        certificates.line(each.namespace || metadata.namespace, each.name, [name]),
+      ),
     );
   const gateways = table({
     label: "Gateways",
@@ -42,7 +52,10 @@ export async function gatewaysView(page, served) {
         h("div", muted(route.kind)),
       ]),
       stateColumn((route) => stateOf(route, route.status?.parents ?? [])),
-      { title: "Gateways", cell: (route) => lines((route.spec.parentRefs ?? []).map((each) => parentText(route, each))) },
+      {
+        title: "Gateways",
+        cell: (route) => lines((route.spec.parentRefs ?? []).map((each) => parentText(route, each))),
+      },
       { title: "Hosts", cell: ({ spec }) => lines(spec.hostnames ?? [muted("same as the listener")]) },
       { title: "Rules", cell: (route) => lines((route.spec.rules ?? []).map((rule) => ruleText(route, rule))) },
       { title: "", cell: editButton },
@@ -55,7 +68,9 @@ export async function gatewaysView(page, served) {
   const [shownGateways, shownRoutes] = await Promise.all([
     listOrReason(page, path("Gateway", page.namespace), gateways, certificates.rows),
     first && listOrReason(page, path(first, page.namespace), routes, mergeRoutes(first)),
-    ...others.map((kind) => page.live(path(kind, page.namespace), (items) => routes.show(mergeRoutes(kind)(items)), { optional: true })),
+    ...others.map((kind) =>
+      page.live(path(kind, page.namespace), (items) => routes.show(mergeRoutes(kind)(items)), { optional: true }),
+    ),
   ]);
   return [section("Gateways", shownGateways), first && section("Routes", shownRoutes)];
 }
@@ -63,7 +78,9 @@ export async function gatewaysView(page, served) {
 /** Returns a tone and a word from the conditions of `parts`, ignoring conditions about an older generation. */
 function stateOf({ metadata }, parts) {
   const all = parts.flatMap((part) => part?.conditions ?? []);
-  const conditions = all.filter((each) => Object.hasOwn(HEALTHY_CONDITIONS, each.type) && each.observedGeneration === metadata.generation);
+  const conditions = all.filter(
+    (each) => Object.hasOwn(HEALTHY_CONDITIONS, each.type) && each.observedGeneration === metadata.generation,
+  );
   if (!conditions.length) return { tone: "unknown", word: "Pending" };
   const faults = conditions.filter((each) => each.status !== HEALTHY_CONDITIONS[each.type]);
   // Unresolved references cause the other faults, so report them first.
@@ -71,9 +88,11 @@ function stateOf({ metadata }, parts) {
   return fault ? { tone: "warn", word: fault.reason } : { tone: "ok", word: "Served" };
 }
 
-const listenerText = ({ name, protocol, port, hostname }) => `${name}: ${protocol} ${port}${hostname ? ` for ${hostname}` : ""}`;
+const listenerText = ({ name, protocol, port, hostname }) =>
+  `${name}: ${protocol} ${port}${hostname ? ` for ${hostname}` : ""}`;
 
-const nameOf = (route, { namespace, name }) => (namespace && namespace !== route.metadata.namespace ? `${namespace}/${name}` : name);
+const nameOf = (route, { namespace, name }) =>
+  namespace && namespace !== route.metadata.namespace ? `${namespace}/${name}` : name;
 
 const parentText = (route, parent) => `${nameOf(route, parent)}${parent.sectionName ? ` (${parent.sectionName})` : ""}`;
 

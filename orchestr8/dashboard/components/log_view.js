@@ -179,7 +179,9 @@ class Lines {
     box.append(...added.map((line) => this.row(line)));
     this.shown = Math.min(LINES, shown + added.length);
     if (!this.shown)
-      box.append(this.error ? failure(this.error) : empty(this.sources.size ? "No log lines." : "No container has logs."));
+      box.append(
+        this.error ? failure(this.error) : empty(this.sources.size ? "No log lines." : "No container has logs."),
+      );
     if (follows) box.scrollTo(0, box.scrollHeight);
     const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
     fill(

@@ -93,7 +93,10 @@ export class Drain {
       deleteOptions: { preconditions: { uid } },
     };
     if (!each.isAllowed)
-      return Object.assign(each, { tone: "warn", why: "was scheduled after you confirmed, and would be lost: drain again" });
+      return Object.assign(each, {
+        tone: "warn",
+        why: "was scheduled after you confirmed, and would be lost: drain again",
+      });
     while (!this.signal.aborted && this.left.has(uid)) {
       try {
         await api.post(path("pod", namespace, name, "eviction"), eviction, { signal: this.signal });

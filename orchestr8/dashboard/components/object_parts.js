@@ -80,7 +80,8 @@ export function podTable(namespace, { singleNode = false, ...options } = {}) {
     textColumn("Ready", (pod) => `${ready(pod)}/${pod.spec.containers.length}`),
     textColumn("Restarts", (pod) => String(restartsOf(pod)), { sort: restartsOf, class: "number" }),
     imagesColumn,
-    !singleNode && textColumn("Node", (pod) => pod.spec.nodeName ?? "none", { cell: (pod) => nodeLink(pod.spec.nodeName) }),
+    !singleNode &&
+      textColumn("Node", (pod) => pod.spec.nodeName ?? "none", { cell: (pod) => nodeLink(pod.spec.nodeName) }),
     ageColumn,
   ].filter(Boolean);
   return table({ label: "Pods", columns, empty: "There are no pods.", ...options });
@@ -127,7 +128,10 @@ export function editButton({ kind, metadata: { namespace, name } }, served = kin
     const { openEditor } = await import("./edit.js");
     if (await openEditor({ path: path(served, namespace, name), title: `Edit ${kind} ${name}` })) await onSaved();
   };
-  return action("Edit", { need: { verb: "update", group: served.group, resource: served.plural, namespace, name }, run });
+  return action("Edit", {
+    need: { verb: "update", group: served.group, resource: served.plural, namespace, name },
+    run,
+  });
 }
 
 export function goneNotice(kind, namespace, name) {

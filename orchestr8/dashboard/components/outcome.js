@@ -22,20 +22,30 @@ export function outcomeView(outcome, { withObjects = true } = {}) {
     outcome.objects
       .filter(({ result }) => withObjects || result === "refused")
       .map(({ kind, name, result, reason }) => finding(RESULTS[result], `${kind} ${name} would be ${result}`, reason)),
-    outcome.refusals.map((each) => finding("bad", `${each.kind} ${fullName(each)} could not create its pods`, each.reason)),
+    outcome.refusals.map((each) =>
+      finding("bad", `${each.kind} ${fullName(each)} could not create its pods`, each.reason),
+    ),
     outcome.services.map((each) => {
       const words = `Service ${fullName(each)} would have no endpoints`;
       return each.after ? finding("warn", words, "until new pods are ready") : finding("bad", words);
     }),
     outcome.budgets.map((each) =>
-      finding(each.blocks ? "bad" : "busy", `Budget ${fullName(each)} would ${each.blocks ? "block" : "slow"} the drain`, each.reason),
+      finding(
+        each.blocks ? "bad" : "busy",
+        `Budget ${fullName(each)} would ${each.blocks ? "block" : "slow"} the drain`,
+        each.reason,
+      ),
     ),
     reasons(outcome.pods),
   ].flat();
   return h(
     "div",
     { class: "stack outcome" },
-    notice(outcome.harmful ? "warn" : "ok", h("strong", summary), outcome.notes.map((note) => `\n${note}.`)),
+    notice(
+      outcome.harmful ? "warn" : "ok",
+      h("strong", summary),
+      outcome.notes.map((note) => `\n${note}.`),
+    ),
     findings.length > 0 && h("ul", findings),
     outcome.pods.length > 0 && podTable(outcome.pods),
   );
@@ -47,9 +57,17 @@ function finding(tone, words, reason, more) {
 
 /** Returns one finding per workload and reason, with the changes that would make its pods fit. */
 function reasons(pods) {
-  return grouped(pods.filter(({ reason }) => reason), ({ owner, reason }) => [owner, reason]).map((pod) => {
+  return grouped(
+    pods.filter(({ reason }) => reason),
+    ({ owner, reason }) => [owner, reason],
+  ).map((pod) => {
     const remedies = pod.remedies.length > 0 && h("p", h("strong", "Would fit if: "), pod.remedies.join(", or "));
-    return finding(POD_OUTCOMES[pod.fate][0], `${pod.owner}: ${pod.count} ${pod.count > 1 ? "pods" : "pod"}`, pod.reason, remedies);
+    return finding(
+      POD_OUTCOMES[pod.fate][0],
+      `${pod.owner}: ${pod.count} ${pod.count > 1 ? "pods" : "pod"}`,
+      pod.reason,
+      remedies,
+    );
   });
 }
 

@@ -13,12 +13,21 @@ const STATES = {
   ready: ["ok", (x, y) => `M${x + 1} ${y + 1}h10v10h-10z`],
   finished: ["idle", (x, y) => `M${x + 1} ${y + 6}h10`],
 };
-const STATE_BY_TONE = { ok: "ready", warn: "waiting", busy: "waiting", bad: "failing", idle: "finished", unknown: "unknown" };
+const STATE_BY_TONE = {
+  ok: "ready",
+  warn: "waiting",
+  busy: "waiting",
+  bad: "failing",
+  idle: "finished",
+  unknown: "unknown",
+};
 
 /** Returns a key of STATES. The last pod status from an unresponsive node may be out of date. */
 function stateOf(pod, isNodeSilent) {
   if (!pod.spec.nodeName) return "waiting";
-  return isNodeSilent && !["Succeeded", "Failed"].includes(pod.status?.phase) ? "unknown" : STATE_BY_TONE[podState(pod).tone];
+  return isNodeSilent && !["Succeeded", "Failed"].includes(pod.status?.phase)
+    ? "unknown"
+    : STATE_BY_TONE[podState(pod).tone];
 }
 
 /** Returns the grid. `silent` is the set of names of unresponsive nodes. */
@@ -33,7 +42,9 @@ export function podGrid(nodeNames, pods, silent) {
   const legend = Object.keys(STATES).map((state) =>
     h("span", svg("svg", { width: STEP, height: STEP }, cells(state, [0])), state),
   );
-  const inOrder = [...byNode].sort(([one], [other]) => !one - !other || one.localeCompare(other, "en", { numeric: true }));
+  const inOrder = [...byNode].sort(
+    ([one], [other]) => !one - !other || one.localeCompare(other, "en", { numeric: true }),
+  );
   const tiles = inOrder.map(([name, own]) => tile(name, own, silent.has(name)));
   return [
     h("ul", { class: "pod-grid" }, tiles),

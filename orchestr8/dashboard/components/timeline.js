@@ -15,7 +15,10 @@ const GOOD = new Set(["Complete", "Healthy", "Ready"]);
 export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   const asked = page.query.get("only");
   let only = Object.hasOwn(FILTERS, asked) && !revisionsOnly ? asked : "";
-  let entries = [], answer = null, next = null, turn = Promise.resolve();
+  let entries = [],
+    answer = null,
+    next = null,
+    turn = Promise.resolve();
   const lines = new WeakMap();
   const list = h("div", { class: "stack" });
   const older = action("Show older", { writes: false, run: () => enqueue(readOlder) });
@@ -45,7 +48,8 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
     if (!after || answer.next) ({ entries, next } = answer);
     else if (answer.entries.length) entries = [...answer.entries, ...entries];
     else return;
-    if (entries.length > MAX_ENTRIES) [entries, next] = [entries.slice(0, MAX_ENTRIES), entries[MAX_ENTRIES - 1].revision];
+    if (entries.length > MAX_ENTRIES)
+      [entries, next] = [entries.slice(0, MAX_ENTRIES), entries[MAX_ENTRIES - 1].revision];
     draw();
   }
 
@@ -56,7 +60,11 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   }
 
   function lineOf(entry) {
-    if (!lines.has(entry)) lines.set(entry, entryLine(entry, subject, () => enqueue(readNewer)));
+    if (!lines.has(entry))
+      lines.set(
+        entry,
+        entryLine(entry, subject, () => enqueue(readNewer)),
+      );
     return lines.get(entry);
   }
 
@@ -65,18 +73,34 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
     for (const button of filters) button.ariaPressed = button.dataset.key === only;
     fill(
       list,
-      answer.isFetching && notice("warn", "This master missed some changes and is still fetching them from the other masters."),
-      days.map(([day, own]) => [h("p", { class: "day" }, day), h("ol", { class: "timeline", "aria-label": day }, own.map(lineOf))]),
-      !entries.length && empty(`No ${only || (revisionsOnly ? "changes" : "entries")} in the last ${answer.keptDays} days.`),
+      answer.isFetching &&
+        notice("warn", "This master missed some changes and is still fetching them from the other masters."),
+      days.map(([day, own]) => [
+        h("p", { class: "day" }, day),
+        h("ol", { class: "timeline", "aria-label": day }, own.map(lineOf)),
+      ]),
+      !entries.length &&
+        empty(`No ${only || (revisionsOnly ? "changes" : "entries")} in the last ${answer.keptDays} days.`),
     );
     [older.hidden, footer.hidden] = [!next, !entries.length];
     const since = answer.fullSince && new Date(answer.fullSince).toLocaleString();
-    fill(footer, since ? `The history is full: some entries before ${since} were removed.` : `Entries are kept for ${answer.keptDays} days.`);
+    fill(
+      footer,
+      since
+        ? `The history is full: some entries before ${since} were removed.`
+        : `Entries are kept for ${answer.keptDays} days.`,
+    );
   }
 
   await page.every(1, () => enqueue(readNewer));
   const toolbar = h("div", { class: "toolbar", role: "group", "aria-label": "Show" }, filters);
-  return h("div", { class: "stack history" }, !revisionsOnly && toolbar, list, h("div", { class: "row" }, older, footer));
+  return h(
+    "div",
+    { class: "stack history" },
+    !revisionsOnly && toolbar,
+    list,
+    h("div", { class: "row" }, older, footer),
+  );
 }
 
 /** Parses NAMESPACE/KIND/NAME from a URL. `words` in the result are the equivalent command-line arguments. */
@@ -123,7 +147,9 @@ function entryLine(entry, subject, refresh) {
         (isChange || author) && h("span", { class: "muted" }, `by ${author || "the cluster"}`),
         isChange && h("span", { class: "muted" }, `revision ${revision}`),
       ),
-      entry.message && entry.message !== reason.toLowerCase() && h("p", { class: isChange && reason === "Updated" ? "mono" : null }, entry.message),
+      entry.message &&
+        entry.message !== reason.toLowerCase() &&
+        h("p", { class: isChange && reason === "Updated" ? "mono" : null }, entry.message),
     ),
     isChange && resource && h("div", { class: "row" }, buttonsOf(entry, refresh)),
   );
@@ -132,7 +158,13 @@ function entryLine(entry, subject, refresh) {
 function buttonsOf(entry, refresh) {
   const [, plural, group] = entry.resource.match(/^([^.]*)\.?(.*)$/);
   const isGone = entry.reason === "Deleted";
-  const need = { verb: isGone ? "create" : "update", group, resource: plural, namespace: entry.namespace, name: entry.name };
+  const need = {
+    verb: isGone ? "create" : "update",
+    group,
+    resource: plural,
+    namespace: entry.namespace,
+    name: entry.name,
+  };
   return [
     action("Diff", { writes: false, run: () => showDiff(entry) }),
     entry.canRevert && action(isGone ? "Restore" : "Revert", { need, run: () => revert(entry, refresh) }),
@@ -150,7 +182,8 @@ async function revert(entry, refresh) {
   const choice = { before: entry.revision };
   const [plan, { diffView }] = await Promise.all([api.get(historyPath("revert", entry, choice)), import("./diff.js")]);
   if (!plan.steps.length) return announce(`Nothing to do: ${nameOf(entry)} already matches that revision.`);
-  const differenceOf = (step) => (step.after ? diffView(step.before, step.after, { label: nameOf(step) }) : h("p", "Not shown."));
+  const differenceOf = (step) =>
+    step.after ? diffView(step.before, step.after, { label: nameOf(step) }) : h("p", "Not shown.");
   const folded = (step) => {
     const ontoggle = () => details.children.length === 1 && details.append(differenceOf(step));
     const details = h("details", { ontoggle }, h("summary", `${step.action} ${nameOf(step)}`));
@@ -160,7 +193,8 @@ async function revert(entry, refresh) {
     const { steps } = await api.post(historyPath("revert", entry, { ...choice, plan: plan.plan }));
     await refresh();
     const failed = problemsOf(steps);
-    if (failed.length) throw new Error(`${steps.length - failed.length} of ${steps.length} objects were written.\n${failed.join("\n")}`);
+    if (failed.length)
+      throw new Error(`${steps.length - failed.length} of ${steps.length} objects were written.\n${failed.join("\n")}`);
   };
   const isGone = entry.reason === "Deleted";
   const isDone = await dialog({

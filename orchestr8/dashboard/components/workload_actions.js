@@ -1,6 +1,20 @@
 // Restarts, scales and rolls back a workload, using the same patches as kubectl.
 // The functions need only the workload's kind, metadata.namespace and metadata.name.
-import { action, api, command, dialog, duration, failure, field, fill, h, notice, now, path, announce } from "../lib/ui.js";
+import {
+  action,
+  api,
+  command,
+  dialog,
+  duration,
+  failure,
+  field,
+  fill,
+  h,
+  notice,
+  now,
+  path,
+  announce,
+} from "../lib/ui.js";
 import { named } from "./object_parts.js";
 
 const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";
@@ -22,7 +36,8 @@ export function revisionsPath({ kind, metadata }, ...more) {
 }
 
 export function healthText({ healthySeconds, isOlder, isCurrent }) {
-  if (healthySeconds) return `${isCurrent ? "" : "was "}healthy for ${isOlder ? "over " : ""}${duration(healthySeconds)}`;
+  if (healthySeconds)
+    return `${isCurrent ? "" : "was "}healthy for ${isOlder ? "over " : ""}${duration(healthySeconds)}`;
   return healthySeconds === null || isOlder ? "health unknown" : "never healthy";
 }
 
@@ -51,7 +66,10 @@ export function deleteButton(workload) {
   const confirm = h(
     "div",
     { class: "stack" },
-    h("p", `${workload.kind} ${name} and its pods will be deleted. You can restore it from its timeline, with new pods.`),
+    h(
+      "p",
+      `${workload.kind} ${name} and its pods will be deleted. You can restore it from its timeline, with new pods.`,
+    ),
     command(`orchestr8 delete ${named(workload)}`),
   );
   // Without a propagation policy, deleting a Job would orphan its pods.
@@ -87,11 +105,13 @@ async function scale(workload) {
     "div",
     { class: "stack" },
     field("Replicas", input, "0 stops all pods."),
-    scaler && notice("warn", `The autoscaler ${scaler.metadata.name} manages the replica count and will override this value.`),
+    scaler &&
+      notice("warn", `The autoscaler ${scaler.metadata.name} manages the replica count and will override this value.`),
     shown,
   );
   const run = () => api.patch(pathOf(workload, "scale"), { spec: { replicas: input.valueAsNumber } }, "merge");
-  if (await dialog({ title: `Scale ${name}`, body, submit: "Scale", run })) announce(`${name} was scaled to ${input.value}.`);
+  if (await dialog({ title: `Scale ${name}`, body, submit: "Scale", run }))
+    announce(`${name} was scaled to ${input.value}.`);
 }
 
 /** Returns the Roll back button. Its dialog preselects revision `number`, or else the newest healthy revision. */

@@ -8,7 +8,18 @@ import { facts, field } from "../lib/widgets.js";
 import { PAGES } from "./pages.js";
 
 const KEYS_OFF = "orchestr8.keysOff"; // speech input can type single letters by accident
-const SEARCHED_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job", "Service", "Node", "Pod", "Ingress", "ConfigMap"];
+const SEARCHED_KINDS = [
+  "Deployment",
+  "StatefulSet",
+  "DaemonSet",
+  "CronJob",
+  "Job",
+  "Service",
+  "Node",
+  "Pod",
+  "Ingress",
+  "ConfigMap",
+];
 const NAMES_ONLY = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
 const CHOICES_SHOWN = 12;
 const LISTED = PAGES.filter((page) => page.group);
@@ -42,12 +53,16 @@ export function showKeys() {
     ...LISTED.map(({ key, title }) => [`g ${key}`, title]),
   ];
   const isOn = h("input", { type: "checkbox", checked: !localStorage.getItem(KEYS_OFF), onchange });
-  dialog({ title: "Keyboard shortcuts", body: [facts(keys.map(([key, what]) => [h("kbd", key), what])), field("Enable single-key shortcuts", isOn)] });
+  dialog({
+    title: "Keyboard shortcuts",
+    body: [facts(keys.map(([key, what]) => [h("kbd", key), what])), field("Enable single-key shortcuts", isOn)],
+  });
 }
 
 export function openPalette(namespace) {
   const choices = LISTED.map(({ name, title }) => ({ text: title, note: "page", address: href(name) }));
-  let found = [], chosen = 0;
+  let found = [],
+    chosen = 0;
   const choose = (choice) => {
     element.close();
     go(choice.address);
@@ -57,7 +72,10 @@ export function openPalette(namespace) {
     const matches = ({ text, note }) => words.every((word) => `${text} ${note}`.toLowerCase().includes(word));
     // Matches on the name rank above matches on the kind.
     const isNamed = ({ text }) => words.some((word) => text.toLowerCase().includes(word));
-    found = choices.filter(matches).sort((one, other) => isNamed(other) - isNamed(one)).slice(0, CHOICES_SHOWN);
+    found = choices
+      .filter(matches)
+      .sort((one, other) => isNamed(other) - isNamed(one))
+      .slice(0, CHOICES_SHOWN);
     chosen = Math.max(0, Math.min(chosen, found.length - 1));
     const option = (choice, index) =>
       h(
@@ -83,7 +101,13 @@ export function openPalette(namespace) {
     chosen = 0;
     draw();
   };
-  const input = h("input", { role: "combobox", "aria-label": "Page or object", "aria-controls": "choices", oninput, onkeydown });
+  const input = h("input", {
+    role: "combobox",
+    "aria-label": "Page or object",
+    "aria-controls": "choices",
+    oninput,
+    onkeydown,
+  });
   const list = h("ul", { id: "choices", role: "listbox", "aria-label": "Results" });
   const element = modal("Go to", [input, list], "palette");
   element.setAttribute("closedby", "any");
@@ -92,14 +116,22 @@ export function openPalette(namespace) {
     for (const kind of SEARCHED_KINDS) {
       if (!element.open) return;
       const { items } = await api.get(path(kind, namespace), { headers: NAMES_ONLY }).catch(() => ({ items: [] }));
-      for (const { metadata: { name, namespace = "" } } of items) {
+      for (const {
+        metadata: { name, namespace = "" },
+      } of items) {
         choices.push({ text: name, note: `${kind} ${namespace}`, address: objectHref(kind, namespace, name) });
       }
       draw();
     }
     // Kinds come last, so that "web" finds a Deployment named web before the webhook kinds.
     const kinds = await import("../lib/discovery.js").then(({ listedKinds }) => listedKinds()).catch(() => []);
-    choices.push(...kinds.map(({ kind, resource }) => ({ text: kind, note: `all ${resource}`, address: href("objects", resource) })));
+    choices.push(
+      ...kinds.map(({ kind, resource }) => ({
+        text: kind,
+        note: `all ${resource}`,
+        address: href("objects", resource),
+      })),
+    );
     draw();
   })();
 }

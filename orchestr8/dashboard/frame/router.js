@@ -28,7 +28,10 @@ addEventListener("unhandledrejection", (event) => event.reason?.name === "AbortE
 export async function showPage(namespace, { takeFocus }) {
   shown.abort();
   const { signal } = (shown = new AbortController());
-  const { parts: [name = "problems", ...parts], query } = here();
+  const {
+    parts: [name = "problems", ...parts],
+    query,
+  } = here();
   const known = PAGES.find((each) => each.name === name);
   for (const link of document.querySelectorAll("#menu a")) link.ariaCurrent = link.hash === `#/${name}` ? "page" : null;
 
@@ -126,7 +129,13 @@ class Head {
 
   setTitle(title, ...crumbs) {
     fill(this.heading, title);
-    fill(this.crumbs, crumbs.flat().filter(Boolean).map((each) => h("span", each)));
+    fill(
+      this.crumbs,
+      crumbs
+        .flat()
+        .filter(Boolean)
+        .map((each) => h("span", each)),
+    );
     if (!this.signal.aborted) document.title = `${clean(this.heading.textContent)} · orchestr8`;
   }
 }

@@ -55,7 +55,14 @@ export async function logOut() {
 
 /** Resolves to whether a rejected request should be retried. It should not be if the session is still valid. */
 async function logInAgain() {
-  if (!pendingLogin && (await renew().then(() => true, (error) => error.status !== 401))) return false;
+  if (
+    !pendingLogin &&
+    (await renew().then(
+      () => true,
+      (error) => error.status !== 401,
+    ))
+  )
+    return false;
   await promptForLogin("Your session has expired. Log in again to continue where you left off.");
   findMasters();
   return true;
@@ -104,7 +111,8 @@ function promptForLogin(reason) {
     const authorization = `Bearer ${encodeURIComponent(text)}`;
     await logIn(SESSION, { authorization }).catch(failed("This token is invalid or has expired."));
   };
-  const byCertificate = () => logIn(SESSION).catch(failed("Your browser did not send a certificate that the cluster accepts."));
+  const byCertificate = () =>
+    logIn(SESSION).catch(failed("Your browser did not send a certificate that the cluster accepts."));
   const form = h(
     "form",
     { class: "stack", onsubmit },

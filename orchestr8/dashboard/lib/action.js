@@ -20,7 +20,8 @@ watchConnection(({ refusal }) => {
  * reason.
  */
 export function action(label, { need, run, confirm, danger, primary, done, writes = true }) {
-  let missing = "", isRunning = false;
+  let missing = "",
+    isRunning = false;
   const refusal = () => missing || (writes && connectionState().refusal) || "";
   const update = () => {
     button.ariaDisabled = refusal() ? "true" : null;

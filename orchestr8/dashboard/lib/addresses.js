@@ -4,7 +4,15 @@ import { h } from "./dom.js";
 import KINDS from "./kinds.js";
 
 const NO_NAMESPACE = "-";
-const WORKLOADS = new Set(["cronjob", "daemonset", "deployment", "job", "replicaset", "replicationcontroller", "statefulset"]);
+const WORKLOADS = new Set([
+  "cronjob",
+  "daemonset",
+  "deployment",
+  "job",
+  "replicaset",
+  "replicationcontroller",
+  "statefulset",
+]);
 
 /** Returns the URL of a page. If the last argument is an object, it becomes the query. */
 export function href(...parts) {

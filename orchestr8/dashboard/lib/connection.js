@@ -43,7 +43,14 @@ export function connectionState() {
   const silent = secondsSince(Math.min(pulse?.receivedAt ?? startedAt, ...interrupted.values()));
   const old = silent + (pulse?.ageSeconds ?? 0);
   const asOf = (seconds) => `as of ${duration(seconds)} ago`;
-  const state = (name, tone, text, refusal) => ({ name, tone, text, refusal, master: pulse?.master, revision: pulse?.revision });
+  const state = (name, tone, text, refusal) => ({
+    name,
+    tone,
+    text,
+    refusal,
+    master: pulse?.master,
+    revision: pulse?.revision,
+  });
   const outdated = "The data shown may be out of date, so changes are disabled.";
   if (isBroken) return state("reconnecting", "bad", pulse ? `reconnecting, ${asOf(old)}` : "reconnecting", outdated);
   if (pulse && !pulse.quorum && silent <= STALE_SECONDS) {

@@ -11,7 +11,10 @@ const lists = new Set();
 const problemDrawers = new Set();
 const unpainted = new Set();
 let report = null;
-let paintTimer = null, subscribeTimer = null, paintedAt = 0, isPressed = false;
+let paintTimer = null,
+  subscribeTimer = null,
+  paintedAt = 0,
+  isPressed = false;
 
 listen((message) => {
   if (message.leader) sendSubscriptions();

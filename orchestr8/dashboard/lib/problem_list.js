@@ -9,11 +9,16 @@ import { command, status } from "./widgets.js";
 
 const BACKUPS = "/orchestr8/v1/backups";
 // Remedies that do not match are sentences, which must not be offered for pasting into a shell.
-const COMMAND = /^(orchestr8|kubectl|systemctl|journalctl|sysctl|modprobe|apt|apt-get|nft|ufw|iptables|firewall-cmd|ip|ss|df|iostat|echo|timedatectl) /;
+const COMMAND =
+  /^(orchestr8|kubectl|systemctl|journalctl|sysctl|modprobe|apt|apt-get|nft|ufw|iptables|firewall-cmd|ip|ss|df|iostat|echo|timedatectl) /;
 
 /** Returns the list element. `buttonsOf(problem)` can supply extra buttons. */
 export function problemList(problems, buttonsOf = () => null) {
-  return h("ul", { class: "problems" }, problems.map((each) => card(each, buttonsOf(each))));
+  return h(
+    "ul",
+    { class: "problems" },
+    problems.map((each) => card(each, buttonsOf(each))),
+  );
 }
 
 export function backUpButton(afterwards) {
@@ -46,7 +51,13 @@ function card(problem, buttons) {
     ),
     h("p", cause),
     hosts?.length > 0 && h("p", { class: "muted" }, `On ${hosts.join(" and ")}:`),
-    h("div", { class: "row remedy" }, COMMAND.test(remedy) ? command(remedy) : h("p", h("strong", "Next: "), remedy), buttons, nextStep(problem)),
+    h(
+      "div",
+      { class: "row remedy" },
+      COMMAND.test(remedy) ? command(remedy) : h("p", h("strong", "Next: "), remedy),
+      buttons,
+      nextStep(problem),
+    ),
   );
 }
 
@@ -60,11 +71,14 @@ function nextStep({ subject: { kind, namespace, name }, remedy, reason }) {
   const link = (label, address) => h("a", { class: "button", href: address }, label);
   const [, verb, object] = remedy.match(/^orchestr8 (\S+) *(?:pod\/)?(\S*)/) ?? [];
   if (reason.startsWith("Backup")) return backUpButton();
-  if (verb === "logs" && namespace) return link("Logs", href("logs", namespace, kind, name, { deleted: remedy.includes("--deleted") }));
+  if (verb === "logs" && namespace)
+    return link("Logs", href("logs", namespace, kind, name, { deleted: remedy.includes("--deleted") }));
   if (verb === "patch" && object === "clustersettings") return link("Settings", href("edit", "", object, "cluster"));
   if (verb === "why" && namespace) return link("Why", href("pod", namespace, object, { tab: "why" }));
-  if (kind === "master" || kind === "cluster") return !location.hash.startsWith(href("masters")) && link("Masters", href("masters"));
+  if (kind === "master" || kind === "cluster")
+    return !location.hash.startsWith(href("masters")) && link("Masters", href("masters"));
   if (kind === "node") return location.hash.split("?")[0] !== href("nodes", name) && link("Node", href("nodes", name));
-  if (kind !== "pod" && kindOf(kind) && remedy.includes("apply the manifest again")) return link("Edit", href("edit", namespace, kind, name));
+  if (kind !== "pod" && kindOf(kind) && remedy.includes("apply the manifest again"))
+    return link("Edit", href("edit", namespace, kind, name));
   return name && kindOf(kind) && link("What changed", href("timeline", namespace, kind, name));
 }

@@ -81,7 +81,8 @@ class Leader {
     const paths = [...this.positions.keys()];
     const from = (path) => `${path}${path.includes("?") ? "&" : "?"}resourceVersion=${this.positions.get(path)}`;
     const query = new URLSearchParams(paths.map((path) => ["watch", from(path)]));
-    let name, receivedAt = Date.now();
+    let name,
+      receivedAt = Date.now();
     const watchdog = setInterval(() => Date.now() - receivedAt > SILENCE_MS && opened.abort(), 1_000);
     try {
       for await (const line of api.lines(`/orchestr8/v1/live?${query}`, { signal: opened.signal })) {

@@ -12,14 +12,28 @@ const order = new Intl.Collator("en", { numeric: true });
  * column is {title, cell(row), text(row), sort(row), class}; `text` and `sort` default to the cell's text.
  */
 export function table({ label, columns, key = (row) => row.metadata?.uid, empty = "Nothing here.", filter = true }) {
-  let rows = [], shown = [], drawn = new Map(), sortedBy = null, direction = 1, rowHeight = 41;
+  let rows = [],
+    shown = [],
+    drawn = new Map(),
+    sortedBy = null,
+    direction = 1,
+    rowHeight = 41;
   const texts = new WeakMap();
   const textsOf = (row) => {
-    if (!texts.has(row)) texts.set(row, columns.map((column) => textOf(column, row)));
+    if (!texts.has(row))
+      texts.set(
+        row,
+        columns.map((column) => textOf(column, row)),
+      );
     return texts.get(row);
   };
 
-  const search = h("input", { type: "search", placeholder: "Filter", "aria-label": `Filter ${label}`, oninput: select });
+  const search = h("input", {
+    type: "search",
+    placeholder: "Filter",
+    "aria-label": `Filter ${label}`,
+    oninput: select,
+  });
   const count = h("span", { class: "muted" });
   const headers = columns.map((column, index) => {
     const onclick = () => {
@@ -98,7 +112,11 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     const lines = shown.slice(first, end).map((row, index) => {
       const id = key(row) === undefined || drawn.has(key(row)) ? Symbol() : key(row);
       const { line, row: old } = before.get(id) ?? { line: h("tr") };
-      if (old !== row) fill(line, columns.map((each) => cellOf(each, row)));
+      if (old !== row)
+        fill(
+          line,
+          columns.map((each) => cellOf(each, row)),
+        );
       line.ariaRowIndex = first + index + 2;
       drawn.set(id, { line, row });
       return line;

@@ -2,7 +2,11 @@
 
 import { h } from "./dom.js";
 
-const UNITS = [[86_400, "d"], [3_600, "h"], [60, "m"]];
+const UNITS = [
+  [86_400, "d"],
+  [3_600, "h"],
+  [60, "m"],
+];
 let aheadMs = 0;
 
 export function setServerTime(time) {

@@ -10,4 +10,17 @@ export { backUpButton, problemList } from "./problem_list.js";
 export { may, missingPermission } from "./permissions.js";
 export { table } from "./table.js";
 export { age, bytes, duration, now } from "./time.js";
-export { command, empty, facts, failure, field, meter, notice, quote, announce, section, status, tabs } from "./widgets.js";
+export {
+  command,
+  empty,
+  facts,
+  failure,
+  field,
+  meter,
+  notice,
+  quote,
+  announce,
+  section,
+  status,
+  tabs,
+} from "./widgets.js";

@@ -22,7 +22,11 @@ export function section(title, ...children) {
 /** Renders [label, value] pairs as a description list, skipping falsy pairs and missing values. */
 export function facts(pairs) {
   const given = pairs.filter((pair) => pair && ![undefined, null, false, ""].includes(pair[1]));
-  return h("dl", { class: "facts" }, given.map(([label, value]) => h("div", h("dt", label), h("dd", value))));
+  return h(
+    "dl",
+    { class: "facts" },
+    given.map(([label, value]) => h("div", h("dt", label), h("dd", value))),
+  );
 }
 
 export function notice(tone, ...children) {
@@ -57,7 +61,11 @@ export function command(text) {
       () => announce("Copied."),
       () => announce("Your browser blocked the copy. Select the text and copy it manually.", "warn"),
     );
-  const button = h("button", { type: "button", class: "quiet", "aria-label": "Copy the command", onclick: copy }, "Copy");
+  const button = h(
+    "button",
+    { type: "button", class: "quiet", "aria-label": "Copy the command", onclick: copy },
+    "Copy",
+  );
   return h("div", { class: "command" }, h("code", text), button);
 }
 
@@ -104,6 +112,11 @@ export function tabs(all, page) {
     buttons.at(index).focus();
     buttons.at(index).click();
   };
-  choose(Math.max(0, all.findIndex(({ label }) => label.toLowerCase() === page?.query.get("tab"))));
+  choose(
+    Math.max(
+      0,
+      all.findIndex(({ label }) => label.toLowerCase() === page?.query.get("tab")),
+    ),
+  );
   return h("div", { class: "stack" }, h("div", { role: "tablist", onkeydown }, buttons), panel);
 }

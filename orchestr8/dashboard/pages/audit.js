@@ -7,7 +7,11 @@ const PAGE_ENTRIES = 50;
 const REFRESH_SECONDS = 5;
 
 const COLUMNS = [
-  { title: "Time", cell: ({ time }) => h("time", { datetime: time }, timeText(time)), sort: ({ time }) => Date.parse(time) },
+  {
+    title: "Time",
+    cell: ({ time }) => h("time", { datetime: time }, timeText(time)),
+    sort: ({ time }) => Date.parse(time),
+  },
   { title: "User", cell: ({ user, by }) => (by ? `${by} as ${user}` : user) },
   { title: "Verb", cell: ({ verb, dryRun }) => [verb, dryRun && [" ", h("span", { class: "badge" }, "dry run")]] },
   { title: "Object", cell: objectOf },
@@ -25,13 +29,26 @@ export default async function (page) {
     field("Verb", h("select", { name: "verb", value: page.query.get("verb") ?? "" }, verbs)),
     field("Resource", text("resource")),
     field("Name", text("name")),
-    field("Only failed", h("input", { type: "checkbox", name: "failed", value: "true", checked: page.query.has("failed") })),
+    field(
+      "Only failed",
+      h("input", { type: "checkbox", name: "failed", value: "true", checked: page.query.has("failed") }),
+    ),
     h("button", { class: "primary" }, "Search"),
   );
-  const list = table({ label: "Requests", columns: COLUMNS, key: ({ id }) => id, filter: false, empty: "No matching requests." });
+  const list = table({
+    label: "Requests",
+    columns: COLUMNS,
+    key: ({ id }) => id,
+    filter: false,
+    empty: "No matching requests.",
+  });
   const missing = h("div", { class: "stack" });
   const older = action("Search older", { writes: false, run: () => read(next) });
-  let wanted = Object.fromEntries(new FormData(form)), entries = [], next = null, isPaging = false, questions = 0;
+  let wanted = Object.fromEntries(new FormData(form)),
+    entries = [],
+    next = null,
+    isPaging = false,
+    questions = 0;
 
   function onsubmit(event) {
     event.preventDefault();
@@ -66,7 +83,13 @@ function missingOf({ name, problem, lost }) {
 }
 
 function timeText(time) {
-  return new Date(time).toLocaleString("en-GB", { day: "numeric", month: "short", hour: "2-digit", minute: "2-digit", second: "2-digit" });
+  return new Date(time).toLocaleString("en-GB", {
+    day: "numeric",
+    month: "short",
+    hour: "2-digit",
+    minute: "2-digit",
+    second: "2-digit",
+  });
 }
 
 function resultOf(code) {
@@ -79,7 +102,11 @@ function objectOf({ resource, namespace, name, path, code }) {
   const hasHistory = name && code < 400 && !["backups", "masters", "users", "volumes"].includes(kind);
   const scope = kind === "namespaces" ? "" : namespace;
   const full = [scope, name].filter(Boolean).join("/");
-  return [h("span", { class: "muted", title: resource }, resource.replace(/\.[^/]*/, "")), " ", hasHistory ? h("a", { href: href("history", scope, kind, name) }, full) : full];
+  return [
+    h("span", { class: "muted", title: resource }, resource.replace(/\.[^/]*/, "")),
+    " ",
+    hasHistory ? h("a", { href: href("history", scope, kind, name) }, full) : full,
+  ];
 }
 
 function commandOf({ user, verb, resource, name, failed }, namespace) {

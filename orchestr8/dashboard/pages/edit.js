@@ -6,7 +6,8 @@ import { go, h, href, kindOf, objectHref, objectLink, path, quote } from "../lib
 
 export default async function (page) {
   const [given, kind, name] = page.parts;
-  const onSaved = ({ kind, metadata }) => go(kindOf(kind) ? objectHref(kind, metadata.namespace, metadata.name) : href("timeline"));
+  const onSaved = ({ kind, metadata }) =>
+    go(kindOf(kind) ? objectHref(kind, metadata.namespace, metadata.name) : href("timeline"));
   if (!name) {
     const namespace = page.namespace || "default";
     page.title("New object");

@@ -1,6 +1,25 @@
 // The Masters page: the masters, their store, backups, certificates and versions.
 
-import { action, age, api, backUpButton, bytes, duration, facts, fill, h, may, meter, missingPermission, notice, now, problemList, section, status, table } from "../lib/ui.js";
+import {
+  action,
+  age,
+  api,
+  backUpButton,
+  bytes,
+  duration,
+  facts,
+  fill,
+  h,
+  may,
+  meter,
+  missingPermission,
+  notice,
+  now,
+  problemList,
+  section,
+  status,
+  table,
+} from "../lib/ui.js";
 
 const OWN = "/orchestr8/v1";
 const EVERYTHING = { verb: "*", group: "*", resource: "*" }; // backups contain all Secrets
@@ -12,9 +31,17 @@ export default async function (page) {
   const missing = await missingPermission({ verb: "get", path: `${OWN}/status` });
   if (missing) return notice("idle", `This page requires cluster-wide access. ${missing}`);
 
-  const [problems, store, versions, summary, files, certificates] = Array.from({ length: 6 }, () => h("div", { class: "stack" }));
+  const [problems, store, versions, summary, files, certificates] = Array.from({ length: 6 }, () =>
+    h("div", { class: "stack" }),
+  );
   const masters = table({ label: "Masters", columns: MASTER_COLUMNS, key: (each) => each.name, filter: false });
-  const backups = table({ label: "Backups", columns: BACKUP_COLUMNS, key: (each) => each.name, filter: false, empty: "No backup yet." });
+  const backups = table({
+    label: "Backups",
+    columns: BACKUP_COLUMNS,
+    key: (each) => each.name,
+    filter: false,
+    empty: "No backup yet.",
+  });
   const holders = table({ label: "Certificates", columns: CERTIFICATE_COLUMNS, key: (each) => each.kind + each.name });
   const mayListBackups = await may(EVERYTHING);
 
@@ -27,10 +54,15 @@ export default async function (page) {
   }
 
   async function readBackups() {
-    if (!mayListBackups) return fill(files, h("p", { class: "muted" }, "Only administrators may list backups: they contain all Secrets."));
+    if (!mayListBackups)
+      return fill(files, h("p", { class: "muted" }, "Only administrators may list backups: they contain all Secrets."));
     const { masters: all } = await api.get(`${OWN}/backups`, { signal: page.signal });
     backups.show(newestBackups(all));
-    fill(files, all.filter((each) => each.problem).map((each) => notice("warn", `${each.master}: ${each.problem}`)), backups);
+    fill(
+      files,
+      all.filter((each) => each.problem).map((each) => notice("warn", `${each.master}: ${each.problem}`)),
+      backups,
+    );
   }
 
   async function readCertificates() {
@@ -45,7 +77,10 @@ export default async function (page) {
 
   // These requests contact every host, so they are slow when a master is down. The page does not wait for them.
   const withErrorNotice = (place, read) => () => read().catch((error) => fill(place, notice("idle", error.message)));
-  const slow = Promise.all([page.every(60, withErrorNotice(files, readBackups)), page.every(60, withErrorNotice(certificates, readCertificates))]);
+  const slow = Promise.all([
+    page.every(60, withErrorNotice(files, readBackups)),
+    page.every(60, withErrorNotice(certificates, readCertificates)),
+  ]);
   page.actions(backUpButton(readBackups));
   await Promise.all([
     page.every(2, readStatus),
@@ -99,11 +134,24 @@ function storeFacts({ store, answeredBy, term, revision }) {
   const odd = check ? [...check.odd, ...check.undecided] : [];
   return facts([
     ["Reported by", `${answeredBy}, term ${term}, revision ${revision}`],
-    ["fsync p99", store.fsyncP99Seconds == null ? "no writes in the last minute" : `${(store.fsyncP99Seconds * 1000).toFixed(1)} ms`],
+    [
+      "fsync p99",
+      store.fsyncP99Seconds == null
+        ? "no writes in the last minute"
+        : `${(store.fsyncP99Seconds * 1000).toFixed(1)} ms`,
+    ],
     ["Objects", share(store.objects, store.objectsMax, (count) => count.toLocaleString("en"))],
     ["Size", share(store.bytes, store.bytesMax, bytes)],
     ["Disk", share(store.diskTotalBytes - store.diskFreeBytes, store.diskTotalBytes, bytes)],
-    ["Replicas", check ? status(odd.length ? "bad" : "ok", `${odd.length ? `differ on ${odd.join(", ")}` : "agree"}, ${duration(check.secondsAgo)} ago`) : "not compared yet"],
+    [
+      "Replicas",
+      check
+        ? status(
+            odd.length ? "bad" : "ok",
+            `${odd.length ? `differ on ${odd.join(", ")}` : "agree"}, ${duration(check.secondsAgo)} ago`,
+          )
+        : "not compared yet",
+    ],
   ]);
 }
 
@@ -112,9 +160,14 @@ function versionFacts({ masters, nodes, upgrade }) {
   const groups = Object.entries(Object.groupBy(hosts, ({ version }) => version.replace(/^v/, "") || "unknown"));
   const differ = groups.filter(([version]) => version !== "unknown").length > 1;
   return [
-    h("p", differ ? status("warn", "The hosts run different versions") : status("ok", "All hosts run the same version")),
+    h(
+      "p",
+      differ ? status("warn", "The hosts run different versions") : status("ok", "All hosts run the same version"),
+    ),
     upgrade?.line && h("p", upgrade.line),
-    groups.map(([version, all]) => h("div", h("code", version), h("p", { class: "muted" }, all.map(({ name }) => name).join(", ")))),
+    groups.map(([version, all]) =>
+      h("div", h("code", version), h("p", { class: "muted" }, all.map(({ name }) => name).join(", "))),
+    ),
   ];
 }
 

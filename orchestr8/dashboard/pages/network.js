@@ -16,7 +16,16 @@ import {
 import { nodeLink, problemsOf, scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
 
 const SERVICE_LABEL = "kubernetes.io/service-name";
-const KINDS = ["service", "ingress", "gateway", "listenerset", "httproute", "grpcroute", "tlsroute", "backendtlspolicy"];
+const KINDS = [
+  "service",
+  "ingress",
+  "gateway",
+  "listenerset",
+  "httproute",
+  "grpcroute",
+  "tlsroute",
+  "backendtlspolicy",
+];
 
 const serviceLink = (namespace, name, text = name) => h("a", { href: href("network", namespace, name) }, text);
 

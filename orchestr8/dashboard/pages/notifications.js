@@ -1,6 +1,19 @@
 // The Notifications page: lists, adds, tests and removes notification channels.
 
-import { action, age, api, dialog, field, fill, h, missingPermission, notice, quote, status, table } from "../lib/ui.js";
+import {
+  action,
+  age,
+  api,
+  dialog,
+  field,
+  fill,
+  h,
+  missingPermission,
+  notice,
+  quote,
+  status,
+  table,
+} from "../lib/ui.js";
 
 const PATH = "/orchestr8/v1/notifications";
 const CLUSTER_NAMESPACE = "kube-system";
@@ -20,7 +33,8 @@ export default async function (page) {
     return !error;
   }
 
-  const nameOf = (each) => ([namespace, CLUSTER_NAMESPACE].includes(each.namespace) ? "" : `${each.namespace}/`) + each.name;
+  const nameOf = (each) =>
+    ([namespace, CLUSTER_NAMESPACE].includes(each.namespace) ? "" : `${each.namespace}/`) + each.name;
   const buttons = (channel) =>
     h(
       "div",
@@ -47,7 +61,11 @@ export default async function (page) {
       { title: "Name", cell: nameOf },
       { title: "To", cell: (each) => each.target },
       { title: "Scope", cell: (each) => each.hears },
-      { title: "Last sent", cell: ({ sentAt }) => (sentAt ? [age(sentAt), " ago"] : "never"), sort: ({ sentAt }) => sentAt ?? "" },
+      {
+        title: "Last sent",
+        cell: ({ sentAt }) => (sentAt ? [age(sentAt), " ago"] : "never"),
+        sort: ({ sentAt }) => sentAt ?? "",
+      },
       {
         title: "State",
         cell: (each) => [status(TONES[each.state], each.state), each.error && h("div", { class: "muted" }, each.error)],
@@ -100,7 +118,11 @@ function checkbox(label, name, value) {
 }
 
 function nameField() {
-  return field("Name", input("name", { required: true, pattern: "[a-z0-9.\\-]+" }), "Lower-case letters, digits and dashes.");
+  return field(
+    "Name",
+    input("name", { required: true, pattern: "[a-z0-9.\\-]+" }),
+    "Lower-case letters, digits and dashes.",
+  );
 }
 
 function sharedFields(namespace) {
@@ -114,7 +136,11 @@ function sharedFields(namespace) {
 function webhookFields(namespace) {
   return [
     nameField(),
-    field("URL", input("url", { required: true }), "The webhook URL from your chat service. It will not be shown again."),
+    field(
+      "URL",
+      input("url", { required: true }),
+      "The webhook URL from your chat service. It will not be shown again.",
+    ),
     checkbox("Post only the text, for services that reject other fields", "format", "text"),
     sharedFields(namespace),
   ];

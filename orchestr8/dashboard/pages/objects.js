@@ -1,7 +1,22 @@
 // The Objects page: lists the objects of any served kind, with the same columns as `orchestr8 get`.
 
 import { listedKinds } from "../lib/discovery.js";
-import { action, api, command, failure, field, fill, go, h, href, kindOf, notice, path, quote, table } from "../lib/ui.js";
+import {
+  action,
+  api,
+  command,
+  failure,
+  field,
+  fill,
+  go,
+  h,
+  href,
+  kindOf,
+  notice,
+  path,
+  quote,
+  table,
+} from "../lib/ui.js";
 import { editButton, scopeOption, textColumn } from "../components/object_parts.js";
 
 const READ_SECONDS = 5; // polls, because a watch would send whole objects
@@ -21,13 +36,17 @@ export default async function (page) {
   page.command(`orchestr8 get ${quote(resource)}${kind.namespaced ? ` ${scopeOption(namespace)}` : ""}`);
 
   const box = h("div");
-  let list, before = new Map(), reads = 0;
+  let list,
+    before = new Map(),
+    reads = 0;
   const read = async () => {
     const mine = ++reads;
     const { columns, rows } = await readTable(kind, namespace, page);
     if (mine !== reads) return;
     if (!list) fill(box, (list = objectTable(kind, columns, kind.namespaced && !namespace, read)));
-    before = new Map(rows.map((row) => JSON.stringify(row)).map((text, index) => [text, before.get(text) ?? rows[index]]));
+    before = new Map(
+      rows.map((row) => JSON.stringify(row)).map((text, index) => [text, before.get(text) ?? rows[index]]),
+    );
     list.show([...before.values()]);
   };
   if (kind.verbs.includes("create")) page.actions(createButton(kind, namespace, read));
@@ -35,20 +54,31 @@ export default async function (page) {
     if (!error.status) throw error;
     fill(box, failure(error));
   });
-  return [chooser(kinds, resource), box, list && h("p", { class: "muted" }, `This list refreshes every ${READ_SECONDS} seconds.`)];
+  return [
+    chooser(kinds, resource),
+    box,
+    list && h("p", { class: "muted" }, `This list refreshes every ${READ_SECONDS} seconds.`),
+  ];
 }
 
 /** Returns a form with a submit button, because a select that navigates on change cannot be browsed with arrow keys. */
 function chooser(kinds, resource) {
   const option = (each) => h("option", { value: each.resource }, each.kind);
-  const groups = [...Map.groupBy(kinds, (each) => each.group)].map(([group, own]) => h("optgroup", { label: group || "core" }, own.map(option)));
+  const groups = [...Map.groupBy(kinds, (each) => each.group)].map(([group, own]) =>
+    h("optgroup", { label: group || "core" }, own.map(option)),
+  );
   const choice = h("select", groups);
   choice.value = resource;
   const onsubmit = (event) => {
     event.preventDefault();
     if (choice.value) go(href("objects", choice.value));
   };
-  return h("form", { class: "toolbar bottom", onsubmit }, field("Kind", choice), h("button", { type: "submit" }, "Show"));
+  return h(
+    "form",
+    { class: "toolbar bottom", onsubmit },
+    field("Kind", choice),
+    h("button", { type: "submit" }, "Show"),
+  );
 }
 
 /**
@@ -96,7 +126,10 @@ function deleteButton(kind, namespace, name, refresh) {
   const confirm = h(
     "div",
     { class: "stack" },
-    h("p", `${kind.kind} ${name} will be deleted. ${DELETE_WARNINGS[kind.resource] ?? "The objects that it owns will be deleted too."}`),
+    h(
+      "p",
+      `${kind.kind} ${name} will be deleted. ${DELETE_WARNINGS[kind.resource] ?? "The objects that it owns will be deleted too."}`,
+    ),
     command(`orchestr8 delete ${quote(`${kind.resource}/${name}`)}${namespace && ` ${scopeOption(namespace)}`}`),
   );
   const run = () => api.delete(path(kind, namespace, name), { propagationPolicy: "Background" }).then(refresh);

@@ -86,6 +86,10 @@ function tilesOf(summary, problems) {
     summary.quorum ? tile("Masters", ...share(summary.masters)) : tile("Masters", "bad", "no quorum"),
     tile("Nodes ready", ...share(summary.nodes)),
     tile("Pods running", ...share({ ready: Running, all: Running + Pending + Unknown })),
-    tile("Backup", isLate ? "warn" : summary.backupMinutes === null ? "idle" : "ok", backupText(summary, "", "none yet")),
+    tile(
+      "Backup",
+      isLate ? "warn" : summary.backupMinutes === null ? "idle" : "ok",
+      backupText(summary, "", "none yet"),
+    ),
   ];
 }

@@ -1,7 +1,22 @@
 // The Sources page: lists git sources with their commit, last error and drift, and adds, syncs and removes them.
 
 import {
-  action, age, api, command, dialog, duration, empty, facts, field, fill, h, kindOf, notice, objectLink, quote, status,
+  action,
+  age,
+  api,
+  command,
+  dialog,
+  duration,
+  empty,
+  facts,
+  field,
+  fill,
+  h,
+  kindOf,
+  notice,
+  objectLink,
+  quote,
+  status,
 } from "../lib/ui.js";
 
 const SOURCES = "/orchestr8/v1/sources";
@@ -14,11 +29,15 @@ export default async function (page) {
   let cards = new Map(); // keyed by content, so that an unchanged card is not re-rendered
   const refresh = async () => {
     const { items } = await api.get(address(page.namespace), { signal: page.signal });
-    cards = new Map(items.map((each) => [JSON.stringify(each), cards.get(JSON.stringify(each)) ?? card(each, refresh)]));
+    cards = new Map(
+      items.map((each) => [JSON.stringify(each), cards.get(JSON.stringify(each)) ?? card(each, refresh)]),
+    );
     const none = "No sources yet. A source keeps objects in sync with the manifests in a git repository.";
     fill(list, items.length ? [...cards.values()] : h("div", { class: "card" }, empty(none)));
   };
-  page.actions(action("Add source", { need: permission("create", page.namespace), primary: true, run: () => add(page, refresh) }));
+  page.actions(
+    action("Add source", { need: permission("create", page.namespace), primary: true, run: () => add(page, refresh) }),
+  );
   await page.every(2, refresh);
   return list;
 }
@@ -47,10 +66,16 @@ function card(source, refresh) {
     found.error && [notice("bad", h("strong", "Failing", since, ": "), found.error), remedy(found.remedy)],
     facts([
       ["Repository", h("span", { class: "mono" }, spec.url)],
-      ["Syncs", `${spec.path || "all directories"} of ${spec.branch || "the default branch"}, every ${duration(spec.everySeconds)}`],
+      [
+        "Syncs",
+        `${spec.path || "all directories"} of ${spec.branch || "the default branch"}, every ${duration(spec.everySeconds)}`,
+      ],
       ["Secret", spec.secret],
       ["Commit", found.commit && [h("code", found.commit.slice(0, 7)), ` ${found.subject}`]],
-      ["Applied", found.appliedAt ? [age(found.appliedAt), ` ago, with the permissions of ${source.owner}`] : "not yet"],
+      [
+        "Applied",
+        found.appliedAt ? [age(found.appliedAt), ` ago, with the permissions of ${source.owner}`] : "not yet",
+      ],
       ["Drift", found.drift.length ? h("ul", found.drift.map(driftItem)) : found.commit && "none since this commit"],
       ["Objects", found.objects.length > 0 && objectList(found.objects)],
     ]),
@@ -85,7 +110,11 @@ async function add(page, refresh) {
   const [url, name] = [input({ required: true }), input({ required: true })];
   const [branch, path, secret] = [input(), input(), input()];
   const every = h("input", { type: "number", min: 10, value: 60, required: true });
-  const namespace = h("select", { value: page.namespace || "default" }, page.namespaces.map((each) => h("option", each)));
+  const namespace = h(
+    "select",
+    { value: page.namespace || "default" },
+    page.namespaces.map((each) => h("option", each)),
+  );
   const body = [
     field("Repository", url, "https://HOST/PATH, or USER@HOST:PATH for ssh"),
     h("div", { class: "row" }, field("Name", name), field("Namespace", namespace)),
@@ -98,7 +127,10 @@ async function add(page, refresh) {
   let added;
   const run = async () => {
     const texts = Object.entries({ url, branch, path, secret }).map(([key, each]) => [key, each.value.trim()]);
-    added = await api.put(address(namespace.value, name.value.trim()), { ...Object.fromEntries(texts), everySeconds: every.valueAsNumber });
+    added = await api.put(address(namespace.value, name.value.trim()), {
+      ...Object.fromEntries(texts),
+      everySeconds: every.valueAsNumber,
+    });
   };
   if (!(await dialog({ title: "Add source", body, submit: "Add", run }))) return;
   await refresh();

@@ -1,6 +1,15 @@
 // The Storage page: claims, volumes and storage classes, with data locations, users and reasons for pending claims.
 import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
-import { ageColumn, editButton, keyOf, lines, listOrReason, muted, nameColumns, problemsOf } from "../components/object_parts.js";
+import {
+  ageColumn,
+  editButton,
+  keyOf,
+  lines,
+  listOrReason,
+  muted,
+  nameColumns,
+  problemsOf,
+} from "../components/object_parts.js";
 import { scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
 
 const VOLUMES = "/orchestr8/v1/volumes";
@@ -78,7 +87,9 @@ function pendingReason({ metadata, status: { phase } = {}, users, lastMessage })
   const unplaced = users
     ?.flatMap((pod) => pod.status?.conditions ?? [])
     .find((each) => each.reason === "Unschedulable");
-  return unplaced ? `${lastMessage ?? "It has no volume"}. Its pod cannot be scheduled: ${unplaced.message}` : (lastMessage ?? "");
+  return unplaced
+    ? `${lastMessage ?? "It has no volume"}. Its pod cannot be scheduled: ${unplaced.message}`
+    : (lastMessage ?? "");
 }
 
 /** Returns the location of a volume's data: the node or server, and the directory. */
@@ -144,7 +155,10 @@ const volumeTable = () =>
       textColumn("Size", (volume) => volume.spec.capacity?.storage ?? ""),
       {
         title: "Data",
-        cell: (volume) => [volumeLocation(volume).where, h("div", { class: "muted mono" }, volumeLocation(volume).directory)],
+        cell: (volume) => [
+          volumeLocation(volume).where,
+          h("div", { class: "muted mono" }, volumeLocation(volume).directory),
+        ],
       },
       textColumn("Claim", ({ spec }) => (spec.claimRef ? keyOf({ metadata: spec.claimRef }) : "none")),
       textColumn("Reclaim policy", (volume) => reclaimText(volume.spec.persistentVolumeReclaimPolicy)),

@@ -1,10 +1,25 @@
 // The What if page: simulates a drain, a host failure, more replicas or a manifest, without changing anything.
 
-import { action, api, empty, failure, field, fill, h, href, missingPermission, notice, path, quote, section } from "../lib/ui.js";
+import {
+  action,
+  api,
+  empty,
+  failure,
+  field,
+  fill,
+  h,
+  href,
+  missingPermission,
+  notice,
+  path,
+  quote,
+  section,
+} from "../lib/ui.js";
 import { outcomeView, whatIf } from "../components/outcome.js";
 
 const SCALED = ["deployment", "statefulset"];
-const ASSUMED = "The simulation runs the real scheduler and controllers on a copy of the state, and assumes that every scheduled pod becomes ready.";
+const ASSUMED =
+  "The simulation runs the real scheduler and controllers on a copy of the state, and assumes that every scheduled pod becomes ready.";
 
 export default async function (page) {
   page.title("What if");
@@ -20,7 +35,8 @@ export default async function (page) {
   const linked = ["drain", "lose"].find((name) => page.query.has(name));
   const options = Object.entries(forms).map(([value, [label]]) => h("option", { value }, label));
   const choice = h("select", { value: linked ?? (nodesRefusal ? "add" : "drain") }, options);
-  const inputs = h("div", { class: "stack" }), answer = h("div", { "aria-live": "polite" });
+  const inputs = h("div", { class: "stack" }),
+    answer = h("div", { "aria-live": "polite" });
   const form = () => forms[choice.value][1];
   let edits = 0; // used to discard an outcome if the form has changed since it was requested
 
@@ -31,11 +47,15 @@ export default async function (page) {
     page.command(form().command());
   };
   const ask = async () => {
-    const asked = edits, at = new Date().toLocaleTimeString();
+    const asked = edits,
+      at = new Date().toLocaleTimeString();
     fill(answer, empty("Simulating…"));
     const shown = await Promise.resolve()
       .then(() => whatIf(form().question(), { signal: page.signal }))
-      .then((outcome) => [outcomeView(outcome), h("p", { class: "muted" }, `As of ${at}. Nothing was changed. ${ASSUMED}`)], failure);
+      .then(
+        (outcome) => [outcomeView(outcome), h("p", { class: "muted" }, `As of ${at}. Nothing was changed. ${ASSUMED}`)],
+        failure,
+      );
     if (asked === edits) fill(answer, h("div", { class: "stack" }, shown));
   };
   const button = action("Show what would happen", { primary: true, run: ask });
@@ -45,17 +65,33 @@ export default async function (page) {
   };
   changed();
   if (linked) await ask();
-  const question = h("form", { class: "card question", oninput: changed, onsubmit }, field("Suppose that", choice), inputs, button);
+  const question = h(
+    "form",
+    { class: "card question", oninput: changed, onsubmit },
+    field("Suppose that", choice),
+    inputs,
+    button,
+  );
   return [question, section("Outcome", answer)];
 }
 
 function nodeForm(verb, nodes, refusal, page) {
   const linked = page.query.get(verb)?.split(",") ?? [];
-  const boxes = nodes.map(({ metadata: { name } }) => h("input", { type: "checkbox", value: name, checked: linked.includes(name) }));
+  const boxes = nodes.map(({ metadata: { name } }) =>
+    h("input", { type: "checkbox", value: name, checked: linked.includes(name) }),
+  );
   const chosen = () => boxes.filter((box) => box.checked).map((box) => box.value);
-  const list = h("div", { class: "row", role: "group", "aria-label": "Nodes" }, boxes.map((box) => field(box.value, box)));
+  const list = h(
+    "div",
+    { class: "row", role: "group", "aria-label": "Nodes" },
+    boxes.map((box) => field(box.value, box)),
+  );
   return {
-    inputs: refusal ? notice("warn", refusal) : boxes.length ? list : h("p", { class: "muted" }, "The cluster has no nodes."),
+    inputs: refusal
+      ? notice("warn", refusal)
+      : boxes.length
+        ? list
+        : h("p", { class: "muted" }, "The cluster has no nodes."),
     command: () => `orchestr8 whatif ${verb} ${chosen().join(",") || "NODE"}`,
     question() {
       if (!chosen().length) throw new Error(refusal || "Choose a node.");
@@ -66,7 +102,8 @@ function nodeForm(verb, nodes, refusal, page) {
 
 function replicasForm(workloads) {
   const options = workloads.map(({ kind, namespace, name }) => h("option", `${namespace}/${name} (${kind})`));
-  const choice = h("select", options), replicas = h("input", { type: "number", min: 1, value: 1 });
+  const choice = h("select", options),
+    replicas = h("input", { type: "number", min: 1, value: 1 });
   const chosen = () => workloads[choice.selectedIndex];
   return {
     inputs: h("div", { class: "row" }, field("Workload", choice), field("More replicas", replicas)),
@@ -76,7 +113,8 @@ function replicasForm(workloads) {
     },
     question() {
       if (!chosen()) throw new Error("There is no Deployment or StatefulSet here.");
-      if (!replicas.value || !replicas.validity.valid) throw new Error("More replicas must be a whole number, 1 or more.");
+      if (!replicas.value || !replicas.validity.valid)
+        throw new Error("More replicas must be a whole number, 1 or more.");
       return { action: "add", replicas: replicas.valueAsNumber, ...chosen() };
     },
   };
@@ -93,7 +131,9 @@ function manifestForm(namespace) {
 
 async function workloadsOf(page) {
   const lists = await Promise.all(SCALED.map((kind) => listed(kind, page.namespace)));
-  return lists.flatMap((items, index) => items.map(({ metadata: { namespace, name } }) => ({ kind: SCALED[index], namespace, name })));
+  return lists.flatMap((items, index) =>
+    items.map(({ metadata: { namespace, name } }) => ({ kind: SCALED[index], namespace, name })),
+  );
 }
 
 /** Resolves to the metadata of all objects of a kind, or to an empty list if the user may not list them. */

@@ -1,6 +1,14 @@
 // The Workloads page: lists workloads of all kinds, or shows one if the URL has a namespace, kind and name.
 import { action, fill, h, notice, path, table } from "../lib/ui.js";
-import { ageColumn, imagesColumn, keyOf, nameColumns, scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
+import {
+  ageColumn,
+  imagesColumn,
+  keyOf,
+  nameColumns,
+  scopeOption,
+  stateColumn,
+  textColumn,
+} from "../components/object_parts.js";
 import { restartButton, rollBackButton } from "../components/workload_actions.js";
 import { ROLLING_KINDS, WORKLOAD_KINDS, controllerOf, workloadState } from "../components/workload_state.js";
 
@@ -53,16 +61,14 @@ export default async function (page) {
     byKind.set(kind, error ? null : items.filter((each) => !isPart(each)));
     list.show([...byKind.values()].flatMap((each) => each ?? []).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1)));
     const refused = WORKLOAD_KINDS.filter((each) => byKind.get(each) === null);
-    fill(
-      refusal,
-      refused.length > 0 && notice("idle", `You do not have permission to list: ${refused.join(", ")}.`),
-    );
+    fill(refusal, refused.length > 0 && notice("idle", `You do not have permission to list: ${refused.join(", ")}.`));
   };
   await Promise.all(WORKLOAD_KINDS.map((kind) => page.live(path(kind, namespace), draw(kind), { optional: true })));
   return [refusal, list];
 }
 
 function createButton(namespace) {
-  const run = async () => (await import("../components/edit.js")).openEditor({ namespace, text: EXAMPLE, title: "New workload" });
+  const run = async () =>
+    (await import("../components/edit.js")).openEditor({ namespace, text: EXAMPLE, title: "New workload" });
   return action("Create", { need: { verb: "create", kind: "Deployment", namespace }, run, primary: true });
 }
