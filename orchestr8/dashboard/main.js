@@ -3,21 +3,22 @@
 import { listenToKeys, openPalette, showKeys } from "./frame/keys.js";
 import { PAGES } from "./frame/pages.js";
 import { showPage } from "./frame/router.js";
-import { startSession, logOut, refresh, session, useLink } from "./frame/session.js";
+import { logOut, refresh, session, startSession, useLink } from "./frame/session.js";
 import { here, href, setQuery } from "./lib/addresses.js";
 import { connectionState, isPaused, setPaused, watchConnection } from "./lib/connection.js";
-import { fill, h } from "./lib/dom.js";
+import { byId, fill, h } from "./lib/dom.js";
 import { followProblems, subscribeSoon } from "./lib/live.js";
 import { joinStream } from "./lib/stream.js";
 import { updateAges } from "./lib/time.js";
 import { announce, status } from "./lib/widgets.js";
 
 const NAMESPACE = "orchestr8.namespace";
-const part = (id) => document.getElementById(id);
+const part = (id) => byId(id, HTMLElement);
+const namespaceSelect = byId("namespace", HTMLSelectElement);
 const problemCount = h("span", { class: "badge", hidden: true });
 let namespace = sessionStorage.getItem(NAMESPACE) ?? "";
-let stateBefore = "connecting",
-  mastersBefore;
+let stateBefore = "connecting";
+let mastersBefore;
 
 await startSession();
 await joinStream();
@@ -38,19 +39,19 @@ function show(how) {
   if (!session.everywhere && !session.namespaces.includes(namespace)) namespace = session.namespaces[0] ?? "default";
   sessionStorage.setItem(NAMESPACE, namespace);
   drawNamespaces();
-  part("menu-button").ariaExpanded = false;
+  part("menu-button").ariaExpanded = "false";
   showPage(namespace, how);
 }
 
 function drawNamespaces() {
   const names = [...new Set([...(session.everywhere ? [""] : []), ...session.namespaces, namespace])];
-  if (names.join() !== [...part("namespace").options].map(({ value }) => value).join() || !part("namespace").length) {
+  if (names.join() !== [...namespaceSelect.options].map(({ value }) => value).join() || !namespaceSelect.length) {
     fill(
-      part("namespace"),
+      namespaceSelect,
       names.map((name) => h("option", { value: name }, name || "All namespaces")),
     );
   }
-  part("namespace").value = namespace;
+  namespaceSelect.value = namespace;
 }
 
 function drawFrame() {
@@ -58,26 +59,28 @@ function drawFrame() {
   const groups = Object.entries(
     Object.groupBy(
       PAGES.filter((page) => page.group),
-      (page) => page.group,
+      (page) => page.group ?? "",
     ),
   );
   fill(
     part("pages"),
-    groups.map(([group, pages]) => [h("p", group), h("ul", { "aria-label": group }, pages.map(link))]),
+    groups.map(([group, pages = []]) => [h("p", group), h("ul", { "aria-label": group }, pages.map(link))]),
   );
   fill(part("user"), session.user);
-  part("skip").onclick = () => document.querySelector("main").focus();
-  part("menu-button").onclick = ({ target }) => (target.ariaExpanded = target.ariaExpanded !== "true");
+  part("skip").onclick = () => document.querySelector("main")?.focus();
+  part("menu-button").onclick = () => {
+    part("menu-button").ariaExpanded = String(part("menu-button").ariaExpanded !== "true");
+  };
   part("find").onclick = () => openPalette(namespace);
   part("keys").onclick = showKeys;
   part("log-out").onclick = logOut;
   part("pause").onclick = () => {
     setPaused(!isPaused());
-    part("pause").ariaPressed = isPaused();
+    part("pause").ariaPressed = String(isPaused());
   };
-  part("namespace").onfocus = () => refresh().then(drawNamespaces);
-  part("namespace").onchange = ({ target }) => {
-    namespace = target.value;
+  namespaceSelect.onfocus = () => refresh().then(drawNamespaces);
+  namespaceSelect.onchange = () => {
+    namespace = namespaceSelect.value;
     setQuery({ namespace });
     show({ takeFocus: false });
   };

@@ -1,16 +1,19 @@
 // Connects xterm.js to a shell in a container, using the protocol of `kubectl exec`.
 import { path } from "./lib/addresses.js";
 import { api } from "./lib/api.js";
-import { FitAddon } from "./vendor/xterm-addon-fit/addon-fit.js";
+import { byId } from "./lib/dom.js";
 import { Terminal } from "./vendor/xterm/xterm.js";
+import { FitAddon } from "./vendor/xterm-addon-fit/addon-fit.js";
 
 const [STDIN, STDOUT, STATUS, SIZE] = [0, 1, 3, 4]; // the first byte of each message
 const SHELL = "export TERM=xterm-256color; command -v bash >/dev/null && exec bash || exec sh";
 const MESSAGE_BYTES = 32 * 1024;
 const UNDRAWN_BYTES = 16 * 1024 * 1024; // browsers cannot apply backpressure to a WebSocket
 
-const asked = new URLSearchParams(location.search);
-const [screen, state, reader] = ["screen", "state", "reader"].map((id) => document.getElementById(id));
+const { namespace = "", pod = "", container = "" } = Object.fromEntries(new URLSearchParams(location.search));
+const screen = byId("screen", HTMLElement);
+const state = byId("state", HTMLElement);
+const reader = byId("reader", HTMLInputElement);
 const terminal = new Terminal({ fontFamily: "ui-monospace, monospace", fontSize: 14, minimumContrastRatio: 4.5 });
 const fit = new FitAddon();
 terminal.loadAddon(fit);
@@ -19,11 +22,9 @@ terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.s
 reader.onchange = () => (terminal.options.screenReaderMode = reader.checked);
 new ResizeObserver(() => fit.fit()).observe(screen);
 
-const query = new URLSearchParams({ container: asked.get("container"), stdin: true, stdout: true, tty: true });
+const query = new URLSearchParams({ container, stdin: "true", stdout: "true", tty: "true" });
 for (const word of ["sh", "-c", SHELL]) query.append("command", word);
-const socket = api.socket(`${path("Pod", asked.get("namespace"), asked.get("pod"), "exec")}?${query}`, [
-  "v5.channel.k8s.io",
-]);
+const socket = api.socket(`${path("Pod", namespace, pod, "exec")}?${query}`, ["v5.channel.k8s.io"]);
 socket.binaryType = "arraybuffer";
 
 function send(channel, bytes) {

@@ -8,7 +8,8 @@ const READ_SECONDS = 30;
  * unchanged and refreshes their dates. `line(namespace, secret, hosts)` renders one certificate.
  */
 export async function certificatesOf(page, owner, list) {
-  let [all, dates] = [[], {}];
+  let all = [];
+  let dates = {};
   async function read() {
     const before = JSON.stringify(dates);
     dates = await api
@@ -18,7 +19,11 @@ export async function certificatesOf(page, owner, list) {
   }
   await page.every(READ_SECONDS, read);
   return {
-    rows: (items) => (read(), (all = items)),
+    rows(items) {
+      read();
+      all = items;
+      return items;
+    },
     line: (namespace, secret, hosts) => [
       secret ? stateOf(dates[`${namespace}/${secret}`]) : status("idle", "no Secret set"),
       h("div", { class: "muted" }, `${hosts.join(", ")}${secret ? `, in Secret ${secret}` : ""}`),

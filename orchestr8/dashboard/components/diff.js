@@ -67,7 +67,9 @@ export function diffView(before, after, { label = "Diff" } = {}) {
   const found = changes(lines, linesOf(after));
   if (!found.length) return h("p", { class: "muted" }, "No differences.");
   const rows = [];
-  const add = (style, mark, texts) => texts.forEach((text) => rows.push([style, `${mark} ${text}`]));
+  const add = (style, mark, texts) => {
+    for (const text of texts) rows.push([style, `${mark} ${text}`]);
+  };
   const unchanged = (from, to, first, last) => {
     const hidden = to - from - first - last;
     if (hidden < 2) return add("", " ", lines.slice(from, to));

@@ -2,16 +2,19 @@
 // effect on pods. A draft is kept until it is saved or discarded. The server parses and formats the YAML
 // (apiserver/verbs/edit.py).
 
-import { diffView, merged } from "./diff.js";
 import { modal } from "../lib/dialog.js";
-import { action, api, failure, field, fill, h, missingPermission, notice, announce } from "../lib/ui.js";
+import { action, announce, api, failure, field, fill, h, missingPermission, notice } from "../lib/ui.js";
+import { diffView, merged } from "./diff.js";
 import { outcomeView, whatIf } from "./outcome.js";
 
 const EDIT = "/orchestr8/v1/edit";
 const OBJECT_PATH = /^\/(?:api|apis\/([^/]+))\/[^/]+\/(?:namespaces\/([^/]+)\/)?([^/]+)\/([^/]+)$/;
 const secretDrafts = new Map(); // kept in memory, because browsers may write sessionStorage to disk
 
-/** Opens the editor in a dialog and resolves to whether it saved. Pass `path`, or `namespace` for a new object. */
+/**
+ * Opens the editor in a dialog and resolves to whether it saved. Pass `path`, or `namespace` for a new object.
+ * @param {{title?: string, path?: string, namespace?: string, text?: string}} options
+ */
 export async function openEditor({ title = "Edit", ...subject }) {
   const form = await editForm({ ...subject, onSaved: () => element.close("saved"), onClose: () => element.close() });
   const element = modal(title, form, "wide editing");
@@ -22,7 +25,15 @@ export async function openEditor({ title = "Edit", ...subject }) {
   return element.returnValue === "saved";
 }
 
-/** Resolves to the form. `onSaved(object)` is called after saving. Without `onClose` there is no Close button. */
+/**
+ * Resolves to the form. `onSaved(object)` is called after saving. Without `onClose` there is no Close button.
+ * @param {object} options
+ * @param {string} [options.path]
+ * @param {string} [options.namespace]
+ * @param {string} [options.text]
+ * @param {(object: ApiObject) => void} options.onSaved
+ * @param {() => void} [options.onClose]
+ */
 export async function editForm({ path = "", namespace, text = "", onSaved, onClose }) {
   const [, group = "", ...names] = OBJECT_PATH.exec(path) ?? [];
   const [place, resource, name] = names.map((each) => decodeURIComponent(each ?? ""));
@@ -46,7 +57,10 @@ class EditForm {
   panel = h("div", { class: "stack", tabindex: -1 });
 
   constructor(path, namespace, onSaved) {
-    Object.assign(this, { path, namespace, onSaved, draftKey: `orchestr8.draft ${path || namespace}` });
+    this.path = path;
+    this.namespace = namespace;
+    this.onSaved = onSaved;
+    this.draftKey = `orchestr8.draft ${path || namespace}`;
   }
 
   /** Resolves to the object's {text, resourceVersion}. With `isStale`, this also works without a quorum. */
@@ -55,7 +69,8 @@ class EditForm {
   }
 
   draw(opened, need, refusal, onClose) {
-    const draft = !refusal && (secretDrafts.get(this.draftKey) ?? JSON.parse(sessionStorage.getItem(this.draftKey)));
+    const draft =
+      !refusal && (secretDrafts.get(this.draftKey) ?? JSON.parse(sessionStorage.getItem(this.draftKey) ?? "null"));
     const discard = () => {
       this.show(opened, opened.text);
       this.area.focus();
@@ -166,8 +181,8 @@ class EditForm {
 
   async showConflict() {
     const theirs = await this.read(false);
-    const mine = this.area.value,
-      both = merged(this.base.text, mine, theirs.text);
+    const mine = this.area.value;
+    const both = merged(this.base.text, mine, theirs.text);
     const choice = (label, text) => {
       const onclick = () => {
         this.show(theirs, text);

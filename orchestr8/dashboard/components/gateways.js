@@ -1,6 +1,7 @@
 // Shows Gateways with their listeners, and the routes from Gateways to Services.
+
+import { api, h, objectLink, path, requireKind, section, table } from "../lib/ui.js";
 import { certificatesOf } from "./certificates.js";
-import { api, h, kindOf, objectLink, path, section, table } from "../lib/ui.js";
 import { editButton, lines, listOrReason, muted, nameColumns, stateColumn, textColumn } from "./object_parts.js";
 
 const ROUTE_KINDS = ["HTTPRoute", "GRPCRoute", "TLSRoute"];
@@ -14,7 +15,7 @@ const HEALTHY_CONDITIONS = {
 
 /** Resolves to the Gateway API kinds that the cluster serves. */
 export async function servedKinds(signal) {
-  const { group, version } = kindOf("Gateway");
+  const { group, version } = requireKind("Gateway");
   const { groups } = await api.get("/apis", { signal });
   const isServed = groups.some(
     ({ name, versions }) => name === group && versions.some((each) => each.version === version),
@@ -23,6 +24,7 @@ export async function servedKinds(signal) {
 }
 
 export async function gatewaysView(page, served) {
+  /** @param {ApiObject} gateway */
   const certificateLines = ({ metadata, spec }) =>
     spec.listeners.flatMap(({ name, tls }) =>
       (tls?.certificateRefs ?? []).map((each) =>

@@ -2,6 +2,7 @@
 
 import { h } from "../lib/ui.js";
 
+// biome-ignore lint/suspicious/noControlCharactersInRegex: colour codes start with ESC
 const CODE = /\x1b\[([0-9;]*)m/;
 
 /** Returns strings and spans. Backgrounds and styles are dropped, so that every line stays readable. */

@@ -31,9 +31,9 @@ export async function followLogs(namespace, query, onEvent, signal) {
 
 /** Resolves to the set of received event types once the socket has closed. */
 function readSocket(address, onEvent, signal) {
-  const socket = api.socket(address, [PROTOCOL]),
-    decoder = new TextDecoder(),
-    seen = new Set();
+  const socket = api.socket(address, [PROTOCOL]);
+  const decoder = new TextDecoder();
+  const seen = new Set();
   const close = () => socket.close();
   signal.addEventListener("abort", close);
   socket.binaryType = "arraybuffer";

@@ -29,13 +29,20 @@ const STATES = {
  * Returns the log view for a `pod`, a `workload` ("Deployment/web"), a `selector`, or else the whole namespace.
  * `chosen` has the initial filters, and `changed(filters)` is called when they change. `containers` lists the container
  * names to choose from.
+ * @param {LogTarget & {
+ *   containers?: string[],
+ *   signal: AbortSignal,
+ *   chosen?: Record<string, string>,
+ *   changed?: (filters: Record<string, string>) => void,
+ * }} options
  */
 export function logView({ namespace, pod, workload, selector, containers = [], signal, chosen = {}, changed }) {
   const options = (names) => Object.entries(names).map(([value, text]) => h("option", { value }, text));
   const select = (names, value) => h("select", { value: value in names ? value : "", onchange: start }, options(names));
   const check = (checked) => h("input", { type: "checkbox", checked: Boolean(checked), onchange: start });
   const names = { "": "All", ...Object.fromEntries(containers.map((name) => [name, name])) };
-  let typing, reading;
+  let typing;
+  let reading;
   const oninput = () => {
     clearTimeout(typing);
     typing = setTimeout(start, TYPING_MS);
@@ -52,8 +59,8 @@ export function logView({ namespace, pod, workload, selector, containers = [], s
 
   function start() {
     if (signal.aborted) return;
-    const valueOf = (input) => (input.type === "checkbox" ? (input.checked ? "true" : "") : input.value);
-    const filters = Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, valueOf(input)]));
+    const readValue = (input) => (input.type === "checkbox" ? (input.checked ? "true" : "") : input.value);
+    const filters = Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, readValue(input)]));
     const { since, ...query } = filters;
     Object.assign(query, { pod, workload, selector, sinceSeconds: since, allContainers: !filters.container });
     reading?.abort();
@@ -82,7 +89,11 @@ export function logView({ namespace, pod, workload, selector, containers = [], s
   return h("div", { class: "stack" }, filters, lines.element);
 }
 
-/** Returns the equivalent command line. */
+/**
+ * Returns the equivalent command line.
+ * @param {LogTarget} target
+ * @param {Record<string, string>} filters
+ */
 export function logsCommand(
   { namespace, pod, workload, selector },
   { match, level, since, container, previous, deleted },
@@ -93,7 +104,7 @@ export function logsCommand(
     previous ? "--previous" : "-f",
     match && `--grep ${quote(match)}`,
     level && `--level ${level}`,
-    since && `--since ${since / 60}m`,
+    since && `--since ${Number(since) / 60}m`,
     deleted && "--deleted",
   ];
   return `orchestr8 logs ${what} -n ${quote(namespace)} ${options.filter(Boolean).join(" ")}`;
@@ -123,10 +134,21 @@ class Lines {
     h("div", { class: "row log-state" }, this.state, this.count, this.newest),
     this.messages,
   );
+  /** @type {number | null} */
   timer = null;
+  /** A key of STATES. */
+  name = "reading";
+  /** @type {ApiObject[]} Lines that were received but are not rendered yet. */
+  waiting = [];
+  shown = 0;
+  notes = new Map();
+  sources = new Map();
+  /** @type {Error | null} */
+  error = null;
 
   constructor(columns, signal) {
-    Object.assign(this, { columns, signal });
+    this.columns = columns;
+    this.signal = signal;
     this.box.addEventListener("scroll", () => {
       this.newest.hidden = this.box.scrollHeight - this.box.scrollTop - this.box.clientHeight < 8;
     });
@@ -171,11 +193,11 @@ class Lines {
   }
 
   paintLines() {
-    const { box, shown } = this,
-      added = this.waiting.splice(0).slice(-LINES),
-      follows = this.newest.hidden || !shown;
+    const { box, shown } = this;
+    const added = this.waiting.splice(0).slice(-LINES);
+    const follows = this.newest.hidden || !shown;
     if (!shown) box.replaceChildren();
-    for (let surplus = shown + added.length - LINES; surplus > 0; surplus--) box.firstChild.remove();
+    for (let surplus = shown + added.length - LINES; surplus > 0; surplus--) box.firstChild?.remove();
     box.append(...added.map((line) => this.row(line)));
     this.shown = Math.min(LINES, shown + added.length);
     if (!this.shown)
@@ -191,9 +213,10 @@ class Lines {
     if (this.error && this.shown) this.notes.set("", { code: "Error", message: this.error.message });
   }
 
+  /** @param {ApiObject} line */
   row({ time, pod, container, level, text }) {
-    const date = new Date(time),
-      { showsPod, showsContainer } = this.columns;
+    const date = new Date(time);
+    const { showsPod, showsContainer } = this.columns;
     const isDeleted = this.sources.get(`${pod}/${container}`)?.deleted;
     const name =
       [showsPod && pod, showsContainer && container].filter(Boolean).join("/") + (isDeleted ? " (deleted)" : "");

@@ -20,8 +20,8 @@ export async function confirmDrain(node) {
   const { items } = await api.get(podsOn(node));
   const leaving = items.filter((pod) => !stays(pod));
   const risks = Object.entries(RISKS).flatMap(([name, [label, loss]]) => {
-    const pods = leaving.filter((pod) => risksOf(pod).includes(name)),
-      input = h("input", { type: "checkbox" });
+    const pods = leaving.filter((pod) => risksOf(pod).includes(name));
+    const input = h("input", { type: "checkbox" });
     return pods.length ? [{ input, label, element: field(label, input, `${loss}: ${names(pods)}`) }] : [];
   });
   const forecast = await whatIf({ action: "drain", nodes: [node] }).then(
@@ -114,8 +114,8 @@ export class Drain {
   }
 
   draw() {
-    const gone = this.total - this.left.size,
-      isStopped = this.signal.aborted;
+    const gone = this.total - this.left.size;
+    const isStopped = this.signal.aborted;
     if (!this.left.size)
       return void fill(
         this.content,
@@ -153,12 +153,14 @@ export class Drain {
   }
 }
 
+/** @param {ApiObject} pod */
 function stays({ metadata, status: { phase } = {} }) {
   if (metadata.annotations?.["kubernetes.io/config.mirror"]) return true;
   if (metadata.namespace === "kube-system" && metadata.labels?.["orchestr8.io/ingress"]) return true;
   return controllerOf({ metadata })?.kind === "DaemonSet" && !hasFinished(phase);
 }
 
+/** @param {ApiObject} pod */
 function risksOf({ metadata, spec, status: { phase } = {} }) {
   if (hasFinished(phase)) return [];
   return [!controllerOf({ metadata }) && "alone", spec.volumes?.some((volume) => volume.emptyDir) && "data"].filter(

@@ -3,15 +3,15 @@ import {
   action,
   age,
   facts,
+  fill,
   h,
   href,
-  kindOf,
   notice,
   objectLink,
   path,
   problemList,
   quote,
-  fill,
+  requireKind,
   status,
   table,
 } from "../lib/ui.js";
@@ -37,7 +37,12 @@ export function stateColumn(stateOf) {
   return { title: "State", cell, text: (object) => stateOf(object).word };
 }
 
-/** Returns the name column, plus a namespace column if the list spans namespaces. */
+/**
+ * Returns the name column, plus a namespace column if the list spans namespaces.
+ * @param {string} namespace
+ * @param {(object: ApiObject) => unknown} [cell]
+ * @returns {Column[]}
+ */
 export function nameColumns(
   namespace,
   cell = ({ kind, metadata }) => objectLink(kind, metadata.namespace, metadata.name),
@@ -72,6 +77,10 @@ export const imagesColumn = {
 
 export const nodeLink = (name) => (name ? objectLink("Node", "", name) : muted("none"));
 
+/**
+ * @param {string} namespace
+ * @param {{singleNode?: boolean} & Partial<TableOptions>} [options]
+ */
 export function podTable(namespace, { singleNode = false, ...options } = {}) {
   const ready = (pod) => (pod.status?.containerStatuses ?? []).filter((each) => each.ready).length;
   const columns = [
@@ -87,6 +96,7 @@ export function podTable(namespace, { singleNode = false, ...options } = {}) {
   return table({ label: "Pods", columns, empty: "There are no pods.", ...options });
 }
 
+/** @param {ApiObject} object */
 export function labelFacts({ metadata }) {
   const pairs = (map = {}) =>
     lines(
@@ -122,8 +132,11 @@ export async function listOrReason(page, listPath, list, rowsOf = (items) => ite
   return box;
 }
 
-/** Returns an Edit button. For a custom kind, pass its entry from discovery.js as `served`. */
-export function editButton({ kind, metadata: { namespace, name } }, served = kindOf(kind), onSaved = () => {}) {
+/**
+ * Returns an Edit button. For a custom kind, pass its entry from discovery.js as `served`.
+ * @param {ApiObject} object
+ */
+export function editButton({ kind, metadata: { namespace, name } }, served = requireKind(kind), onSaved = () => {}) {
   const run = async () => {
     const { openEditor } = await import("./edit.js");
     if (await openEditor({ path: path(served, namespace, name), title: `Edit ${kind} ${name}` })) await onSaved();

@@ -13,14 +13,34 @@ import {
   href,
   notice,
   objectLink,
+  path,
+  problemList,
+  quote,
+  section,
+  status,
+  table,
+  tabs,
 } from "../lib/ui.js";
-import { path, problemList, quote, section, status, table, tabs } from "../lib/ui.js";
-import { editButton, goneNotice, labelFacts, lines, listOrReason, muted, named, scopeOption } from "./object_parts.js";
-import { timelineOf, redrawPage, nodeLink, stateColumn, textColumn } from "./object_parts.js";
+import {
+  editButton,
+  goneNotice,
+  labelFacts,
+  lines,
+  listOrReason,
+  muted,
+  named,
+  nodeLink,
+  redrawPage,
+  scopeOption,
+  stateColumn,
+  textColumn,
+  timelineOf,
+} from "./object_parts.js";
 import { controllerOf, exitReason, podState, restartsOf } from "./workload_state.js";
 
 const WHY_SECONDS = 10; // other pods change the answer too
 
+/** @param {Page} page */
 export default async function (page) {
   const [namespace, name] = page.parts;
   if (!name) throw new Error("Invalid URL: expected pod/NAMESPACE/NAME.");
@@ -47,7 +67,10 @@ export default async function (page) {
     name,
     screen,
     pod: () => pod,
-    follow: (listener) => (listeners.push(listener), listener(pod, exists)),
+    follow(listener) {
+      listeners.push(listener);
+      return listener(pod, exists);
+    },
   };
   const tab = (label, draw) => ({ label, draw: () => draw(view) });
   const timelineTab = () => timelineOf(page, reference);
@@ -92,6 +115,7 @@ function containersOf({ spec, status = {} }) {
     .map((container) => ({ ...container, status: statuses.find((each) => each.name === container.name) ?? {} }));
 }
 
+/** @param {ApiObject} container */
 function containerState({ status: { state = {}, ready } }) {
   if (state.running) return ready ? { tone: "ok", word: "Running" } : { tone: "warn", word: "Not ready" };
   if (state.terminated) return { tone: state.terminated.exitCode ? "bad" : "idle", word: exitReason(state.terminated) };
@@ -141,7 +165,10 @@ function podFacts(pod, exists) {
 const whyPath = ({ namespace, name }) =>
   `/orchestr8/v1/why/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
 
-/** Returns an element and a function that fills it from an API path. Out-of-order responses are discarded. */
+/**
+ * Returns an element and a function that fills it from an API path. Out-of-order responses are discarded.
+ * @returns {[HTMLElement, () => Promise<void>]}
+ */
 function fetched(page, apiPath, draw) {
   const box = h("div", { class: "stack" });
   let newest = 0;
@@ -297,7 +324,11 @@ function eventsTab({ page, namespace, name }) {
 }
 
 async function yamlTab(view) {
-  const query = new URLSearchParams({ path: path("Pod", view.namespace, view.name), whole: true, resourceVersion: 0 });
+  const query = new URLSearchParams({
+    path: path("Pod", view.namespace, view.name),
+    whole: "true",
+    resourceVersion: "0",
+  });
   const draw = ({ text }) => h("pre", { class: "text", tabindex: 0, role: "region", "aria-label": "YAML" }, text);
   const [box, refresh] = fetched(view.page, `/orchestr8/v1/edit?${query}`, draw);
   await view.follow((_, exists) => exists && refresh());

@@ -43,7 +43,7 @@ export function podGrid(nodeNames, pods, silent) {
     h("span", svg("svg", { width: STEP, height: STEP }, cells(state, [0])), state),
   );
   const inOrder = [...byNode].sort(
-    ([one], [other]) => !one - !other || one.localeCompare(other, "en", { numeric: true }),
+    ([one], [other]) => Number(!one) - Number(!other) || one.localeCompare(other, "en", { numeric: true }),
   );
   const tiles = inOrder.map(([name, own]) => tile(name, own, silent.has(name)));
   return [

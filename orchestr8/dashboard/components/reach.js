@@ -37,7 +37,11 @@ function representatives(pods) {
 }
 
 export async function reachView(page) {
-  const choice = h("select", { onchange: () => (page.setQuery({ pod: choice.value }), refresh()) });
+  const onchange = () => {
+    page.setQuery({ pod: choice.value });
+    refresh();
+  };
+  const choice = h("select", { onchange });
   const [incoming, outgoing] = [peerTable("Incoming connections"), peerTable("Outgoing connections")];
   const both = h(
     "div",
@@ -74,7 +78,10 @@ export async function reachView(page) {
     choice.value = keys.includes(chosen) ? chosen : keys[0];
     if (isDrawn && choice.value !== chosen) refresh();
   });
-  const afterChange = (items) => (isDrawn && refresh(), items);
+  const afterChange = (items) => {
+    if (isDrawn) refresh();
+    return items;
+  };
   const policies = await listOrReason(
     page,
     path("NetworkPolicy", page.namespace),
@@ -108,6 +115,7 @@ function peerTable(label) {
     const [kind, namespace, name] = workload.split(/[ /]/);
     return [objectLink(kind, namespace, name, `${namespace}/${name}`), pods > 1 && ` (${pods} pods)`];
   }
+  /** @param {ApiObject} peer */
   const verdict = ({ ports, closedBy }) =>
     ports.length
       ? { tone: "ok", word: ports[0] === "all" ? "all ports" : ports.join(", ") }

@@ -1,6 +1,6 @@
 // Shows a timeline, newest first, with a diff and a revert button for each change.
 
-import { action, api, dialog, empty, fill, h, href, kindOf, notice, now, quote, announce, status } from "../lib/ui.js";
+import { action, announce, api, dialog, empty, fill, h, href, kindOf, notice, now, quote, status } from "../lib/ui.js";
 
 const PAGE_ENTRIES = 50;
 const MAX_ENTRIES = 500; // limit for an open page; older entries can be loaded again
@@ -15,10 +15,11 @@ const GOOD = new Set(["Complete", "Healthy", "Ready"]);
 export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   const asked = page.query.get("only");
   let only = Object.hasOwn(FILTERS, asked) && !revisionsOnly ? asked : "";
-  let entries = [],
-    answer = null,
-    next = null,
-    turn = Promise.resolve();
+  let entries = [];
+  /** @type {ApiObject} The latest response. */
+  let answer = {};
+  let next = null;
+  let turn = Promise.resolve();
   const lines = new WeakMap();
   const list = h("div", { class: "stack" });
   const older = action("Show older", { writes: false, run: () => enqueue(readOlder) });
@@ -37,13 +38,13 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   };
 
   async function choose(value) {
-    [only, answer] = [value, null];
+    [only, answer] = [value, {}];
     page.setQuery({ only });
     await readNewer();
   }
 
   async function readNewer() {
-    const after = answer?.isFetching ? 0 : answer?.revision;
+    const after = answer.isFetching ? 0 : answer.revision;
     answer = await read({ after });
     if (!after || answer.next) ({ entries, next } = answer);
     else if (answer.entries.length) entries = [...answer.entries, ...entries];
@@ -70,7 +71,7 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
 
   function draw() {
     const days = [...Map.groupBy(entries, (each) => dayOf(each.time))];
-    for (const button of filters) button.ariaPressed = button.dataset.key === only;
+    for (const button of filters) button.ariaPressed = String(button.dataset.key === only);
     fill(
       list,
       answer.isFetching &&
@@ -103,7 +104,10 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   );
 }
 
-/** Parses NAMESPACE/KIND/NAME from a URL. `words` in the result are the equivalent command-line arguments. */
+/**
+ * Parses NAMESPACE/KIND/NAME from a URL. `words` in the result are the equivalent command-line arguments.
+ * @param {string[]} parts
+ */
 export function subjectOf([given, resource, name]) {
   if (!name) throw new Error("Invalid URL: it does not specify an object.");
   const namespace = given === "-" ? "" : given;

@@ -38,11 +38,11 @@ export function podUsage({ namespace, name, signal }) {
 
 /** Returns a self-refreshing graph for each series in `capacities`. `path` selects one item of the usage API. */
 export function usageGraphs(path, capacities, signal) {
-  const graphs = h("div", { class: "graphs" }),
-    numbers = h("div", { class: "scroller" }),
-    why = h("span", { class: "muted" });
-  let minutes = 1440,
-    item = { unknown: "" };
+  const graphs = h("div", { class: "graphs" });
+  const numbers = h("div", { class: "scroller" });
+  const why = h("span", { class: "muted" });
+  let minutes = 1440;
+  let item = { unknown: "" };
   const buttons = Object.entries(RANGES).map(([value, text]) => {
     const onclick = () => {
       minutes = Number(value);
@@ -51,10 +51,10 @@ export function usageGraphs(path, capacities, signal) {
     return h("button", { type: "button", value, onclick }, text);
   });
   const draw = () => {
-    for (const button of buttons) button.ariaPressed = Number(button.value) === minutes;
+    for (const button of buttons) button.ariaPressed = String(Number(button.value) === minutes);
     // If there is less data than the selected range, it still fills the width, and the axis shows where it starts.
-    const all = item.cpuCores ?? [],
-      measuredMinutes = all.length - all.findIndex((value) => value !== null);
+    const all = item.cpuCores ?? [];
+    const measuredMinutes = all.length - all.findIndex((value) => value !== null);
     const count = Math.min(minutes, TABLE_ROWS * Math.ceil(measuredMinutes / TABLE_ROWS));
     const shown = Object.keys(capacities).map((name) => ({
       ...SERIES[name],
@@ -88,16 +88,16 @@ export function usageGraphs(path, capacities, signal) {
 }
 
 function graph({ title, format, values, capacity }, timeOf) {
-  const measured = known(values),
-    peak = Math.max(0, ...measured),
-    top = Math.max(capacity ?? 1.25 * peak, peak);
+  const measured = known(values);
+  const peak = Math.max(0, ...measured);
+  const top = Math.max(capacity ?? 1.25 * peak, peak);
   const latest = values.at(-1) ?? values.at(-2); // the current minute may have no sample yet
   const words = measured.length ? `mean ${format(mean(measured))}, peak ${format(peak)}` : "no data";
   const readout = h("span", { class: "muted" }, words);
   const cursor = h("span", { class: "cursor", hidden: true });
   const onpointermove = ({ clientX }) => {
-    const { left, width } = plot.getBoundingClientRect(),
-      share = Math.min(1, Math.max(0, (clientX - left) / width));
+    const { left, width } = plot.getBoundingClientRect();
+    const share = Math.min(1, Math.max(0, (clientX - left) / width));
     const index = Math.min(values.length - 1, Math.floor(share * values.length));
     [cursor.hidden, cursor.style.left] = [false, `${100 * share}%`];
     if (values.length) fill(readout, `${timeOf(index)}: ${format(values[index])}`);
@@ -117,10 +117,12 @@ function graph({ title, format, values, capacity }, timeOf) {
 }
 
 function picture(values, top, attributes) {
+  /** @type {[x: number, y: number][][]} */
   const runs = [[]]; // runs of consecutive known values
-  values.forEach((value, x) =>
-    value === null ? runs.push([]) : runs.at(-1).push([x, HEIGHT * (1 - value / (top || 1))]),
-  );
+  for (const [x, value] of values.entries()) {
+    if (value === null) runs.push([]);
+    else runs[runs.length - 1].push([x, HEIGHT * (1 - value / (top || 1))]);
+  }
   const drawn = runs.filter((run) => run.length);
   // A run spans from the start of its first interval to the end of its last, so that a single value is visible.
   const edges = (run) => [[run[0][0] - 0.5, run[0][1]], ...run, [run.at(-1)[0] + 0.5, run.at(-1)[1]]];

@@ -2,6 +2,7 @@
 // The functions need only the workload's kind, metadata.namespace and metadata.name.
 import {
   action,
+  announce,
   api,
   command,
   dialog,
@@ -13,7 +14,6 @@ import {
   notice,
   now,
   path,
-  announce,
 } from "../lib/ui.js";
 import { named } from "./object_parts.js";
 
@@ -35,6 +35,7 @@ export function revisionsPath({ kind, metadata }, ...more) {
   return `/orchestr8/v1/revisions/${parts.map(encodeURIComponent).join("/")}`;
 }
 
+/** @param {ApiObject} revision */
 export function healthText({ healthySeconds, isOlder, isCurrent }) {
   if (healthySeconds)
     return `${isCurrent ? "" : "was "}healthy for ${isOlder ? "over " : ""}${duration(healthySeconds)}`;

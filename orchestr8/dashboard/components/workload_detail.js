@@ -15,15 +15,48 @@ import {
   table,
   tabs,
 } from "../lib/ui.js";
-import { ageColumn, editButton, goneNotice, labelFacts, lines, listOrReason, muted, named } from "./object_parts.js";
-import { timelineOf, redrawPage, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
-import { diffButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";
-import { deleteButton, rollBackButton, scaleButton } from "./workload_actions.js";
-import { ROLLING_KINDS, SCALABLE_KINDS, WORKLOAD_KINDS, conditionOf, controllerOf } from "./workload_state.js";
-import { countsOf, imagesOf, selectorOf, workloadState } from "./workload_state.js";
+import {
+  ageColumn,
+  editButton,
+  goneNotice,
+  labelFacts,
+  lines,
+  listOrReason,
+  muted,
+  nameColumns,
+  named,
+  podTable,
+  problemsOf,
+  redrawPage,
+  stateColumn,
+  textColumn,
+  timelineOf,
+} from "./object_parts.js";
+import {
+  deleteButton,
+  diffButton,
+  healthText,
+  restartButton,
+  resumeButton,
+  revisionsPath,
+  rollBackButton,
+  scaleButton,
+} from "./workload_actions.js";
+import {
+  conditionOf,
+  controllerOf,
+  countsOf,
+  imagesOf,
+  ROLLING_KINDS,
+  SCALABLE_KINDS,
+  selectorOf,
+  WORKLOAD_KINDS,
+  workloadState,
+} from "./workload_state.js";
 
 const REVISIONS_SECONDS = 10; // only updates the healthy durations; workload changes also trigger a refresh
 
+/** @param {Page} page */
 export default async function (page) {
   const [namespace, lowerKind, name] = page.parts;
   const kind = WORKLOAD_KINDS.find((each) => each.toLowerCase() === lowerKind);
@@ -36,12 +69,13 @@ export default async function (page) {
   const summary = h("div", { class: "stack" });
   const labels = h("div");
   const revisions = rolls && revisionList(page, reference);
-  let workload, drawnUid;
+  let workload;
+  let drawnUid;
   await page.liveObject(kind, namespace, name, (object) => {
     drawnUid ??= object?.metadata.uid ?? "";
     // Re-created under the same name, so it has different pods.
     if (object && object.metadata.uid !== drawnUid) return redrawPage();
-    if (rolls && object && versionOf(object) !== versionOf(workload) && workload) revisions.refresh();
+    if (revisions && object && versionOf(object) !== versionOf(workload) && workload) revisions.refresh();
     if (workload && !object) return redrawPage(); // remove its buttons and revisions too
     workload = object;
     fill(summary, object ? summaryOf(object) : goneNotice(kind, namespace, name));
@@ -63,13 +97,13 @@ export default async function (page) {
       (subject) => subject.kind === lowerKind && subject.namespace === namespace && subject.name === name,
     ),
     kind === "CronJob" ? jobsOf(page, workload) : podsOf(page, workload),
-    rolls && page.every(REVISIONS_SECONDS, revisions.refresh),
+    revisions && page.every(REVISIONS_SECONDS, revisions.refresh),
   ]);
   const state = section(rolls ? "Rollout" : kind, summary);
   const overview = [
     h("div", { class: "grid" }, state, section("Labels and annotations", labels)),
     children,
-    rolls && section("Revisions", revisions.element),
+    revisions && section("Revisions", revisions.element),
   ];
   const all = [
     { label: "Overview", draw: () => overview },
@@ -112,11 +146,13 @@ function replicaFacts(workload) {
   ];
 }
 
+/** @param {ApiObject} job */
 const jobFacts = ({ spec, status = {} }) => [
   ["Succeeded", progress(status.succeeded ?? 0, spec.completions ?? 1)],
   ["Pods", `${status.active ?? 0} active, ${status.failed ?? 0} failed`],
 ];
 
+/** @param {ApiObject} cronJob */
 function cronJobFacts({ spec, status = {} }) {
   const ago = (time) => (time ? [age(time), " ago"] : "never");
   return [

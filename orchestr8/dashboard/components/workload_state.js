@@ -23,7 +23,10 @@ export function imagesOf({ spec }) {
   return (podSpec.containers ?? []).map((container) => container.image ?? "");
 }
 
-/** Returns the workload's selector in label selector syntax. */
+/**
+ * Returns the workload's selector in label selector syntax.
+ * @param {ApiObject} workload
+ */
 export function selectorOf({ kind, spec }) {
   const labels = (kind === "ReplicationController" ? spec.selector : spec.selector?.matchLabels) ?? {};
   return [
@@ -32,7 +35,10 @@ export function selectorOf({ kind, spec }) {
   ].join(",");
 }
 
-/** Returns the number of desired, existing, updated and available pods. */
+/**
+ * Returns the number of desired, existing, updated and available pods.
+ * @param {ApiObject} workload
+ */
 export function countsOf({ kind, spec, status = {} }) {
   if (kind === "DaemonSet") {
     return {
@@ -89,6 +95,7 @@ function podReason(pod) {
   if (pod.metadata.deletionTimestamp && !["Succeeded", "Failed"].includes(phase)) return "Terminating";
   if (reason) return reason;
   if (!pod.spec.nodeName) return conditionOf(pod, "PodScheduled")?.reason ?? phase;
+  /** @param {ApiObject} containerStatus */
   const trouble = ({ state = {} }) =>
     state.waiting?.reason ?? (state.terminated?.exitCode && exitReason(state.terminated));
   if (inits.length && !holds(pod, "Initialized")) {
@@ -98,6 +105,7 @@ function podReason(pod) {
   return containerStatuses.map(trouble).find(Boolean) ?? (phase === "Succeeded" ? "Completed" : phase);
 }
 
+/** @param {ApiObject} pod */
 export function restartsOf({ status = {} }) {
   const all = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])];
   return all.reduce((sum, each) => sum + each.restartCount, 0);

@@ -29,19 +29,28 @@ export function listenToKeys(namespace) {
   let before = "";
   addEventListener("keydown", (event) => {
     if (document.querySelector("dialog[open]")) return;
-    const [previous, key] = [before, (before = event.key)];
-    const isTyping = event.target.matches("input:not([type=checkbox]), textarea, select");
+    const [previous, key] = [before, event.key];
+    before = key;
+    const isTyping =
+      event.target instanceof Element && event.target.matches("input:not([type=checkbox]), textarea, select");
     const isCommand = event.ctrlKey || event.metaKey || event.altKey;
     const page = previous === "g" && LISTED.find((each) => each.key === key);
     if (isCommand && key === "k") openPalette(namespace());
-    else if (isTyping || isCommand || localStorage.getItem(KEYS_OFF)) return void (before = "");
-    else if (page) go(href(page.name));
-    else if (key === "/") document.querySelector("main input[type=search]")?.focus();
+    else if (isTyping || isCommand || localStorage.getItem(KEYS_OFF)) {
+      before = "";
+      return;
+    } else if (page) go(href(page.name));
+    else if (key === "/") searchBox()?.focus();
     else if (key === ":") openPalette(namespace());
     else if (key === "?") showKeys();
     else return;
     event.preventDefault();
   });
+}
+
+/** @returns {HTMLInputElement | null} */
+function searchBox() {
+  return document.querySelector("main input[type=search]");
 }
 
 export function showKeys() {
@@ -61,8 +70,8 @@ export function showKeys() {
 
 export function openPalette(namespace) {
   const choices = LISTED.map(({ name, title }) => ({ text: title, note: "page", address: href(name) }));
-  let found = [],
-    chosen = 0;
+  let found = [];
+  let chosen = 0;
   const choose = (choice) => {
     element.close();
     go(choice.address);
@@ -74,7 +83,7 @@ export function openPalette(namespace) {
     const isNamed = ({ text }) => words.some((word) => text.toLowerCase().includes(word));
     found = choices
       .filter(matches)
-      .sort((one, other) => isNamed(other) - isNamed(one))
+      .sort((one, other) => Number(isNamed(other)) - Number(isNamed(one)))
       .slice(0, CHOICES_SHOWN);
     chosen = Math.max(0, Math.min(chosen, found.length - 1));
     const option = (choice, index) =>
@@ -86,7 +95,7 @@ export function openPalette(namespace) {
       );
     fill(list, found.map(option));
     list.hidden = !found.length;
-    input.ariaExpanded = found.length > 0;
+    input.ariaExpanded = String(found.length > 0);
     input.setAttribute("aria-activedescendant", found.length ? `choice-${chosen}` : "");
   };
   const onkeydown = (event) => {

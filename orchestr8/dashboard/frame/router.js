@@ -13,6 +13,7 @@ import { session } from "./session.js";
 const SLOW_MS = 400; // the previous page stays visible for this long, to avoid flicker
 const main = document.querySelector("main");
 let shown = new AbortController();
+/** @type {AbortSignal | null} */
 let unanswered = null; // the signal of a page that failed to load because the master was unreachable
 let wasLost = false;
 
@@ -27,13 +28,15 @@ addEventListener("unhandledrejection", (event) => event.reason?.name === "AbortE
 
 export async function showPage(namespace, { takeFocus }) {
   shown.abort();
-  const { signal } = (shown = new AbortController());
+  shown = new AbortController();
+  const { signal } = shown;
   const {
     parts: [name = "problems", ...parts],
     query,
   } = here();
   const known = PAGES.find((each) => each.name === name);
-  for (const link of document.querySelectorAll("#menu a")) link.ariaCurrent = link.hash === `#/${name}` ? "page" : null;
+  for (const link of document.querySelectorAll("#menu a"))
+    link.ariaCurrent = link.getAttribute("href") === `#/${name}` ? "page" : null;
 
   const head = new Head(known?.title ?? "Page not found", signal);
   const body = h("div", { class: "stack" });
@@ -64,6 +67,7 @@ function explainImportFailure(error) {
 
 function newPage(given, head, fail) {
   const { signal } = given;
+  /** @type {Page} */
   const page = {
     ...given,
     user: session.user,
@@ -94,7 +98,6 @@ function newPage(given, head, fail) {
       return page.live(`${path(kind, namespace)}?${selector}`, ([object]) => draw(object ?? null));
     },
 
-    /** Calls `read` now and then every `seconds`. While it fails, the page warns that it is out of date. */
     async every(seconds, read) {
       await read();
       const warning = h("div", { class: "page-warning" });

@@ -10,6 +10,7 @@ import { command, field, notice } from "../lib/widgets.js";
 const SESSION = "/orchestr8/v1/session";
 const LOGGED_OUT = "orchestr8.loggedOut"; // stops a client certificate from logging straight back in
 const RENEW_MS = 4 * 60_000;
+/** @type {{promise: Promise<unknown>, done(): void} | null} The open login dialog. */
 let pendingLogin = null;
 
 /** The current session: `user`, `namespaces`, `everywhere`, and a login link for each other master. */
@@ -130,15 +131,15 @@ function promptForLogin(reason) {
   const element = modal("Log in to orchestr8", form, "login");
   element.setAttribute("closedby", "none");
   element.addEventListener("cancel", (event) => event.preventDefault());
-  pendingLogin = {};
-  pendingLogin.promise = new Promise((resolve) => element.addEventListener("close", resolve)).then(() => {
+  const promise = new Promise((resolve) => element.addEventListener("close", resolve)).then(() => {
     pendingLogin = null;
     return isDone || promptForLogin(reason);
   });
   let isDone = false;
-  pendingLogin.done = () => {
+  const done = () => {
     isDone = true;
     element.close();
   };
-  return pendingLogin.promise;
+  pendingLogin = { promise, done };
+  return promise;
 }

@@ -18,10 +18,19 @@ watchConnection(({ refusal }) => {
 /**
  * Returns a button. It uses aria-disabled instead of `disabled`, so that keyboard and touch users can still get the
  * reason.
+ * @param {string} label
+ * @param {object} options
+ * @param {() => unknown} options.run Performs the action. Returning false suppresses the `done` message.
+ * @param {Permission | Permission[]} [options.need] The permissions that the action requires.
+ * @param {string | Node} [options.confirm] The content of a confirmation dialog.
+ * @param {string} [options.done] The message to show on success.
+ * @param {boolean} [options.danger]
+ * @param {boolean} [options.primary]
+ * @param {boolean} [options.writes] Whether the action needs a quorum and a live connection.
  */
 export function action(label, { need, run, confirm, danger, primary, done, writes = true }) {
-  let missing = "",
-    isRunning = false;
+  let missing = "";
+  let isRunning = false;
   const refusal = () => missing || (writes && connectionState().refusal) || "";
   const update = () => {
     button.ariaDisabled = refusal() ? "true" : null;

@@ -27,7 +27,7 @@ export function go(address) {
 
 /** Returns the path segments and the query of the current URL. */
 export function here() {
-  const [, route, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/s);
+  const [, route, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/s) ?? ["", "", ""];
   return { parts: route.split("/").filter(Boolean).map(decoded), query: new URLSearchParams(query) };
 }
 
@@ -56,10 +56,16 @@ export function kindOf(name) {
   return Object.hasOwn(KINDS, name.toLowerCase()) ? KINDS[name.toLowerCase()] : undefined;
 }
 
+/** Returns a built-in kind, like `kindOf`, but throws if there is no such kind. */
+export function requireKind(name) {
+  const kind = kindOf(name);
+  if (!kind) throw new Error(`Unknown kind: ${name}`);
+  return kind;
+}
+
 /** Returns the API path of a list, object or subresource. Pass a custom kind as an object from discovery.js. */
 export function path(kindName, namespace = "", name = "", subresource = "") {
-  const kind = typeof kindName === "string" ? kindOf(kindName) : kindName;
-  if (!kind) throw new Error(`Unknown kind: ${kindName}`);
+  const kind = typeof kindName === "string" ? requireKind(kindName) : kindName;
   const scope = kind.namespaced && namespace && namespace !== NO_NAMESPACE ? ["namespaces", namespace] : [];
   const parts = [...scope, kind.plural, name, subresource].filter(Boolean);
   // Browsers normalise such segments before sending, so the request would address a different object.

@@ -21,6 +21,7 @@ export class ApiError extends Error {
   }
 }
 
+/** @type {(() => Promise<boolean>) | null} */
 let logInAgain = null;
 
 /** Sets the function that is awaited after a 401, before the request is retried. */
@@ -84,7 +85,9 @@ export const api = {
     const reader = (await request(path, options)).body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     try {
-      for (let part; !(part = await reader.read()).done; ) {
+      for (;;) {
+        const part = await reader.read();
+        if (part.done) break;
         const lines = part.value.split("\n");
         lines[0] = rest + lines[0];
         rest = lines.pop();

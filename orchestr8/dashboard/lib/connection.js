@@ -5,8 +5,10 @@ import { duration, setServerTime } from "./time.js";
 
 const STALE_SECONDS = 5;
 const watchers = [];
+/** @type {ApiObject | null} The master's latest heartbeat. */
 let pulse = null;
 let isBroken = false;
+/** @type {number | null} */
 let pausedAt = null;
 const startedAt = Date.now();
 

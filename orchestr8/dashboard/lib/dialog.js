@@ -13,14 +13,24 @@ export function modal(title, content, className = "") {
   return element;
 }
 
-/** Shows a form and resolves to whether `run(form)` succeeded. If it throws, the dialog stays open with the error. */
+/**
+ * Shows a form and resolves to whether `run(form)` succeeded. If it throws, the dialog stays open with the error.
+ * @param {object} options
+ * @param {string} options.title
+ * @param {unknown} options.body
+ * @param {(form: HTMLFormElement) => unknown} [options.run] If omitted, the dialog has only a Close button.
+ * @param {string} [options.submit] The label of the submit button.
+ * @param {boolean} [options.danger]
+ * @param {boolean} [options.wide]
+ * @returns {Promise<boolean>}
+ */
 export function dialog({ title, body, submit = "OK", danger, wide, run }) {
   const errors = h("div", { role: "alert" });
   const accept = run && h("button", { class: danger ? "danger" : "primary" }, submit);
   const leave = h("button", { type: "button", onclick: () => element.close() }, run ? "Cancel" : "Close");
   const onsubmit = async (event) => {
     event.preventDefault();
-    if (!run || accept.ariaDisabled === "true") return;
+    if (!run || !accept || accept.ariaDisabled === "true") return;
     accept.ariaDisabled = "true";
     fill(errors);
     try {

@@ -1,5 +1,6 @@
 // Builds DOM elements. Strings always become text nodes, so user input can never be interpreted as markup.
 
+// biome-ignore lint/suspicious/noControlCharactersInRegex: matching control characters is the purpose
 const INVISIBLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 const SHOWN_ATTRIBUTES = new Set(["title", "aria-label", "placeholder", "data-label"]);
 const FOCUSABLE = "a[href], button, input, select, textarea, summary, [tabindex]";
@@ -11,13 +12,39 @@ export function clean(text) {
     .replace(INVISIBLE, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
-/** Creates an element from optional attributes and children. `value` is not escaped, because it may be sent back. */
+/**
+ * Creates an element from optional attributes and children. `value` is not escaped, because it may be sent back.
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {...unknown} rest
+ * @returns {HTMLElementTagNameMap[Tag]}
+ */
 export function h(tag, ...rest) {
   return build(document.createElement(tag), rest);
 }
 
+/**
+ * Creates an SVG element, as `h` does for HTML.
+ * @template {keyof SVGElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {...unknown} rest
+ * @returns {SVGElementTagNameMap[Tag]}
+ */
 export function svg(tag, ...rest) {
   return build(document.createElementNS("http://www.w3.org/2000/svg", tag), rest);
+}
+
+/**
+ * Returns an element of the static HTML, and checks its type.
+ * @template {HTMLElement} T
+ * @param {string} id
+ * @param {new () => T} type
+ * @returns {T}
+ */
+export function byId(id, type) {
+  const element = document.getElementById(id);
+  if (!(element instanceof type)) throw new Error(`#${id} is missing or is not a ${type.name}`);
+  return element;
 }
 
 /** Replaces the children. Unchanged nodes are not touched, and the focus moves to the focused element's replacement. */
@@ -36,7 +63,7 @@ export function fill(parent, ...children) {
     const all = focusable(parent);
     const name = focusName(focused);
     const same = focusName(all[place]) === name ? all[place] : all.find((each) => focusName(each) === name);
-    (focused.isConnected ? focused : (same ?? all[place]))?.focus({ preventScroll: true });
+    (focused?.isConnected ? focused : (same ?? all[place]))?.focus({ preventScroll: true });
   }
   return parent;
 }

@@ -11,17 +11,19 @@ const lists = new Set();
 const problemDrawers = new Set();
 const unpainted = new Set();
 let report = null;
-let paintTimer = null,
-  subscribeTimer = null,
-  paintedAt = 0,
-  isPressed = false;
+/** @type {number | null} */
+let paintTimer = null;
+/** @type {number | null} */
+let subscribeTimer = null;
+let paintedAt = 0;
+let isPressed = false;
 
 listen((message) => {
   if (message.leader) sendSubscriptions();
   if (message.path) for (const list of lists) if (list.path === message.path) list.handleEvent(message);
   if (message.problems) {
     report = message.problems;
-    problemDrawers.forEach((draw) => draw());
+    for (const draw of problemDrawers) draw();
   }
 });
 // A button that is replaced between pointerdown and pointerup would not receive the click.
@@ -53,7 +55,7 @@ export function followProblems(draw, signal) {
     let changed = () => {
       changed = () => paintSoon(paint);
       paint();
-      drawn();
+      drawn(undefined);
     };
     const drawer = () => changed();
     problemDrawers.add(drawer);
@@ -63,7 +65,7 @@ export function followProblems(draw, signal) {
 }
 
 export function subscribeSoon() {
-  subscribeTimer ??= setTimeout(sendSubscriptions, GATHER_MS);
+  if (subscribeTimer === null) subscribeTimer = setTimeout(sendSubscriptions, GATHER_MS);
 }
 
 /** Subscribes to this tab's lists. A hidden tab subscribes to nothing, and catches up when it becomes visible. */
@@ -78,7 +80,7 @@ function sendSubscriptions() {
 
 function paintSoon(draw) {
   if (draw) unpainted.add(draw);
-  if (unpainted.size) paintTimer ??= setTimeout(paint, paintedAt + PAINT_MS - performance.now());
+  if (unpainted.size && paintTimer === null) paintTimer = setTimeout(paint, paintedAt + PAINT_MS - performance.now());
 }
 
 function paint() {
@@ -94,10 +96,13 @@ function paint() {
 
 class List {
   items = new Map();
+  revision = 0;
   isReading = false;
 
   constructor(path, draw, failed) {
-    Object.assign(this, { path, draw, failed });
+    this.path = path;
+    this.draw = draw;
+    this.failed = failed;
   }
 
   async read(signal) {

@@ -12,7 +12,11 @@ const BACKUPS = "/orchestr8/v1/backups";
 const COMMAND =
   /^(orchestr8|kubectl|systemctl|journalctl|sysctl|modprobe|apt|apt-get|nft|ufw|iptables|firewall-cmd|ip|ss|df|iostat|echo|timedatectl) /;
 
-/** Returns the list element. `buttonsOf(problem)` can supply extra buttons. */
+/**
+ * Returns the list element. `buttonsOf(problem)` can supply extra buttons.
+ * @param {ApiObject[]} problems
+ * @param {(problem: ApiObject) => unknown} [buttonsOf]
+ */
 export function problemList(problems, buttonsOf = () => null) {
   return h(
     "ul",

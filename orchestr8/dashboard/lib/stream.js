@@ -26,7 +26,12 @@ export async function joinStream() {
   channel.onmessage = ({ data }) => deliver(data);
   const forever = new Promise(() => {});
   // This lock is released when the tab closes, which tells the leader to drop the tab's watches.
-  await new Promise((held) => navigator.locks.request(me, () => (held(), forever)));
+  await new Promise((held) =>
+    navigator.locks.request(me, () => {
+      held(undefined);
+      return forever;
+    }),
+  );
   navigator.locks.request("orchestr8.stream", () => new Leader().run());
 }
 
@@ -81,8 +86,8 @@ class Leader {
     const paths = [...this.positions.keys()];
     const from = (path) => `${path}${path.includes("?") ? "&" : "?"}resourceVersion=${this.positions.get(path)}`;
     const query = new URLSearchParams(paths.map((path) => ["watch", from(path)]));
-    let name,
-      receivedAt = Date.now();
+    let name;
+    let receivedAt = Date.now();
     const watchdog = setInterval(() => Date.now() - receivedAt > SILENCE_MS && opened.abort(), 1_000);
     try {
       for await (const line of api.lines(`/orchestr8/v1/live?${query}`, { signal: opened.signal })) {

@@ -10,14 +10,16 @@ const order = new Intl.Collator("en", { numeric: true });
 /**
  * Returns an element whose `show(rows)` renders the rows. A row that is the same object as before is not re-rendered. A
  * column is {title, cell(row), text(row), sort(row), class}; `text` and `sort` default to the cell's text.
+ * @param {TableOptions} options
  */
 export function table({ label, columns, key = (row) => row.metadata?.uid, empty = "Nothing here.", filter = true }) {
-  let rows = [],
-    shown = [],
-    drawn = new Map(),
-    sortedBy = null,
-    direction = 1,
-    rowHeight = 41;
+  let rows = [];
+  let shown = [];
+  let drawn = new Map();
+  /** @type {number | null} */
+  let sortedBy = null;
+  let direction = 1;
+  let rowHeight = 41;
   const texts = new WeakMap();
   const textsOf = (row) => {
     if (!texts.has(row))
@@ -38,7 +40,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
   const headers = columns.map((column, index) => {
     const onclick = () => {
       [direction, sortedBy] = [sortedBy === index ? -direction : 1, index];
-      headers.forEach((each) => (each.ariaSort = null));
+      for (const header of headers) header.ariaSort = null;
       headers[index].ariaSort = direction > 0 ? "ascending" : "descending";
       select();
     };
@@ -64,13 +66,14 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     const words = search.value.toLowerCase().split(/\s+/).filter(Boolean);
     shown = rows.filter((row) => words.every((word) => textsOf(row).join(" ").toLowerCase().includes(word)));
     if (sortedBy !== null) {
-      const value = columns[sortedBy].sort ?? ((row) => textsOf(row)[sortedBy]);
+      const index = sortedBy;
+      const value = columns[index].sort ?? ((row) => textsOf(row)[index]);
       shown.sort((one, other) => direction * compare(value(one), value(other)));
     }
     fill(count, words.length ? `${shown.length} of ${rows.length}` : `${rows.length} in total`);
     fill(nothing, !shown.length && (rows.length ? "Nothing matches the filter." : empty));
     [toolbar.hidden, scroller.hidden, nothing.hidden] = [!rows.length && !words.length, !shown.length, !!shown.length];
-    grid.ariaRowCount = shown.length + 1;
+    grid.ariaRowCount = String(shown.length + 1);
     scroller.classList.toggle("long", isLong());
     if (isLong()) scroller.tabIndex = 0;
     else scroller.removeAttribute("tabindex");
@@ -126,12 +129,13 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     fill(body, isLong() ? [above, lines, below] : lines);
   }
 
-  root.show = (given) => {
+  /** @param {ApiObject[]} given */
+  const show = (given) => {
     rows = given;
     select();
   };
   select();
-  return root;
+  return Object.assign(root, { show });
 }
 
 function cellOf(column, row) {

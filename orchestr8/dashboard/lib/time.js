@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 
+/** @type {[seconds: number, unit: string][]} */
 const UNITS = [
   [86_400, "d"],
   [3_600, "h"],
@@ -30,7 +31,9 @@ export function age(time) {
 }
 
 export function updateAges() {
-  for (const each of document.querySelectorAll("time.age")) {
+  /** @type {NodeListOf<HTMLTimeElement>} */
+  const ages = document.querySelectorAll("time.age");
+  for (const each of ages) {
     const text = since(new Date(each.dateTime));
     if (each.textContent !== text) each.textContent = text;
   }

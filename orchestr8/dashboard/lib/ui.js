@@ -1,16 +1,17 @@
 // Re-exports the library functions that pages use.
 
 export { action } from "./action.js";
-export { go, href, kindOf, objectHref, objectLink, path } from "./addresses.js";
-export { api, ApiError } from "./api.js";
+export { go, href, kindOf, objectHref, objectLink, path, requireKind } from "./addresses.js";
+export { ApiError, api } from "./api.js";
 export { isPaused } from "./connection.js";
 export { dialog } from "./dialog.js";
 export { clean, fill, h, svg } from "./dom.js";
-export { backUpButton, problemList } from "./problem_list.js";
 export { may, missingPermission } from "./permissions.js";
+export { backUpButton, problemList } from "./problem_list.js";
 export { table } from "./table.js";
 export { age, bytes, duration, now } from "./time.js";
 export {
+  announce,
   command,
   empty,
   facts,
@@ -19,7 +20,6 @@ export {
   meter,
   notice,
   quote,
-  announce,
   section,
   status,
   tabs,

@@ -1,6 +1,6 @@
 // Small widgets shared by all pages.
 
-import { clean, fill, h } from "./dom.js";
+import { byId, clean, fill, h } from "./dom.js";
 
 const TOAST_MS = { bad: 15_000, other: 6_000 };
 let ids = 0;
@@ -76,7 +76,7 @@ export function quote(word) {
 
 /** Shows a toast in the page's live region, which screen readers announce. The tone "spoken" is not visible. */
 export function announce(text, tone = "ok") {
-  const line = document.getElementById("said");
+  const line = byId("said", HTMLElement);
   if (tone === "spoken" && line.querySelector(".toast")) return void line.append(h("span", { class: "sr-only" }, text));
   fill(line, h("span", { class: tone === "spoken" ? "sr-only" : `toast ${tone}` }, text));
   clearTimeout(toastTimer);

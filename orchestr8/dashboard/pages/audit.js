@@ -1,6 +1,6 @@
 // The Audit page: the requests recorded by all masters, newest first.
 
-import { action, api, field, fill, h, href, notice, quote, announce, status, table } from "../lib/ui.js";
+import { action, announce, api, field, fill, h, href, notice, quote, status, table } from "../lib/ui.js";
 
 const VERBS = ["create", "update", "patch", "delete", "get", "revert", "impersonate"];
 const PAGE_ENTRIES = 50;
@@ -19,6 +19,7 @@ const COLUMNS = [
   { title: "From", cell: ({ address, master }) => h("span", { class: "muted" }, `${address}\u00a0at\u00a0${master}`) },
 ];
 
+/** @param {Page} page */
 export default async function (page) {
   const text = (name) => h("input", { name, size: 12, value: page.query.get(name) ?? "" });
   const verbs = [h("option", { value: "" }, "any"), VERBS.map((verb) => h("option", verb))];
@@ -44,11 +45,11 @@ export default async function (page) {
   });
   const missing = h("div", { class: "stack" });
   const older = action("Search older", { writes: false, run: () => read(next) });
-  let wanted = Object.fromEntries(new FormData(form)),
-    entries = [],
-    next = null,
-    isPaging = false,
-    questions = 0;
+  let wanted = Object.fromEntries(new FormData(form));
+  let entries = [];
+  let next = "";
+  let isPaging = false;
+  let questions = 0;
 
   function onsubmit(event) {
     event.preventDefault();
@@ -61,7 +62,7 @@ export default async function (page) {
     const question = ++questions;
     isPaging = !!before;
     page.command(commandOf(wanted, page.namespace));
-    const query = new URLSearchParams({ ...wanted, namespace: page.namespace, limit: PAGE_ENTRIES, before });
+    const query = new URLSearchParams({ ...wanted, namespace: page.namespace, limit: String(PAGE_ENTRIES), before });
     const answer = await api.get(`/orchestr8/v1/audit?${query}`, { signal: page.signal });
     if (question !== questions) return;
     const known = new Map(entries.map((each) => [each.id, each]));
@@ -109,6 +110,10 @@ function objectOf({ resource, namespace, name, path, code }) {
   ];
 }
 
+/**
+ * @param {ApiObject} filters
+ * @param {string} namespace
+ */
 function commandOf({ user, verb, resource, name, failed }, namespace) {
   const words = [
     resource && quote(name ? `${resource}/${name}` : resource),

@@ -4,8 +4,10 @@ import { editForm } from "../components/edit.js";
 import { findKind } from "../lib/discovery.js";
 import { go, h, href, kindOf, objectHref, objectLink, path, quote } from "../lib/ui.js";
 
+/** @param {Page} page */
 export default async function (page) {
   const [given, kind, name] = page.parts;
+  /** @param {ApiObject} object */
   const onSaved = ({ kind, metadata }) =>
     go(kindOf(kind) ? objectHref(kind, metadata.namespace, metadata.name) : href("timeline"));
   if (!name) {

@@ -1,9 +1,10 @@
 // The History page: the revisions of one object of any kind, even a deleted one.
 
+import { subjectOf, timeline } from "../components/timeline.js";
 import { findKind } from "../lib/discovery.js";
 import { action, go, h, href } from "../lib/ui.js";
-import { subjectOf, timeline } from "../components/timeline.js";
 
+/** @param {Page} page */
 export default async function (page) {
   const subject = subjectOf(page.parts);
   const { resource: kind, namespace, name } = subject;

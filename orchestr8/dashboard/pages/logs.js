@@ -1,10 +1,11 @@
 // The Logs page: logs[/NAMESPACE[/KIND/NAME]], with the filters in its query.
 
-import { api, field, go, h, href, kindOf, objectLink, path } from "../lib/ui.js";
 import { logsCommand, logView } from "../components/log_view.js";
+import { api, field, go, h, href, kindOf, objectLink, path } from "../lib/ui.js";
 
 const KINDS = ["deployment", "statefulset", "daemonset", "cronjob", "job"];
 
+/** @param {Page} page */
 export default async function (page) {
   const [given, kind, name] = page.parts;
   const namespace = given || page.namespace || (page.namespaces.includes("default") ? "default" : page.namespaces[0]);

@@ -26,6 +26,7 @@ const EVERYTHING = { verb: "*", group: "*", resource: "*" }; // backups contain 
 const SOON_DAYS = 30;
 const BACKUPS_SHOWN = 8;
 
+/** @param {Page} page */
 export default async function (page) {
   page.command("orchestr8 master list");
   const missing = await missingPermission({ verb: "get", path: `${OWN}/status` });
@@ -165,7 +166,7 @@ function versionFacts({ masters, nodes, upgrade }) {
       differ ? status("warn", "The hosts run different versions") : status("ok", "All hosts run the same version"),
     ),
     upgrade?.line && h("p", upgrade.line),
-    groups.map(([version, all]) =>
+    groups.map(([version, all = []]) =>
       h("div", h("code", version), h("p", { class: "muted" }, all.map(({ name }) => name).join(", "))),
     ),
   ];
@@ -190,7 +191,7 @@ const BACKUP_COLUMNS = [
 
 function newestBackups(masters) {
   const copies = masters.flatMap(({ master, entries }) => entries.map((entry) => ({ ...entry, master })));
-  return Object.values(Object.groupBy(copies, ({ name }) => name))
+  return [...Map.groupBy(copies, ({ name }) => name).values()]
     .map((same) => ({ ...same[0], masters: same.map(({ master }) => master) }))
     .sort((one, other) => (other.header?.made_at ?? "").localeCompare(one.header?.made_at ?? ""))
     .slice(0, BACKUPS_SHOWN);

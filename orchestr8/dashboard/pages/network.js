@@ -1,7 +1,6 @@
 // The Network page: Services and endpoints, Ingresses and certificates, Gateways, and pod connectivity.
 import { certificatesOf } from "../components/certificates.js";
 import { gatewaysView, servedKinds } from "../components/gateways.js";
-import { facts, fill, h, href, objectLink, path, section, table, tabs } from "../lib/ui.js";
 import {
   editButton,
   goneNotice,
@@ -12,8 +11,13 @@ import {
   muted,
   nameColumns,
   named,
+  nodeLink,
+  problemsOf,
+  scopeOption,
+  stateColumn,
+  textColumn,
 } from "../components/object_parts.js";
-import { nodeLink, problemsOf, scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
+import { facts, fill, h, href, objectLink, path, section, table, tabs } from "../lib/ui.js";
 
 const SERVICE_LABEL = "kubernetes.io/service-name";
 const KINDS = [
@@ -29,6 +33,7 @@ const KINDS = [
 
 const serviceLink = (namespace, name, text = name) => h("a", { href: href("network", namespace, name) }, text);
 
+/** @param {Page} page */
 export default async function (page) {
   if (page.parts.length) return servicePage(page);
   page.title("Network");
@@ -104,7 +109,9 @@ async function services(page) {
       linesColumn("Ports", portsOf),
     ],
   });
-  let [all, slices] = [[], null];
+  let all = [];
+  /** @type {Map<string, ApiObject[]> | null} */
+  let slices = null;
   const draw = () =>
     list.show(
       all.map((service) => ({ ...service, endpoints: slices && endpointsOf(slices.get(keyOf(service)) ?? []) })),
@@ -116,7 +123,10 @@ async function services(page) {
     draw();
   };
   await Promise.all([
-    page.live(path("Service", page.namespace), (items) => ((all = items), draw())),
+    page.live(path("Service", page.namespace), (items) => {
+      all = items;
+      draw();
+    }),
     page.live(path("EndpointSlice", page.namespace), onSlices, { optional: true }),
   ]);
   return list;

@@ -1,5 +1,11 @@
 // The Nodes page: all nodes with their usage and pods, or nodes/NAME with its graphs, conditions and actions.
 
+import { confirmDrain, Drain, podsOn, setSchedulable } from "../components/node_drain.js";
+import { editButton, podTable, problemsOf } from "../components/object_parts.js";
+import { podGrid } from "../components/pod_grid.js";
+import { quantity } from "../components/quantity.js";
+import { timeline } from "../components/timeline.js";
+import { cores, SERIES, sparkline, usageGraphs } from "../components/usage_graph.js";
 import {
   action,
   age,
@@ -19,27 +25,22 @@ import {
   status,
   table,
 } from "../lib/ui.js";
-import { confirmDrain, Drain, podsOn, setSchedulable } from "../components/node_drain.js";
-import { editButton, podTable, problemsOf } from "../components/object_parts.js";
-import { podGrid } from "../components/pod_grid.js";
-import { quantity } from "../components/quantity.js";
-import { timeline } from "../components/timeline.js";
-import { cores, SERIES, sparkline, usageGraphs } from "../components/usage_graph.js";
 
 const RESOURCES = { cpuCores: "cpu", memoryBytes: "memory", diskBytes: "ephemeral-storage" };
 const TROUBLE = /Pressure$|Unavailable$/; // conditions that should be false
 const ROLE = "node-role.kubernetes.io/";
 
+/** @param {Page} page */
 export default function (page) {
   return page.parts[0] ? oneNode(page, page.parts[0]) : allNodes(page);
 }
 
 async function allNodes(page) {
   page.command("orchestr8 top nodes --history");
-  let nodes = [],
-    pods = null,
-    days = new Map(),
-    latest = new Map();
+  let nodes = [];
+  let pods = null;
+  let days = new Map();
+  let latest = new Map();
   const columns = [
     {
       title: "Name",
@@ -62,8 +63,8 @@ async function allNodes(page) {
     key: ({ node }) => node.metadata.uid,
     empty: "No node has joined yet.",
   });
-  const grid = h("div", { class: "stack" }),
-    refusal = h("div");
+  const grid = h("div", { class: "stack" });
+  const refusal = h("div");
   const drawList = () =>
     list.show(nodes.map((node) => ({ node, day: days.get(node.metadata.name), now: latest.get(node.metadata.name) })));
   const drawGrid = () => {
@@ -87,10 +88,23 @@ async function allNodes(page) {
     return new Map(items.map((item) => [item.name, item]));
   };
   if (!list.hidden) {
-    page.every(300, async () => drawList((days = await read("step=30"))));
-    page.every(15, async () => drawList((latest = await read("minutes=2"))));
+    page.every(300, async () => {
+      days = await read("step=30");
+      drawList();
+    });
+    page.every(15, async () => {
+      latest = await read("minutes=2");
+      drawList();
+    });
   }
-  const onPods = (items, error) => (error ? fill(grid, notice("idle", error.message)) : drawGrid((pods = items)));
+  const onPods = (items, error) => {
+    if (error) {
+      fill(grid, notice("idle", error.message));
+    } else {
+      pods = items;
+      drawGrid();
+    }
+  };
   page.live(path("pod", page.namespace), onPods, { optional: true });
   return [refusal, list, section(page.namespace ? `Pods in ${page.namespace} by node` : "Pods by node", grid)];
 }
@@ -100,15 +114,15 @@ function capacityOf(node, name) {
 }
 
 function shareOf({ node, now }, name) {
-  const used = now?.[name]?.findLast((value) => value !== null),
-    capacity = capacityOf(node, name);
+  const used = now?.[name]?.findLast((value) => value !== null);
+  const capacity = capacityOf(node, name);
   return used === undefined || !capacity || isSilent(node) ? null : used / capacity;
 }
 
 function usageCell(row, name) {
-  const share = shareOf(row, name),
-    { title, format } = SERIES[name],
-    capacity = capacityOf(row.node, name);
+  const share = shareOf(row, name);
+  const { title, format } = SERIES[name];
+  const capacity = capacityOf(row.node, name);
   const words =
     share === null
       ? h("span", { class: "muted", title: row.now?.unknown }, "unknown")
@@ -124,14 +138,16 @@ function usageCell(row, name) {
 async function oneNode(page, name) {
   page.title(name, h("a", { href: href("nodes") }, "Nodes"));
   page.command(`orchestr8 describe node ${quote(name)}`);
-  let node = null,
-    pods = [],
-    drain = null,
-    isRefused = false;
-  const head = h("div", { class: "stack" }),
-    about = h("div"),
-    requested = h("div"),
-    draining = h("div");
+  /** @type {ApiObject | null} */
+  let node = null;
+  let pods = [];
+  /** @type {Drain | null} */
+  let drain = null;
+  let isRefused = false;
+  const head = h("div", { class: "stack" });
+  const about = h("div");
+  const requested = h("div");
+  const draining = h("div");
   const conditions = table({
     label: "Conditions",
     filter: false,
@@ -168,7 +184,8 @@ async function oneNode(page, name) {
     podList.show(pods);
     if (node) fill(requested, requestsOf(node, pods));
   };
-  const onNode = ([found = null], error) => {
+  const onNode = (items, error) => {
+    const found = items[0] ?? null;
     if (drain && node?.spec?.unschedulable && !found?.spec?.unschedulable) fill(draining, drain.stop());
     [node, isRefused] = [found, Boolean(error)];
     page.actions(node && [whatIf, node.spec?.unschedulable ? uncordon : cordon, edit, drainButton]);
@@ -251,6 +268,7 @@ function rolesOf(node) {
     .map((key) => key.slice(ROLE.length));
 }
 
+/** @param {ApiObject} node */
 function factsOf({ metadata, spec = {}, status: { nodeInfo = {}, addresses = [] } = {} }) {
   const badges = (texts) => texts.length > 0 && texts.map((text) => [h("span", { class: "badge" }, text), " "]);
   return facts([
@@ -292,6 +310,6 @@ function requestsOf(node, pods) {
   ]);
 }
 
-function sum(items, valueOf) {
-  return items.reduce((total, each) => total + (valueOf(each) ?? 0), 0);
+function sum(items, amountOf) {
+  return items.reduce((total, each) => total + (amountOf(each) ?? 0), 0);
 }

@@ -19,6 +19,7 @@ const PATH = "/orchestr8/v1/notifications";
 const CLUSTER_NAMESPACE = "kube-system";
 const TONES = { Working: "ok", Idle: "idle", Failing: "bad", Unusable: "bad" };
 
+/** @param {Page} page */
 export default async function (page) {
   const { namespace } = page;
   const secrets = (verb, where, name) => ({ verb, kind: "Secret", namespace: where, name });
@@ -75,9 +76,11 @@ export default async function (page) {
   });
 
   async function refresh() {
-    const query = new URLSearchParams({ namespace, resourceVersion: 0 });
+    const query = new URLSearchParams({ namespace, resourceVersion: "0" });
     const { channels } = await api.get(`${PATH}?${query}`, { signal: page.signal });
-    if (shown !== (shown = JSON.stringify(channels))) list.show(channels);
+    const json = JSON.stringify(channels);
+    if (json !== shown) list.show(channels);
+    shown = json;
   }
 
   const target = namespace || CLUSTER_NAMESPACE;

@@ -1,5 +1,6 @@
 // The Objects page: lists the objects of any served kind, with the same columns as `orchestr8 get`.
 
+import { editButton, scopeOption, textColumn } from "../components/object_parts.js";
 import { listedKinds } from "../lib/discovery.js";
 import {
   action,
@@ -17,7 +18,6 @@ import {
   quote,
   table,
 } from "../lib/ui.js";
-import { editButton, scopeOption, textColumn } from "../components/object_parts.js";
 
 const READ_SECONDS = 5; // polls, because a watch would send whole objects
 const AS_TABLE = { accept: "application/json;as=Table;g=meta.k8s.io;v=v1" };
@@ -27,6 +27,7 @@ const DELETE_WARNINGS = {
   persistentvolumeclaims: "The data in its volume may be permanently deleted too.",
 };
 
+/** @param {Page} page */
 export default async function (page) {
   const [resource = "configmaps"] = page.parts;
   const kinds = await listedKinds(page.signal);
@@ -36,14 +37,17 @@ export default async function (page) {
   page.command(`orchestr8 get ${quote(resource)}${kind.namespaced ? ` ${scopeOption(namespace)}` : ""}`);
 
   const box = h("div");
-  let list,
-    before = new Map(),
-    reads = 0;
+  let list;
+  let before = new Map();
+  let reads = 0;
   const read = async () => {
     const mine = ++reads;
     const { columns, rows } = await readTable(kind, namespace, page);
     if (mine !== reads) return;
-    if (!list) fill(box, (list = objectTable(kind, columns, kind.namespaced && !namespace, read)));
+    if (!list) {
+      list = objectTable(kind, columns, kind.namespaced && !namespace, read);
+      fill(box, list);
+    }
     before = new Map(
       rows.map((row) => JSON.stringify(row)).map((text, index) => [text, before.get(text) ?? rows[index]]),
     );

@@ -1,7 +1,9 @@
 // The Pods page: lists the pods, or shows one pod if the URL has a namespace and name.
-import { path } from "../lib/ui.js";
-import { podTable, scopeOption } from "../components/object_parts.js";
 
+import { podTable, scopeOption } from "../components/object_parts.js";
+import { path } from "../lib/ui.js";
+
+/** @param {Page} page */
 export default async function (page) {
   if (page.parts.length) return (await import("../components/pod_detail.js")).default(page);
   page.title("Pods");

@@ -1,16 +1,19 @@
 // The Problems page, which is also the start page.
 
-import { duration, fill, h, kindOf, problemList, status } from "../lib/ui.js";
+import { duration, fill, h, problemList, requireKind, status } from "../lib/ui.js";
 
 const MAX_CARDS = 50;
 
+/** @param {Page} page */
 export default async function (page) {
   page.command("orchestr8 status");
   const tiles = h("dl", { class: "tiles" });
   const list = h("div", { class: "stack" });
   const oninput = () => draw();
   const search = h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter the problems", oninput });
-  let report, drawn, workloadActions;
+  let report;
+  let drawn;
+  let workloadActions;
 
   // The workload actions are loaded only if a rollout is stuck.
   const isStuck = ({ remedy }) => /^orchestr8 (rollout undo|rollback) /.test(remedy);
@@ -22,7 +25,7 @@ export default async function (page) {
   };
   const buttonsOf = (problem) => {
     const { kind, ...metadata } = problem.subject;
-    return isStuck(problem) && workloadActions?.rollBackButton({ kind: kindOf(kind).kind, metadata });
+    return isStuck(problem) && workloadActions?.rollBackButton({ kind: requireKind(kind).kind, metadata });
   };
 
   function draw() {
@@ -42,7 +45,9 @@ export default async function (page) {
     search.hidden = !own.length;
     fill(tiles, summary && tilesOf(summary, problems));
     // Skip identical redraws, which would clear the user's text selection.
-    if (drawn === (drawn = JSON.stringify([found.slice(0, MAX_CARDS), notes, own.length || summary]))) return;
+    const json = JSON.stringify([found.slice(0, MAX_CARDS), notes, own.length || summary]);
+    if (json === drawn) return;
+    drawn = json;
     fill(
       list,
       own.length ? problemList(found.slice(0, MAX_CARDS), buttonsOf) : noProblems(summary, page.namespace),

@@ -22,6 +22,7 @@ import {
 const SOURCES = "/orchestr8/v1/sources";
 const OBJECTS_SHOWN = 100;
 
+/** @param {Page} page */
 export default async function (page) {
   page.title("Sources");
   page.command(`orchestr8 source list ${page.namespace ? `-n ${quote(page.namespace)}` : "-A"}`);
@@ -44,7 +45,10 @@ export default async function (page) {
 
 function card(source, refresh) {
   const { namespace, name, spec, status: found } = source;
-  const request = (send) => async () => void (await send(), await refresh());
+  const request = (send) => async () => {
+    await send();
+    await refresh();
+  };
   const sync = action("Sync now", {
     need: permission("update", namespace),
     run: request(() => api.post(address(namespace, name, "sync"), {})),

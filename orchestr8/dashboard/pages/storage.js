@@ -1,5 +1,5 @@
 // The Storage page: claims, volumes and storage classes, with data locations, users and reasons for pending claims.
-import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
+
 import {
   ageColumn,
   editButton,
@@ -9,8 +9,11 @@ import {
   muted,
   nameColumns,
   problemsOf,
+  scopeOption,
+  stateColumn,
+  textColumn,
 } from "../components/object_parts.js";
-import { scopeOption, stateColumn, textColumn } from "../components/object_parts.js";
+import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
 
 const VOLUMES = "/orchestr8/v1/volumes";
 const USAGE_SECONDS = 30; // each request contacts every node
@@ -25,6 +28,7 @@ function phaseState(object) {
 
 const plainName = (object) => object.metadata.name;
 
+/** @param {Page} page */
 export default async function (page) {
   const { namespace } = page;
   page.title("Storage");
@@ -32,7 +36,11 @@ export default async function (page) {
   const known = { claims: [], pods: null, events: [], volumes: [], usage: new Map() };
   const claims = claimTable(namespace);
   const redraw = () => claims.show(claimRows(known));
-  const keep = (name) => (items, error) => ((known[name] = error && name === "pods" ? null : items), redraw(), items);
+  const keep = (name) => (items, error) => {
+    known[name] = error && name === "pods" ? null : items;
+    redraw();
+    return items;
+  };
   const claimEventsPath = `${path("Event", namespace)}?fieldSelector=involvedObject.kind%3DPersistentVolumeClaim`;
   const inScope = (volume) => !namespace || [undefined, namespace].includes(volume.spec.claimRef?.namespace);
   const [problems, volumes, classes] = await Promise.all([
@@ -81,6 +89,7 @@ function claimRows({ claims, pods, events, volumes, usage }) {
   }));
 }
 
+/** @param {ApiObject} claim */
 function pendingReason({ metadata, status: { phase } = {}, users, lastMessage }) {
   if (metadata.deletionTimestamp) return users?.length ? "It will be deleted once no pod uses it." : "";
   if (phase === "Bound") return "";
@@ -92,7 +101,10 @@ function pendingReason({ metadata, status: { phase } = {}, users, lastMessage })
     : (lastMessage ?? "");
 }
 
-/** Returns the location of a volume's data: the node or server, and the directory. */
+/**
+ * Returns the location of a volume's data: the node or server, and the directory.
+ * @param {ApiObject} volume
+ */
 function volumeLocation({ spec }) {
   const terms = spec.nodeAffinity?.required?.nodeSelectorTerms ?? [];
   const nodes = terms

@@ -1,8 +1,9 @@
 // The Timeline page for the cluster, the selected namespace or one object.
 
-import { h, href, objectLink, quote } from "../lib/ui.js";
 import { subjectOf, timeline } from "../components/timeline.js";
+import { h, href, objectLink, quote } from "../lib/ui.js";
 
+/** @param {Page} page */
 export default async function (page) {
   const subject = page.parts.length ? subjectOf(page.parts) : { namespace: page.namespace };
   const { resource, namespace, name } = subject;

@@ -1,5 +1,6 @@
 // The What if page: simulates a drain, a host failure, more replicas or a manifest, without changing anything.
 
+import { outcomeView, whatIf } from "../components/outcome.js";
 import {
   action,
   api,
@@ -15,12 +16,12 @@ import {
   quote,
   section,
 } from "../lib/ui.js";
-import { outcomeView, whatIf } from "../components/outcome.js";
 
 const SCALED = ["deployment", "statefulset"];
 const ASSUMED =
   "The simulation runs the real scheduler and controllers on a copy of the state, and assumes that every scheduled pod becomes ready.";
 
+/** @param {Page} page */
 export default async function (page) {
   page.title("What if");
   page.actions(h("a", { class: "button", href: href("edit") }, "New object"));
@@ -35,8 +36,8 @@ export default async function (page) {
   const linked = ["drain", "lose"].find((name) => page.query.has(name));
   const options = Object.entries(forms).map(([value, [label]]) => h("option", { value }, label));
   const choice = h("select", { value: linked ?? (nodesRefusal ? "add" : "drain") }, options);
-  const inputs = h("div", { class: "stack" }),
-    answer = h("div", { "aria-live": "polite" });
+  const inputs = h("div", { class: "stack" });
+  const answer = h("div", { "aria-live": "polite" });
   const form = () => forms[choice.value][1];
   let edits = 0; // used to discard an outcome if the form has changed since it was requested
 
@@ -47,8 +48,8 @@ export default async function (page) {
     page.command(form().command());
   };
   const ask = async () => {
-    const asked = edits,
-      at = new Date().toLocaleTimeString();
+    const asked = edits;
+    const at = new Date().toLocaleTimeString();
     fill(answer, empty("Simulating…"));
     const shown = await Promise.resolve()
       .then(() => whatIf(form().question(), { signal: page.signal }))
@@ -102,14 +103,14 @@ function nodeForm(verb, nodes, refusal, page) {
 
 function replicasForm(workloads) {
   const options = workloads.map(({ kind, namespace, name }) => h("option", `${namespace}/${name} (${kind})`));
-  const choice = h("select", options),
-    replicas = h("input", { type: "number", min: 1, value: 1 });
+  const choice = h("select", options);
+  const replicas = h("input", { type: "number", min: 1, value: 1 });
   const chosen = () => workloads[choice.selectedIndex];
   return {
     inputs: h("div", { class: "row" }, field("Workload", choice), field("More replicas", replicas)),
     command() {
       const { kind = "deployment", namespace = "default", name = "NAME" } = chosen() ?? {};
-      return `orchestr8 whatif add ${Math.max(1, Math.trunc(replicas.value))} ${kind}/${quote(name)} -n ${quote(namespace)}`;
+      return `orchestr8 whatif add ${Math.max(1, Math.trunc(Number(replicas.value)))} ${kind}/${quote(name)} -n ${quote(namespace)}`;
     },
     question() {
       if (!chosen()) throw new Error("There is no Deployment or StatefulSet here.");

@@ -1,5 +1,5 @@
 // The Workloads page: lists workloads of all kinds, or shows one if the URL has a namespace, kind and name.
-import { action, fill, h, notice, path, table } from "../lib/ui.js";
+
 import {
   ageColumn,
   imagesColumn,
@@ -10,7 +10,8 @@ import {
   textColumn,
 } from "../components/object_parts.js";
 import { restartButton, rollBackButton } from "../components/workload_actions.js";
-import { ROLLING_KINDS, WORKLOAD_KINDS, controllerOf, workloadState } from "../components/workload_state.js";
+import { controllerOf, ROLLING_KINDS, WORKLOAD_KINDS, workloadState } from "../components/workload_state.js";
+import { action, fill, h, notice, path, table } from "../lib/ui.js";
 
 const EXAMPLE = `apiVersion: apps/v1
 kind: Deployment
@@ -36,6 +37,7 @@ const buttons = (workload) =>
   ROLLING_KINDS.includes(workload.kind) &&
   h("div", { class: "row buttons" }, restartButton(workload), rollBackButton(workload));
 
+/** @param {Page} page */
 export default async function (page) {
   if (page.parts.length) return (await import("../components/workload_detail.js")).default(page);
   const { namespace } = page;

@@ -203,7 +203,7 @@ def _rebind_volume(plan: RevertPlan, key: Key, claim: Document, volume_name: str
     if stored is None or not _is_retained_for(stored.obj, key):
         claim["spec"].pop("volumeName", None)
         plan.notes.append(
-            f"The claim {key.name} will be restored EMPTY, because its volume was not retained. Run `orchestr8 "
+            f"The claim {key.name} will be restored EMPTY: its volume was not retained. Run `orchestr8 "
             f"volume restore {key.name} FILE` to restore its data from a backup."
         )
         return

@@ -73,7 +73,9 @@ def _as_admin(cluster, tab, hook):
     add(tab, "Add email", Name="mail", Server="smtp://127.0.0.1:1", Recipients="a@example.org", Sender="b@example.org")
     row = tab.page.get_by_role("row").filter(has_text="a@example.org")
     button(row, "Send a test").click()
-    expect(tab.page.get_by_text("could not send to mail: the server is unreachable: connection refused")).to_be_visible()
+    expect(
+        tab.page.get_by_text("could not send to mail: the server is unreachable: connection refused")
+    ).to_be_visible()
     expect(tab.page.get_by_role("row").filter(has_text="shop/team")).to_contain_text(f"webhook at {hook.place}")
     tab.check_accessibility()
     tab.screenshot("notifications")

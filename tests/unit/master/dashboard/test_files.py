@@ -7,7 +7,10 @@ from orchestr8.master.dashboard.files import FOLDER
 from tests.unit.master.dashboard.masters import masters
 
 FIRST_PAGE_BYTES = 120_000
-OWN_FILES = [file for file in FOLDER.rglob("*.*") if "vendor" not in file.parts]
+_CHECKER_SUFFIXES = (".json", ".ts")  # configuration and types for `make check`, which are not served
+OWN_FILES = [
+    file for file in FOLDER.rglob("*.*") if "vendor" not in file.parts and file.suffix not in _CHECKER_SUFFIXES
+]
 
 
 def imported(file, found):
@@ -32,6 +35,8 @@ async def test_a_file_is_compressed_on_request_and_not_sent_twice():
 async def test_nothing_else_is_open_to_strangers():
     m1, _ = masters()
     for path in ("../files.py", "lib/../../files.py", "/etc/passwd", "lib", "\0", "../../api/v1/pods", "login"):
+        assert (await m1.call("GET", f"/ui/{path}", who=None)).status == 404, path
+    for path in ("biome.json", "types.d.ts"):
         assert (await m1.call("GET", f"/ui/{path}", who=None)).status == 404, path
     assert (await m1.call("PUT", "/ui/main.js", who=None)).status == 405
     assert (await m1.call("GET", "/uix", who=None)).status == 401

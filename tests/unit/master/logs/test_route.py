@@ -208,7 +208,7 @@ async def test_one_user_leaves_streams_for_the_others(autojump_clock, monkeypatc
 async def test_bad_input_is_refused_with_the_name_of_the_parameter(autojump_clock):
     async with site("w1") as s:
         for query, words in {
-            "level=loud": "give one of debug, info, warn, error",
+            "level=loud": "must be one of debug, info, warn, error",
             "pod=a&selector=b": "at most one of pod, workload and selector",
             "selector=a%3D%3D%3D": "selector",
             "tailLines=-1": "tailLines=-1",
@@ -216,7 +216,7 @@ async def test_bad_input_is_refused_with_the_name_of_the_parameter(autojump_cloc
             "sinceTime=2026-01-01T00:00:00": "is not a time such as",
             "sinceTime=2026-01-01T00:00:00Z&sinceSeconds=1": "at most one of sinceTime",
             "workload=Secret/a": "must be KIND/NAME",
-            "match=" + "x" * 1001: "more than 1000 characters",
+            "match=" + "x" * 1001: "longer than 1000 characters",
         }.items():
             answer = await s.api.call("GET", f"{LOGS}?{query}")
             assert (answer.status, words in answer.value["message"]) == (400, True), answer.body

@@ -1,0 +1,80 @@
+// Global types for the JSDoc annotations of the dashboard. This file is only used by `make check`.
+
+/** A JSON object from the API. The server defines and validates its fields, so they are not repeated here. */
+// biome-ignore lint/suspicious/noExplicitAny: the one untyped boundary, for JSON from the server
+type ApiObject = Record<string, any>;
+
+/** A permission: a verb on a built-in `kind`, on a `group` and `resource`, or on a non-resource `path`. */
+interface Permission {
+  verb: string;
+  kind?: string;
+  group?: string;
+  resource?: string;
+  subresource?: string;
+  namespace?: string;
+  name?: string;
+  path?: string;
+}
+
+/** A table column. `text` (for filtering) and `sort` default to the text of the cell. */
+interface Column {
+  title: string;
+  cell(row: ApiObject): unknown;
+  text?(row: ApiObject): unknown;
+  sort?(row: ApiObject): unknown;
+  class?: string;
+}
+
+interface TableOptions {
+  /** The accessible name of the table. */
+  label: string;
+  columns: Column[];
+  /** Returns the identity of a row. The default is its UID. */
+  key?(row: ApiObject): unknown;
+  /** The text to show if there are no rows. */
+  empty?: string;
+  /** Whether to show a filter box. */
+  filter?: boolean;
+}
+
+/** The pods whose logs are shown. Without `pod`, `workload` and `selector`, it is the whole namespace. */
+interface LogTarget {
+  namespace: string;
+  pod?: string;
+  workload?: string;
+  selector?: string;
+}
+
+/** The object that frame/router.js passes to the default export of each module in pages/. */
+interface Page {
+  /** The URL's path segments after the page name. */
+  parts: string[];
+  query: URLSearchParams;
+  /** The namespace selected in the header, or "" for all namespaces. */
+  namespace: string;
+  /** The namespaces that the user can work in. */
+  namespaces: string[];
+  user: string;
+  /** Aborts when the user leaves the page. */
+  signal: AbortSignal;
+  /** Sets the heading and the breadcrumbs. */
+  title(title: string, ...breadcrumbs: unknown[]): void;
+  /** Shows the command line that is equivalent to the page. */
+  command(text: string): void;
+  /** Sets the buttons beside the heading. */
+  actions(...buttons: unknown[]): void;
+  /** Updates the URL's query without navigating. */
+  setQuery(values: Record<string, unknown>): void;
+  /** Calls `draw` with the problem report now and after each change. */
+  problems(draw: (report: ApiObject) => unknown): Promise<void>;
+  /** Calls `draw` with a list now and after each change. If `optional`, errors go to `draw` instead of the page. */
+  live(
+    path: string,
+    draw: (items: ApiObject[], error?: Error) => unknown,
+    options?: { optional?: boolean },
+  ): Promise<void>;
+  /** Calls `draw` with one object, or null if it does not exist, now and after each change. */
+  liveObject(kind: string, namespace: string, name: string, draw: (object: ApiObject | null) => unknown): Promise<void>;
+  /** Calls `read` now and then every `seconds`. While it fails, the page warns that it is out of date. */
+  every(seconds: number, read: () => unknown): Promise<void>;
+}
