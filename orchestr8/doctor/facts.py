@@ -169,12 +169,12 @@ def _nearest_existing(directory: str) -> Path:
     return next(each for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110 - it never raises
 
 
-def _disk(folder: Path) -> DiskFacts:
-    space = os.statvfs(folder)
+def _disk(directory: Path) -> DiskFacts:
+    space = os.statvfs(directory)
     return DiskFacts(
-        folder=str(folder),
-        mount_point=str(next(each for each in (folder, *folder.parents) if os.path.ismount(each))),
-        device=folder.stat().st_dev,
+        directory=str(directory),
+        mount_point=str(next(each for each in (directory, *directory.parents) if os.path.ismount(each))),
+        device=directory.stat().st_dev,
         free_bytes=space.f_bavail * space.f_frsize,
         total_bytes=space.f_blocks * space.f_frsize,
         free_inodes=space.f_favail,

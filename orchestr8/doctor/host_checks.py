@@ -142,7 +142,7 @@ def _disk_space(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResul
     for role, disk in disks:
         wanted, least = wanted_free_bytes(role, disk.total_bytes), min(int(_FULL[0] * disk.total_bytes), _FULL[1])
         if disk.free_bytes < wanted:
-            cause = f"the disk of {disk.folder} has only {_size(disk.free_bytes)} free ({_size(wanted)} recommended)"
+            cause = f"the disk of {disk.directory} has only {_size(disk.free_bytes)} free ({_size(wanted)} recommended)"
             severity: Severity = FAILURE if disk.free_bytes < least else WARNING
             problems.append(_problem(role, name, "LowOnSpace", cause, _disk_usage_command(disk, "-h"), severity))
     return _result("disk", f"{_size(min(disk.free_bytes for _, disk in disks))} free", *problems)
@@ -155,7 +155,7 @@ def _inodes(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
             role,
             name,
             "LowOnInodes",
-            f"the disk of {disk.folder} has only {disk.free_inodes} free inodes",
+            f"the disk of {disk.directory} has only {disk.free_inodes} free inodes",
             _disk_usage_command(disk, "--inodes"),
             FAILURE if disk.free_inodes < _INODES_MIN else WARNING,
         )
@@ -175,8 +175,8 @@ def _disk_usage_command(disk: DiskFacts, unit: str) -> str:
 
 def _fsync(host: CheckedHost, master: MasterFacts) -> CheckResult:
     if master.write_error:
-        cause = f"cannot write to {master.disk.folder}: {master.write_error}"
-        remedy = f"df -h {shlex.quote(master.disk.folder)}; dmesg | tail  # free up space, or repair the file system"
+        cause = f"cannot write to {master.disk.directory}: {master.write_error}"
+        remedy = f"df -h {shlex.quote(master.disk.directory)}; dmesg | tail  # free up space, or repair the file system"
         return _result("fsync p99", "fails", _problem("master", host.name, "DiskNotWritable", cause, remedy, FAILURE))
     durations = sorted(master.sync_seconds)
     p99 = durations[math.ceil(0.99 * len(durations)) - 1]

@@ -60,9 +60,9 @@ class PortOfHost(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DiskFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """The file system that contains ``folder``. ``total_inodes`` is 0 if inodes are allocated dynamically."""
+    """The file system that contains ``directory``. ``total_inodes`` is 0 if inodes are allocated dynamically."""
 
-    folder: str
+    directory: str
     mount_point: str
     device: int
     free_bytes: int

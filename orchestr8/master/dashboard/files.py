@@ -20,7 +20,7 @@ from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Request, Response
 from orchestr8.master.controllers import gateway
 
-FOLDER = Path(__file__).parents[2] / "dashboard"
+STATIC_DIR = Path(__file__).parents[2] / "dashboard"
 _KINDS_MODULE = "lib/kinds.js"  # generated from api/kinds.py
 _GATEWAY_API_KINDS = ("Gateway", "GRPCRoute", "HTTPRoute", "TLSRoute")  # served only if their CRDs are installed
 _TYPES = {
@@ -76,13 +76,13 @@ def answer(request: Request) -> Response:
 @functools.cache
 def _names() -> frozenset[str]:
     """Return the names of all servable files. Request paths are checked against them before any file access."""
-    found = (file.relative_to(FOLDER).as_posix() for file in FOLDER.rglob("*") if file.suffix in _TYPES)
+    found = (file.relative_to(STATIC_DIR).as_posix() for file in STATIC_DIR.rglob("*") if file.suffix in _TYPES)
     return frozenset({_KINDS_MODULE, *found})
 
 
 @functools.cache
 def _read(name: str) -> _File:
-    plain = _kinds_module() if name == _KINDS_MODULE else (FOLDER / name).read_bytes()
+    plain = _kinds_module() if name == _KINDS_MODULE else (STATIC_DIR / name).read_bytes()
     return _File(plain, gzip.compress(plain, 6, mtime=0), f'W/"{hashlib.sha256(plain).hexdigest()[:20]}"')
 
 

@@ -121,7 +121,7 @@ class History:
             return  # proposed by an older master, so its time and author are unknown
         try:
             entries = (self.revisions, revision_of(change)), (self.notes, note_of(change))
-        except Exception as error:  # noqa: BLE001 - every master reads this write, and would at each start again
+        except Exception as error:  # noqa: BLE001 - otherwise this write would crash every master, on every start
             get_logger().error("failed to record a write in the history", key=change.key, exc_info=error)
             return
         for ledger, entry in entries:

@@ -115,7 +115,7 @@ class Notifier:
                 progress = self._channel_states(progress, is_persistent=leadership is not None)
                 try:
                     problems = _by_namespace(await find() if progress else {})
-                except Exception as error:  # noqa: BLE001 - it reads users' objects, and so would the next leader
+                except Exception as error:  # noqa: BLE001 - a bad user object must not crash one leader after another
                     get_logger().error("cannot list problems, so no notifications are sent", exc_info=error)
                     continue
                 for state in progress.values():
@@ -200,7 +200,7 @@ class Notifier:
 
 
 def _by_namespace(problems: Mapping[str, Problem]) -> dict[str | None, dict[str, Problem]]:
-    """Return the problems of each namespace, and under None all of them."""
+    """Return the problems by namespace. The key None has all of them."""
     grouped: dict[str | None, dict[str, Problem]] = {None: dict(problems)}
     for id_, each in problems.items():
         grouped.setdefault(each.subject.namespace, {})[id_] = each

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.master.dashboard.files import FOLDER
+from orchestr8.master.dashboard.files import STATIC_DIR
 from tests.cluster import manifests
 from tests.cluster.dashboard.workload_pages import check_commands
 
@@ -24,7 +24,7 @@ def named(shop):
 
 
 def test_from_each_page_to_its_command_and_back(named, visit):
-    assert {each.stem for each in (FOLDER / "pages").glob("*.js")} <= {each.partition("/")[0] for each in ADDRESSES}
+    assert {each.stem for each in (STATIC_DIR / "pages").glob("*.js")} <= {each.partition("/")[0] for each in ADDRESSES}
     tab = visit("admin")
     for address in ADDRESSES:
         tab.go(address)

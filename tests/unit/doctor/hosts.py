@@ -10,7 +10,7 @@ from orchestr8.doctor.model import CgroupFacts, CheckedHost, DiskFacts, MasterFa
 
 GIB = 1024**3
 DISK = DiskFacts(
-    folder="/var/lib/orchestr8",
+    directory="/var/lib/orchestr8",
     mount_point="/var",
     device=1,
     free_bytes=50 * GIB,

@@ -3,21 +3,21 @@
 import gzip
 import re
 
-from orchestr8.master.dashboard.files import FOLDER
+from orchestr8.master.dashboard.files import STATIC_DIR
 from tests.unit.master.dashboard.masters import masters
 
 FIRST_PAGE_BYTES = 120_000
 _CHECKER_SUFFIXES = (".json", ".ts")  # configuration and types for `make check`, which are not served
 OWN_FILES = [
-    file for file in FOLDER.rglob("*.*") if "vendor" not in file.parts and file.suffix not in _CHECKER_SUFFIXES
+    file for file in STATIC_DIR.rglob("*.*") if "vendor" not in file.parts and file.suffix not in _CHECKER_SUFFIXES
 ]
 
 
 def imported(file, found):
     """Add to ``found`` all that a module needs before it can run."""
-    found.add(file.relative_to(FOLDER).as_posix())
+    found.add(file.relative_to(STATIC_DIR).as_posix())
     for name in re.findall(r'from "(\.[^"]+)";', file.read_text() if file.exists() else ""):
-        if (other := (file.parent / name).resolve()).relative_to(FOLDER).as_posix() not in found:
+        if (other := (file.parent / name).resolve()).relative_to(STATIC_DIR).as_posix() not in found:
             imported(other, found)
     return found
 
@@ -27,7 +27,7 @@ async def test_a_file_is_compressed_on_request_and_not_sent_twice():
     plain = await m1.call("GET", "/ui/", who=None)
     small = await m1.call("GET", "/ui/", who=None, accept_encoding="gzip, br")
     again = await m1.call("GET", "/ui/", who=None, if_none_match=plain.headers["etag"])
-    assert gzip.decompress(small.body) == plain.body == (FOLDER / "index.html").read_bytes()
+    assert gzip.decompress(small.body) == plain.body == (STATIC_DIR / "index.html").read_bytes()
     assert (again.status, again.body) == (304, b"")
     assert (await m1.call("GET", "/ui", who=None)).headers["location"] == "/ui/"
 
@@ -46,7 +46,7 @@ async def test_nothing_else_is_open_to_strangers():
 async def test_only_the_terminal_may_have_inline_styles_and_nothing_inline_scripts():
     m1, _ = masters()
     for file in OWN_FILES:
-        answer = await m1.call("GET", f"/ui/{file.relative_to(FOLDER)}", who=None)
+        answer = await m1.call("GET", f"/ui/{file.relative_to(STATIC_DIR)}", who=None)
         policy = answer.headers["content-security-policy"]
         assert "default-src 'none'; script-src 'self';" in policy
         assert ("unsafe" in policy) == (file.name == "terminal.html"), file
@@ -54,8 +54,8 @@ async def test_only_the_terminal_may_have_inline_styles_and_nothing_inline_scrip
 
 async def test_the_first_page_loads_all_at_once_and_is_small():
     m1, _ = masters()
-    index = (FOLDER / "index.html").read_text()
-    needed = imported(FOLDER / "pages/problems.js", imported(FOLDER / "main.js", set()))
+    index = (STATIC_DIR / "index.html").read_text()
+    needed = imported(STATIC_DIR / "pages/problems.js", imported(STATIC_DIR / "main.js", set()))
     assert set(re.findall(r'rel="modulepreload" href="(.*)"', index)) == needed - {"main.js"}
     names = ("", "style.css", "icon.svg", *needed)
     answers = [await m1.call("GET", f"/ui/{name}", who=None, accept_encoding="gzip") for name in names]
