@@ -67,7 +67,7 @@ def convert(project: Project, sources: BindSources) -> ConvertedProject:
 
 def _report_unsupported(project: Project, notes: Notes) -> None:
     used = {key: getattr(project, key) for key in ("services", "networks", "volumes", "secrets", "configs")}
-    for path, rule in shapes.not_done(used, keys.FILE):
+    for path, rule in shapes.unsupported_keys(used, keys.FILE):
         (notes.refuse if rule.is_refused else notes.ignore)(path, rule.why)
     for name, network in project.networks.items():
         if network.get("external"):

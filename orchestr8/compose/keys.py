@@ -10,18 +10,18 @@ import posixpath
 from typing import Any
 
 from orchestr8.compose import values
-from orchestr8.compose.shapes import ListOf, MapOf, NotDone, Required, Shape, Short
+from orchestr8.compose.shapes import ListOf, MapOf, Required, Shape, Short, UnsupportedKey
 from orchestr8.compose.values import count, flag, number, one_of, seconds, size_bytes, text
 
 SECRETS_DIR, CONFIGS_DIR = "/run/secrets", "/"
 
 
-def _ignored(why: str, *harmless: Any) -> NotDone:
-    return NotDone(why, harmless=harmless)
+def _ignored(why: str, *harmless: Any) -> UnsupportedKey:
+    return UnsupportedKey(why, harmless=harmless)
 
 
-def _rejected(why: str, *harmless: Any) -> NotDone:
-    return NotDone(why, is_refused=True, harmless=harmless)
+def _rejected(why: str, *harmless: Any) -> UnsupportedKey:
+    return UnsupportedKey(why, is_refused=True, harmless=harmless)
 
 
 def _file_references(directory: str) -> ListOf:

@@ -57,7 +57,7 @@ class Required:
 
 
 @dataclass(frozen=True, slots=True)
-class NotDone:
+class UnsupportedKey:
     """An unsupported key. ``harmless`` lists the values that match the actual behaviour anyway.
 
     If ``is_refused`` is set, a file with this key is rejected, because ignoring the key would be unsafe or clearly
@@ -73,7 +73,7 @@ def long_form(value: Any, shape: Shape, path: str = "") -> Any:
     """Return a value in the long syntax, without ``x-`` keys. Raises KeyProblem."""
     try:
         match shape:
-            case NotDone():
+            case UnsupportedKey():
                 return value
             case Required():
                 return long_form(value, shape.shape, path)
@@ -159,19 +159,19 @@ def without(value: Any, path: tuple[str, ...]) -> Any:
     return {**value, path[0]: without(value[path[0]], path[1:])}
 
 
-def not_done(value: Any, shape: Shape, path: str = "") -> Iterator[tuple[str, NotDone]]:
+def unsupported_keys(value: Any, shape: Shape, path: str = "") -> Iterator[tuple[str, UnsupportedKey]]:
     """Yield the path and rule of each unsupported key in a value in the long syntax."""
     match shape:
-        case NotDone() if value not in (None, "", [], {}, *shape.harmless):
+        case UnsupportedKey() if value not in (None, "", [], {}, *shape.harmless):
             yield path, shape
         case Short() | Required():
-            yield from not_done(value, shape.shape, path)
+            yield from unsupported_keys(value, shape.shape, path)
         case ListOf():
             for index, item in enumerate(value):
-                yield from not_done(item, shape.item, f"{path}[{index}]")
+                yield from unsupported_keys(item, shape.item, f"{path}[{index}]")
         case MapOf():
             for name, item in value.items():
-                yield from not_done(item, shape.item, f"{path}.{name}")
+                yield from unsupported_keys(item, shape.item, f"{path}.{name}")
         case dict():
             for key, item in value.items():
-                yield from not_done(item, shape.get(key), f"{path}.{key}".lstrip("."))
+                yield from unsupported_keys(item, shape.get(key), f"{path}.{key}".lstrip("."))

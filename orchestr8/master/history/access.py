@@ -66,7 +66,7 @@ def find_kind(resource: str, view: View) -> KindNames:
     )
 
 
-def right_to(verb: str, names: KindNames, key: Key) -> Attributes:
+def required_permission(verb: str, names: KindNames, key: Key) -> Attributes:
     """Return the permission that the API requires. A Namespace counts as being inside itself."""
     namespace = key.name if key.kind == "Namespace" else key.namespace
     return Attributes(verb, names.group, names.plural, namespace=namespace, name="" if verb == "create" else key.name)

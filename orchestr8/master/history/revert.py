@@ -16,7 +16,7 @@ from orchestr8.api.authored import Document, authored_part, with_server_part
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
-from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, right_to
+from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
 from orchestr8.master.history.ledger import CREATED, DELETED, HistoryEntry, Ledger
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
@@ -51,7 +51,7 @@ class RevertStep:
 
     @property
     def right(self) -> Attributes:
-        right = right_to(_VERBS[self.method], self.names, self.key)
+        right = required_permission(_VERBS[self.method], self.names, self.key)
         return right if self.key.namespace or self.method != "POST" else msgspec.structs.replace(right, namespace="")
 
 

@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.messages import HttpError, Response, json_respon
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history import timeline
-from orchestr8.master.history.access import Reader, find_kind, names_of, right_to
+from orchestr8.master.history.access import Reader, find_kind, names_of, required_permission
 from orchestr8.master.history.ledger import HistoryEntry, oldest_kept_millis
 from orchestr8.master.history.recorder import History
 from orchestr8.master.history.revert import RevertPlan, RevertStep, choose, find_revision, plan_revert
@@ -77,7 +77,7 @@ class _HistoryRequest:
                 raise BadRequest(f"specify the {'namespace and ' if names.namespaced else ''}name of the {names.kind}")
             self._subject = Key(names.stored, namespace if names.namespaced else "", name)
             self._label = f"{names.kind.lower()} {name[:253]}"
-            call.require(right_to("get", names, self._subject))
+            call.require(required_permission("get", names, self._subject))
 
     def _reader(self) -> Reader:
         return Reader(self._call.may, self._deps.store.view(), self._history.revisions, self._subject)
@@ -162,7 +162,7 @@ class _HistoryRequest:
                 shown["problem"] = f"you do not have permission to {step.right.verb} {step.names.resource} here"
             elif shown_bytes < _SHOWN_BYTES and not step.waits:
                 _, shown["problem"] = await self._send(step, dry_run=True)
-            if shown_bytes < _SHOWN_BYTES and self._call.may(right_to("get", step.names, step.key)):
+            if shown_bytes < _SHOWN_BYTES and self._call.may(required_permission("get", step.names, step.key)):
                 size_bytes = len(msgspec.json.encode(step.wanted))
                 shown_bytes += size_bytes
                 texts = await run_in_thread_if_large(size_bytes, partial(differences.as_texts, step.live, step.wanted))

@@ -13,7 +13,7 @@ from orchestr8.api.meta import Object
 from orchestr8.exposition import Exposition, Labels, label_pairs
 
 Value = float | dt.datetime | None
-SAMPLES_OF_AN_OBJECT = 2_000  # stops one object (ports times addresses, say) from producing millions of samples
+MAX_SAMPLES_PER_OBJECT = 2_000  # stops one object (ports times addresses, say) from producing millions of samples
 _QUANTITY_CHARS = 64
 _CONDITION_STATUSES = ("true", "false", "unknown")
 _INVALID_NAME_CHARS = re.compile(r"[^a-zA-Z0-9_]")
@@ -32,7 +32,7 @@ class ObjectSeries:
         self._series = series
         self._prefix = prefix
         self._pairs = pairs
-        self._left = SAMPLES_OF_AN_OBJECT
+        self._left = MAX_SAMPLES_PER_OBJECT
 
     def add(self, labels: Labels | None = None, /, **values: Value) -> None:
         """Add a sample for each value that is not None. A time becomes seconds since the epoch."""

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from orchestr8.master.notifications.record import NotificationRecord, Told
+from orchestr8.master.notifications.record import NotificationRecord, ReportedProblem
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, subject_of
 
 OPEN_AFTER = dt.timedelta(seconds=30)
@@ -33,13 +33,13 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     opened: Mapping[str, Problem] = {}
-    closed: Mapping[str, Told] = {}
+    closed: Mapping[str, ReportedProblem] = {}
     untold: int = 0
     failed_since: dt.datetime | None = None
     is_test: bool = False
 
 
-def absences(
+def absence_times(
     before: Mapping[str, dt.datetime], record: NotificationRecord, problems: Mapping[str, Problem], now: dt.datetime
 ) -> dict[str, dt.datetime]:
     """Return when each reported problem disappeared. A new leader has no such times, so it restarts the wait."""
@@ -84,7 +84,7 @@ def after_delivery(record: NotificationRecord, notice: Notice, now: dt.datetime)
     recently_closed = {id_: at for id_, at in record.closed.items() if now - at < _FLAPS_WITHIN}
     still_open = {id_: reported for id_, reported in record.open.items() if id_ not in notice.closed}
     for id_, problem in notice.opened.items():
-        still_open[id_] = Told(
+        still_open[id_] = ReportedProblem(
             reason=problem.reason[:64],
             hurts=problem.hurts[:_NAME_CHARS],
             severity=problem.severity,
@@ -97,5 +97,5 @@ def after_delivery(record: NotificationRecord, notice: Notice, now: dt.datetime)
     return NotificationRecord(open=still_open, closed=dict(closed[-2 * _OPEN_MAX :]), sent_at=now)
 
 
-def _namespace(reported: Told) -> str:
+def _namespace(reported: ReportedProblem) -> str:
     return subject_of(reported.hurts).namespace

@@ -155,7 +155,7 @@ class Notifier:
             for id_, each in problems.get(namespace, {}).items()
             if each.hurts != state.channel.hurts and (each.severity == FAILURE or not settings.failures_only)
         }
-        state.gone_since = decide.absences(state.gone_since, state.record, wanted, now)
+        state.gone_since = decide.absence_times(state.gone_since, state.record, wanted, now)
         if state.sending is not None or trio.current_time() < state.send_at:
             return None
         return decide.next_notice(state.record, wanted, state.gone_since, now)

@@ -25,7 +25,7 @@ _FIELD = "record.json"
 _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 
 
-class Told(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+class ReportedProblem(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """A problem that was reported. ``is_back`` means that it had been resolved shortly before."""
 
     reason: str
@@ -43,7 +43,7 @@ class ChannelFailure(msgspec.Struct, frozen=True):
 class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The problems that were reported to a channel as ``open``, and when recent ones were ``closed``, by ID."""
 
-    open: dict[str, Told] = {}
+    open: dict[str, ReportedProblem] = {}
     closed: dict[str, _Time] = {}
     sent_at: _Time | None = None
     failure: ChannelFailure | None = None

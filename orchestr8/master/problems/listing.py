@@ -34,7 +34,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     sources.failing_sources,
     proxies.nodes_without_haproxy,
     gateways.unserved_gateways,
-    proxies.ending_certificates,
+    proxies.expiring_certificates,
     notifications.failing_channels,
     ageing.unused_images,
     newer_images.newer_images,

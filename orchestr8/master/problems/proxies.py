@@ -201,7 +201,7 @@ def _validity_periods(view: View) -> list[tuple[str, dt.datetime, dt.datetime]]:
     return [(name, each.not_valid_before_utc, each.not_valid_after_utc) for name, each in read]
 
 
-def ending_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
+def expiring_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield the Ingress and Gateway certificates that have expired or will expire soon."""
     for full_name, not_before, not_after in view.derived(_KINDS, _validity_periods):
         if not_after - now < min(_EXPIRY_WARNING, (not_after - not_before) * _EXPIRY_WARNING_SHARE):

@@ -87,7 +87,9 @@ def _done(value: Any, shape: Any) -> Any:
         return {name: _done(item, shape.item) for name, item in value.items()}
     if not isinstance(shape, dict):
         return value
-    known = {key: item for key, item in value.items() if key in shape and not isinstance(shape[key], shapes.NotDone)}
+    known = {
+        key: item for key, item in value.items() if key in shape and not isinstance(shape[key], shapes.UnsupportedKey)
+    }
     return {key: _done(item, shape[key]) for key, item in known.items()}
 
 

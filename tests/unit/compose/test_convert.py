@@ -195,7 +195,9 @@ def test_a_pod_changes_with_its_files_and_with_what_it_restarts_with(folder) -> 
     assert first == same and [name for name in first if first[name][-1] != changed[name][-1]] == ["web", "api"]
 
 
-@pytest.mark.parametrize("key", [key for key, shape in keys.SERVICE.items() if isinstance(shape, shapes.NotDone)])
+@pytest.mark.parametrize(
+    "key", [key for key, shape in keys.SERVICE.items() if isinstance(shape, shapes.UnsupportedKey)]
+)
 def test_a_key_that_is_not_carried_out_is_named(folder, key: str) -> None:
     if keys.SERVICE[key].is_refused:
         with pytest.raises(ManifestError, match=f"services.web.{key}: not supported: "):

@@ -160,7 +160,7 @@ def _shapes(shape: Any, path: str) -> Iterator[tuple[str, Any]]:
 
 
 OURS = dict(_shapes(keys.FILE, ""))
-NOT_DONE = [path for path, shape in OURS.items() if isinstance(shape, shapes.NotDone)]
+NOT_DONE = [path for path, shape in OURS.items() if isinstance(shape, shapes.UnsupportedKey)]
 
 
 def test_every_key_of_dockers_schema_is_read_or_named() -> None:

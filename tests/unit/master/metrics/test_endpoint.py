@@ -14,7 +14,7 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.exposition import Exposition
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.metrics import requests
-from orchestr8.master.metrics.object_series import SAMPLES_OF_AN_OBJECT
+from orchestr8.master.metrics.object_series import MAX_SAMPLES_PER_OBJECT
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.problems import RecentStatus
 from tests.unit.api.valid_objects import GOOD
@@ -121,7 +121,7 @@ def test_an_object_has_its_series(obj, metric, labels, value):
 
 def test_one_object_has_a_bounded_number_of_series():
     many = {"ports": [{"port": n} for n in range(300)], "addresses": [{"ip": f"10.0.0.{n}"} for n in range(250)]}
-    assert text_of(made("Endpoints", subsets=[many])).count(b"\nkube_") == SAMPLES_OF_AN_OBJECT
+    assert text_of(made("Endpoints", subsets=[many])).count(b"\nkube_") == MAX_SAMPLES_PER_OBJECT
 
 
 @pytest.mark.program("promtool", "ran its main job", "checks the text of a master's /metrics")
