@@ -14,4 +14,4 @@ def check_host(
 
     ``running`` means that the roles were started, so the settings that they apply themselves are checked too.
     """
-    return host_checks.judge(facts.gather(name, master, worker, running=running))
+    return host_checks.evaluate_host(facts.gather(name, master, worker, running=running))

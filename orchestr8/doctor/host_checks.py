@@ -49,7 +49,7 @@ _FULL = (0.02, 64 * MIB)
 _INODES_SHARE, _INODES_MIN = 0.05, 100
 
 
-def judge(host: CheckedHost) -> list[CheckResult]:
+def evaluate_host(host: CheckedHost) -> list[CheckResult]:
     """Return every check that applies to the host's roles."""
     checks = [_kernel(host), _clock(host), _time_zone(host)]
     disks = [("master", host.master.disk)] if host.master is not None else []
@@ -131,7 +131,7 @@ def certificate_check(role: str, name: str, begins: dt.datetime, ends: dt.dateti
     return _result("certificate", f"until {ends:%Y-%m-%d}")
 
 
-def wanted_free_bytes(role: str, total_bytes: int) -> int:
+def recommended_free_bytes(role: str, total_bytes: int) -> int:
     """Return the recommended free disk space for a ``master`` or ``node``."""
     share, cap_bytes = _RECOMMENDED_FREE[role]
     return min(int(share * total_bytes), cap_bytes)
@@ -140,7 +140,7 @@ def wanted_free_bytes(role: str, total_bytes: int) -> int:
 def _disk_space(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
     problems = []
     for role, disk in disks:
-        wanted, least = wanted_free_bytes(role, disk.total_bytes), min(int(_FULL[0] * disk.total_bytes), _FULL[1])
+        wanted, least = recommended_free_bytes(role, disk.total_bytes), min(int(_FULL[0] * disk.total_bytes), _FULL[1])
         if disk.free_bytes < wanted:
             cause = f"the disk of {disk.directory} has only {_size(disk.free_bytes)} free ({_size(wanted)} recommended)"
             severity: Severity = FAILURE if disk.free_bytes < least else WARNING
@@ -203,7 +203,9 @@ def _worker_checks(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResu
     yield _result("cgroups", f"version {worker.cgroups.version}", cgroup_problem(name, worker.cgroups))
     yield _result("podman", "none" if version is None else _dotted(version), podman_problem(name, version))
     if (api := worker.podman_api) is not None and version is not None:
-        silent = podman_silent(name, f"{api.socket}: {api.error}", of_systemd=api.of_systemd) if api.error else None
+        silent = (
+            podman_unresponsive(name, f"{api.socket}: {api.error}", of_systemd=api.of_systemd) if api.error else None
+        )
         yield _result("podman API", "no response" if silent else "responding", silent)
     yield _tools(name, worker.missing_tools)
     if "nft" not in worker.missing_tools:
@@ -257,7 +259,7 @@ def podman_problem(name: str, version: tuple[int, ...] | None) -> Problem | None
     return None
 
 
-def podman_silent(name: str, why: str = "", *, of_systemd: bool) -> Problem:
+def podman_unresponsive(name: str, why: str = "", *, of_systemd: bool) -> Problem:
     remedy = (
         "systemctl restart podman.socket podman.service"
         if of_systemd

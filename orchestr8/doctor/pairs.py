@@ -10,7 +10,7 @@ from orchestr8.doctor.host_checks import SET_CLOCK
 from orchestr8.doctor.model import DROPPED, PortOfHost, PortState, ProbedPath
 from orchestr8.problems import CLUSTER, FAILURE, WARNING, Problem
 
-APART_SECONDS = 5.0
+MAX_SKEW_SECONDS = 5.0
 _FAR_APART_SECONDS = 300.0  # ten-minute tokens are then rejected for half of their lifetime
 _MAX_LISTED = 5
 
@@ -30,11 +30,13 @@ def clock_errors(ahead: Mapping[str, float]) -> dict[str, float]:
 
 
 def clock_skew(ahead: Mapping[str, float]) -> Problem | None:
-    """Return a problem if clocks differ by more than ``APART_SECONDS``. With only two, either may be wrong."""
+    """Return a problem if clocks differ by more than ``MAX_SKEW_SECONDS``. With only two, either may be wrong."""
     apart = max(ahead.values()) - min(ahead.values())
-    if apart <= APART_SECONDS:
+    if apart <= MAX_SKEW_SECONDS:
         return None
-    wrong = {name: seconds for name, seconds in sorted(clock_errors(ahead).items()) if abs(seconds) > APART_SECONDS / 2}
+    wrong = {
+        name: seconds for name, seconds in sorted(clock_errors(ahead).items()) if abs(seconds) > MAX_SKEW_SECONDS / 2
+    }
     offsets = [
         f"{name} is {abs(seconds):.0f} s {'ahead' if seconds > 0 else 'behind'}" for name, seconds in wrong.items()
     ]
@@ -69,7 +71,7 @@ def closed_port(target: PortOfHost, state: PortState, sources: Sequence[str]) ->
     )
 
 
-def cut_overlay(cut: Sequence[tuple[str, str]], udp_ports: Mapping[str, Sequence[int]]) -> Iterator[Problem]:
+def overlay_problems(cut: Sequence[tuple[str, str]], udp_ports: Mapping[str, Sequence[int]]) -> Iterator[Problem]:
     """Describe the node pairs that pod traffic cannot cross, starting with the node that is in the most pairs.
 
     An echo needs both directions, so for a single pair it is unknown which end drops the packets. ``udp_ports`` has

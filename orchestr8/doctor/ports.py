@@ -12,7 +12,7 @@ from orchestr8.doctor.model import API, DROPPED, OPEN, REFUSED, PortOfHost, Port
 from orchestr8.rpc.network import split_address
 from orchestr8.rpc.ping import reachable_address
 
-KNOCK_SECONDS = 3.5  # the kernel sends its third SYN after three seconds
+PROBE_SECONDS = 3.5  # the kernel sends its third SYN after three seconds
 _CONCURRENT_PROBES = 32
 
 Knock = Callable[[str, int], Awaitable[PortState]]
@@ -38,7 +38,7 @@ def kubelet_port(node: Node) -> PortOfHost | None:
     return PortOfHost(role="node", host=node.metadata.name, address=address, port=port, purpose="the kubelet's API")
 
 
-async def knock(address: str, port: int, seconds: float = KNOCK_SECONDS) -> PortState:
+async def knock(address: str, port: int, seconds: float = PROBE_SECONDS) -> PortState:
     """Probe a port by opening a connection and closing it."""
     with trio.move_on_after(seconds):
         try:

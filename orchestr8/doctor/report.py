@@ -154,4 +154,4 @@ def _paths(answers: Sequence[HostAnswer]) -> Iterator[PairResult | Problem]:
                 cut.append((name, path.node))
         if narrow := [each for each in paths if each.is_narrow]:
             yield pairs.large_packets_lost(name, narrow)
-    yield from pairs.cut_overlay(cut, {name: survey.udp_ports for name, survey in surveys.items()})
+    yield from pairs.overlay_problems(cut, {name: survey.udp_ports for name, survey in surveys.items()})

@@ -173,6 +173,6 @@ class Ledger:
                 del self._owned[entry.owner]
 
 
-def oldest_kept_millis(now: dt.datetime) -> int:
+def retention_cutoff_millis(now: dt.datetime) -> int:
     """Return the time before which entries have expired, whether or not they have been removed yet."""
     return int(1000 * (now.timestamp() - limits.REVISIONS_KEEP_SECONDS))

@@ -58,14 +58,14 @@ def note_of(change: Change) -> HistoryEntry | None:
     newest = after or before
     if not facts or newest is None:
         return None
-    node, owner = place_of(newest)
+    node, owner = node_and_owner(newest)
     message = "; ".join(fact.message for fact in facts if fact.message)[:_MESSAGE_CHARS]
     is_warning = any(fact.is_warning for fact in facts)
     when = change.revision, change.unix_millis
     return HistoryEntry(*when, change.key, facts[0].reason, change.author, message, is_warning, node=node, owner=owner)
 
 
-def place_of(obj: Object) -> tuple[str, Key | None]:
+def node_and_owner(obj: Object) -> tuple[str, Key | None]:
     """Return the pod's node and the object's owning workload. A ReplicaSet is skipped in favour of its Deployment."""
     node, owner = (obj.spec.node_name or "") if isinstance(obj, Pod) else "", controller_of(obj)
     if owner is None:

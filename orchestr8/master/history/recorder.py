@@ -18,7 +18,7 @@ from orchestr8.clock import Clock
 from orchestr8.errors import CorruptState, Expired, Forbidden, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
-from orchestr8.master.history.ledger import NOTE_BOUNDS, REVISION_BOUNDS, Ledger, oldest_kept_millis
+from orchestr8.master.history.ledger import NOTE_BOUNDS, REVISION_BOUNDS, Ledger, retention_cutoff_millis
 from orchestr8.master.history.notes import note_of
 from orchestr8.master.history.revisions import revision_of
 from orchestr8.master.protocols import MasterStreams, NodeStore
@@ -143,7 +143,7 @@ class History:
 
     async def _expire(self) -> None:
         while True:
-            oldest = oldest_kept_millis(self._clock.now())
+            oldest = retention_cutoff_millis(self._clock.now())
             if self.revisions.expire(oldest) | self.notes.expire(oldest):
                 self._schedule_rewrite()
             await trio.sleep(_EXPIRE_SECONDS)

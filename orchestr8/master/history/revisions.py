@@ -15,7 +15,7 @@ from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry
-from orchestr8.master.history.notes import place_of
+from orchestr8.master.history.notes import node_and_owner
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
 
@@ -43,7 +43,7 @@ def revision_of(change: Change) -> HistoryEntry | None:
 def _entry(change: Change, reason: str, before: StoredObject | None, after: StoredObject | None) -> HistoryEntry:
     newest = after or before
     assert newest is not None
-    node, owner = place_of(newest.obj)
+    node, owner = node_and_owner(newest.obj)
     return HistoryEntry(
         change.revision,
         change.unix_millis,

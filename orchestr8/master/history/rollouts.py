@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from orchestr8.api import codec
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.master.batches import key_of
-from orchestr8.master.history.ledger import DELETED, HistoryEntry, Ledger, oldest_kept_millis
+from orchestr8.master.history.ledger import DELETED, HistoryEntry, Ledger, retention_cutoff_millis
 from orchestr8.master.history.notes import DEGRADED, HEALTHY, PROGRESSING, Workload, is_healthy
 
 
@@ -42,7 +42,7 @@ def rollouts(revisions: Ledger, notes: Ledger, workload: Workload, now: dt.datet
     ]
     oldest = next(iter(notes), None)
     recorded_since = oldest.unix_millis if oldest is not None else 1000 * now.timestamp()
-    begin = max(created, recorded_since / 1000, oldest_kept_millis(now) / 1000)
+    begin = max(created, recorded_since / 1000, retention_cutoff_millis(now) / 1000)
     transitions.insert(0, (begin, not transitions[0][1] if transitions else is_healthy(workload)))
     ends = [moment for moment, _ in transitions[1:]] + [now.timestamp()]
     for (start, was_healthy), end in zip(transitions, ends, strict=True):

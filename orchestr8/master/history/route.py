@@ -24,7 +24,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history import timeline
 from orchestr8.master.history.access import Reader, find_kind, names_of, required_permission
-from orchestr8.master.history.ledger import HistoryEntry, oldest_kept_millis
+from orchestr8.master.history.ledger import HistoryEntry, retention_cutoff_millis
 from orchestr8.master.history.recorder import History
 from orchestr8.master.history.revert import RevertPlan, RevertStep, choose, find_revision, plan_revert
 from orchestr8.store.command import Key
@@ -66,7 +66,7 @@ class _HistoryRequest:
     def __init__(self, history: History, deps: ApiDeps, call: Call) -> None:
         """Resolve the object that the query selects, if any. Raises BadRequest, NotFound and Forbidden."""
         self._history, self._deps, self._call, self._query = history, deps, call, call.request.query
-        self._oldest_millis = oldest_kept_millis(deps.clock.now())
+        self._oldest_millis = retention_cutoff_millis(deps.clock.now())
         resource, namespace, name = map(self._query.text, ("resource", "namespace", "name"))
         self._after = self._query.number("after") or 0
         self._subject: Key | None = None

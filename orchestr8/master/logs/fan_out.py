@@ -36,7 +36,7 @@ _RETRY_SECONDS = 3.0
 _POSITIONS = 1_000  # per node
 
 
-def chosen_pods(view: View, search: LogSearch) -> list[Pod]:
+def selected_pods(view: View, search: LogSearch) -> list[Pod]:
     if search.pod:
         pod = view.get(Pod, search.namespace, search.pod)
         return [] if pod is None else [pod]
@@ -138,7 +138,7 @@ class FanOut:
 
     async def _produce(self) -> None:
         view = self._deps.store.view()
-        pods = chosen_pods(view, self._search)
+        pods = selected_pods(view, self._search)
         nodes = _nodes_of(pods)
         if self._search.deleted:
             nodes |= {stored.key.name for stored in view.stored_list("Node")}
@@ -157,7 +157,7 @@ class FanOut:
         while True:
             view = self._deps.store.view()
             if view.revision != revision:
-                revision, pods = view.revision, chosen_pods(view, self._search)
+                revision, pods = view.revision, selected_pods(view, self._search)
                 nodes, keep_following = _nodes_of(pods), self._stays or expects_more(view, pods, self._workload)
             for name in sorted(nodes):
                 node = self._nodes.get(name, _Node())

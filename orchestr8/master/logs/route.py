@@ -31,7 +31,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
-from orchestr8.master.logs.fan_out import FanOut, StreamShare, chosen_pods
+from orchestr8.master.logs.fan_out import FanOut, StreamShare, selected_pods
 from orchestr8.store.stored import StoredObject
 
 JSON_LINES = "application/jsonl"
@@ -65,7 +65,7 @@ class LogsRoute:
             search = _restrict_to_workload(search, workload)
         if pod and not search.deleted:
             await _find(call, deps, "Pod", namespace, pod)
-        if (count := len(chosen_pods(deps.store.view(), search))) > limits.LOG_PODS:
+        if (count := len(selected_pods(deps.store.view(), search))) > limits.LOG_PODS:
             raise LimitExceeded(
                 f"{count} pods match, but at most {limits.LOG_PODS} can be read at once: narrow the selector"
             )

@@ -102,7 +102,7 @@ def _channels(view: View) -> list[Channel]:
         meta = secret.metadata
         channel = Channel(namespace=meta.namespace, name=meta.name, uid=meta.uid)
         try:
-            check_room(counts, meta.namespace)
+            check_channel_limit(counts, meta.namespace)
             counts[meta.namespace] += 1
             found.append(msgspec.structs.replace(channel, settings=parse_settings(meta.namespace, secret.data)))
         except BadRequest as error:
@@ -110,7 +110,7 @@ def _channels(view: View) -> list[Channel]:
     return found
 
 
-def check_room(counts: Counter[str], namespace: str) -> None:
+def check_channel_limit(counts: Counter[str], namespace: str) -> None:
     """Raise BadRequest if the namespace cannot have another channel. ``counts`` has the channels per namespace."""
     if counts[namespace] >= limits.CHANNELS_PER_NAMESPACE:
         raise BadRequest(f"{namespace} already has {limits.CHANNELS_PER_NAMESPACE} channels: remove one")
@@ -118,7 +118,7 @@ def check_room(counts: Counter[str], namespace: str) -> None:
         raise BadRequest(f"the cluster already has {limits.CHANNELS} channels: remove one")
 
 
-def refusal_text(what: str) -> str:
+def blocked_address_message(what: str) -> str:
     return f"url: it points to {what}, which only a cluster-wide channel may use"
 
 

@@ -22,7 +22,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
 from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
-from orchestr8.master.notifications.channels import HTTP, HTTPS, SMTP, SMTPS, Settings, refusal_text
+from orchestr8.master.notifications.channels import HTTP, HTTPS, SMTP, SMTPS, Settings, blocked_address_message
 from orchestr8.names import host_port
 from orchestr8.outbound.connections import connect_to_proxy, open_tunnel, proxy_for
 from orchestr8.outbound.proxies import HttpProxy, ProxyError
@@ -55,7 +55,7 @@ async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None
                     with contextlib.suppress(OSError):
                         connection.shutdown(socket.SHUT_RDWR)  # also unblocks the thread if it is still waiting
     except AddressRefused as refusal:
-        raise Unavailable(refusal_text(str(refusal))) from refusal
+        raise Unavailable(blocked_address_message(str(refusal))) from refusal
     except trio.TooSlowError as error:
         raise Unavailable(f"the server did not respond within {limits.NOTIFICATION_SECONDS} s") from error
     except (OSError, ValueError, http.client.HTTPException) as error:  # ValueError: invalid hostname

@@ -31,7 +31,7 @@ from orchestr8.raft.leadership import Leadership
 from orchestr8.store.command import Delete, Txn
 from orchestr8.wakeup import next_tick
 
-LOOK_SECONDS = 10
+POLL_SECONDS = 10
 _RETRY_DELAYS_SECONDS = (5, 15, 45, 120)  # five attempts in total
 _BETWEEN_MESSAGES_SECONDS = 30
 _WHILE_FAILING_SECONDS = 300
@@ -111,7 +111,7 @@ class Notifier:
         progress: dict[str, _ChannelState] = {}
         async with trio.open_nursery() as nursery:
             while True:
-                await trio.sleep_until(next_tick(LOOK_SECONDS))
+                await trio.sleep_until(next_tick(POLL_SECONDS))
                 progress = self._channel_states(progress, is_persistent=leadership is not None)
                 try:
                     problems = _by_namespace(await find() if progress else {})

@@ -27,10 +27,10 @@ from orchestr8.master.notifications.channels import (
     CLUSTER_NAMESPACE,
     SECRET_TYPE,
     Channel,
+    blocked_address_message,
     channels,
-    check_room,
+    check_channel_limit,
     parse_settings,
-    refusal_text,
 )
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.notifier import Notifier
@@ -67,8 +67,8 @@ class NotificationRoute:
         with contextlib.suppress(ValueError):  # a hostname is checked each time it is resolved
             what = self._notifier.guard().refusal(parse_address(settings.address.host))
             if what and namespace != CLUSTER_NAMESPACE:
-                raise BadRequest(refusal_text(what))
-        check_room(Counter(each.namespace for each in channels(deps.store.view())), namespace)
+                raise BadRequest(blocked_address_message(what))
+        check_channel_limit(Counter(each.namespace for each in channels(deps.store.view())), namespace)
         secret = {"metadata": {"name": name}, "type": SECRET_TYPE, "stringData": texts}
         return _without_secret(await call.api("POST", _secrets_path(namespace), body=msgspec.json.encode(secret)))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from orchestr8 import limits
-from orchestr8.doctor.host_checks import slow_disk, wanted_free_bytes
+from orchestr8.doctor.host_checks import recommended_free_bytes, slow_disk
 from orchestr8.problems import CLUSTER, FAILURE, WARNING, Problem, Severity
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import RECOVER_COMMAND, recovery_host
@@ -97,7 +97,7 @@ def disk_problems(raft: RaftStatus) -> Iterator[Problem]:
         yield _master_problem(me, "DiskNotWritable", cause, _FREE_SPACE, FAILURE, on_host=True)
     if (stats := raft.stats) is None:
         return
-    wanted_bytes = wanted_free_bytes("master", stats.disk_total_bytes)
+    wanted_bytes = recommended_free_bytes("master", stats.disk_total_bytes)
     if (
         stats.disk_free_bytes < wanted_bytes and me not in stats.masters_low_on_space
     ):  # otherwise it is a failure, which every master reports

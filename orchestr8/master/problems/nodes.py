@@ -12,7 +12,7 @@ from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.api.cluster.node import Node, NodeCondition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.status import find_condition
-from orchestr8.doctor.host_checks import podman_silent
+from orchestr8.doctor.host_checks import podman_unresponsive
 from orchestr8.master import settings
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity, from_message
 from orchestr8.store.view import View
@@ -38,7 +38,7 @@ def _not_ready(node: Node) -> Problem:
     is_reporting = ready is not None and ready.status == "False"
     if is_reporting and runtime is not None and runtime.status == "False":
         podman_error = (runtime.message or "").partition(": ")[2]
-        return msgspec.structs.replace(podman_silent(name, podman_error, of_systemd=True), since=since)
+        return msgspec.structs.replace(podman_unresponsive(name, podman_error, of_systemd=True), since=since)
     why = ready.message if is_reporting and ready is not None and ready.message else "its worker is not responding"
     return Problem(
         reason="NodeNotReady",

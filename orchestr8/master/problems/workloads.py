@@ -70,7 +70,7 @@ def _last_failures(view: View) -> list[tuple[Job, Any]]:
     return [(job, find_condition(job, "Failed")) for job in last.values() if has_condition(job, "Failed")]
 
 
-def refused_pods(view: View, now: dt.datetime) -> Iterator[Problem]:
+def rejected_pods(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield the workloads whose pods cannot be created, because a quota or another admission rule rejects them."""
     for replica_set in view.list(ReplicaSet):
         failure = find_condition(replica_set, "ReplicaFailure")
@@ -109,7 +109,7 @@ def _create_failure(workload: Object, why: str, since: dt.datetime | None) -> Pr
     )
 
 
-def waiting_claims(view: View, now: dt.datetime) -> Iterator[Problem]:
+def pending_claims(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield the claims that lost their volume or cannot get one. Waiting for the first pod is not a problem."""
     for claim in view.list(PersistentVolumeClaim):
         created_at, phase = claim.metadata.creation_timestamp, claim.status.phase

@@ -46,7 +46,7 @@ def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluste
     follower = next(name for name in ("m1", "m2") if name != cluster.leader())
     page.get_by_role("button", name=f"Make {follower} leader").click()
     page.get_by_role("dialog").get_by_role("button", name=f"Make {follower} leader").click()
-    expect(page.get_by_role("status")).to_contain_text(f"{follower} leads.")
+    expect(page.get_by_role("status")).to_contain_text(f"{follower} is now the leader.")
     until(f"{follower} leads", cluster.leader, holds=lambda name: name == follower)
 
     page = visit("viewer", "masters").page

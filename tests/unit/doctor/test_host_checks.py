@@ -12,7 +12,7 @@ from orchestr8.cli.failures import Failure
 from orchestr8.config import MasterSection
 from orchestr8.doctor import facts
 from orchestr8.doctor.host import check_host
-from orchestr8.doctor.host_checks import judge
+from orchestr8.doctor.host_checks import evaluate_host
 from orchestr8.doctor.model import CgroupFacts, PodmanApi, problems_of
 from orchestr8.problems import FAILURE, WARNING
 from tests.unit.doctor.hosts import DISK, GIB, HOST, WORKER, master, worker
@@ -55,7 +55,7 @@ SILENT = PodmanApi(socket="/run/podman/podman.sock", of_systemd=True, error="Con
     ],
 )
 def test_a_fault_is_found_by_its_check_alone(host, check, severity, remedy):
-    (failed,) = [each for each in judge(host) if each.problems]
+    (failed,) = [each for each in evaluate_host(host) if each.problems]
     (problem,) = failed.problems
     assert (failed.name, problem.severity, problem.hosts) == (check, severity, ("h1",))
     assert problem.remedy.startswith(remedy)
@@ -82,7 +82,7 @@ def test_a_fault_is_found_by_its_check_alone(host, check, severity, remedy):
     ],
 )
 def test_what_does_no_harm_is_no_problem(host):
-    assert problems_of(judge(host)) == []
+    assert problems_of(evaluate_host(host)) == []
 
 
 def test_a_real_disk_is_tried_where_the_state_will_be_and_nothing_is_left(tmp_path):

@@ -16,7 +16,7 @@ from orchestr8.errors import StorageFull, Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.notifications import decide, record
-from orchestr8.master.notifications.notifier import LOOK_SECONDS, Notifier
+from orchestr8.master.notifications.notifier import POLL_SECONDS, Notifier
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.problems.listing import state_problems
@@ -166,7 +166,7 @@ async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_lea
         for name, namespace in (*((f"slow{n}", "default") for n in range(4)), ("own", "other"), ("odd", "other")):
             await leader.add(name, namespace)
         leader.problems = [None]
-        await trio.sleep(LOOK_SECONDS + 1)
+        await trio.sleep(POLL_SECONDS + 1)
         await leader.having(1, "pod default/a")
         await leader.having(5, "pod default/a", "pod other/b")
         assert leader.outside.story("/own") == [["+pod other/b"], ["+secret other/odd"]]
