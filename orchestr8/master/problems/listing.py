@@ -1,4 +1,4 @@
-"""List every problem that the cluster's state shows. Pure."""
+"""List every problem that can be derived from the cluster's state. Pure."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ from orchestr8.master.problems import (
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
-# In the order in which they are shown: a cause before what follows from it.
+# In display order: causes come before their consequences.
 _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     upgrade.upgrade_problems,
     nodes.node_problems,
     workloads.failed_images,
     workloads.unserved_addresses,
-    workloads.refused_pods,
-    workloads.waiting_claims,
+    workloads.rejected_pods,
+    workloads.pending_claims,
     cluster.cluster_problems,
     workloads.stuck_rollouts,
     workloads.failed_jobs,
     sources.failing_sources,
     proxies.nodes_without_haproxy,
     gateways.unserved_gateways,
-    proxies.ending_certificates,
+    proxies.expiring_certificates,
     notifications.failing_channels,
     ageing.unused_images,
     newer_images.newer_images,

@@ -69,7 +69,7 @@ def _comparable(project: str, model: dict[str, Any]) -> dict[str, Any]:
         service["environment"] = {key: text for key, text in service.get("environment", {}).items() if text is not None}
         service["labels"] = {key: text or "" for key, text in service.get("labels", {}).items()}
         service["extra_hosts"] = sorted(service.get("extra_hosts", ()))
-        for section, folder in (("secrets", keys.SECRETS_FOLDER), ("configs", keys.CONFIGS_FOLDER)):
+        for section, folder in (("secrets", keys.SECRETS_DIR), ("configs", keys.CONFIGS_DIR)):
             service[section] = [each | {"target": keys.target_of(each, folder)} for each in service.get(section, ())]
         for mount in service.get("volumes", ()):
             mount["source"] = posixpath.normpath(mount.get("source") or ".")
@@ -87,7 +87,9 @@ def _done(value: Any, shape: Any) -> Any:
         return {name: _done(item, shape.item) for name, item in value.items()}
     if not isinstance(shape, dict):
         return value
-    known = {key: item for key, item in value.items() if key in shape and not isinstance(shape[key], shapes.NotDone)}
+    known = {
+        key: item for key, item in value.items() if key in shape and not isinstance(shape[key], shapes.UnsupportedKey)
+    }
     return {key: _done(item, shape[key]) for key, item in known.items()}
 
 

@@ -16,7 +16,7 @@ from orchestr8.errors import StorageFull, Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.notifications import decide, record
-from orchestr8.master.notifications.notifier import LOOK_SECONDS, Notifier
+from orchestr8.master.notifications.notifier import POLL_SECONDS, Notifier
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.problems.listing import state_problems
@@ -43,7 +43,7 @@ class Outside:
         await trio.lowlevel.checkpoint()
         self.tries.append(settings.address.path)
         if settings.address.path in self.refused:
-            raise Unavailable("it answers with the status 500")
+            raise Unavailable("the server responded with status 500")
         self.got.append((settings.address.path, json.loads(message), guard is not None))
 
     def story(self, path):
@@ -139,7 +139,8 @@ async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_mi
         assert leader.outside.tries.count("/own") == 5
         (failing,) = state_problems(leader.api.store.view(), NOW)
         assert failing.text() == (
-            "secret default/own: notifications do not reach this channel: it answers with the status 500."
+            "secret default/own: notifications cannot be delivered to this channel:"
+            " the server responded with status 500."
             " Next: orchestr8 notify test own -n default"
         )
         assert [each["state"] for each in (await leader.api.made("GET", PATH))["channels"]] == ["Working", "Failing"]
@@ -165,7 +166,7 @@ async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_lea
         for name, namespace in (*((f"slow{n}", "default") for n in range(4)), ("own", "other"), ("odd", "other")):
             await leader.add(name, namespace)
         leader.problems = [None]
-        await trio.sleep(LOOK_SECONDS + 1)
+        await trio.sleep(POLL_SECONDS + 1)
         await leader.having(1, "pod default/a")
         await leader.having(5, "pod default/a", "pod other/b")
         assert leader.outside.story("/own") == [["+pod other/b"], ["+secret other/odd"]]

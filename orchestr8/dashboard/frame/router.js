@@ -1,0 +1,144 @@
+// Shows the page for the current URL. A page module exports a function that receives the `page` object created here and
+// returns the page's content.
+
+import { here, path, setQuery } from "../lib/addresses.js";
+import { ApiError } from "../lib/api.js";
+import { connectionState, isPaused, watchConnection } from "../lib/connection.js";
+import { clean, fill, h } from "../lib/dom.js";
+import { follow, followProblems } from "../lib/live.js";
+import { command, empty, failure } from "../lib/widgets.js";
+import { PAGES } from "./pages.js";
+import { session } from "./session.js";
+
+const SLOW_MS = 400; // the previous page stays visible for this long, to avoid flicker
+const main = document.querySelector("main");
+let shown = new AbortController();
+/** @type {AbortSignal | null} */
+let unanswered = null; // the signal of a page that failed to load because the master was unreachable
+let wasLost = false;
+
+// Browsers do not retry a failed module import until the document is reloaded.
+watchConnection(({ name }) => {
+  if (wasLost && name === "live" && unanswered?.aborted === false) location.reload();
+  wasLost = name === "reconnecting" || (wasLost && name !== "live");
+});
+
+// Leaving a page aborts its pending requests, which is not an error.
+addEventListener("unhandledrejection", (event) => event.reason?.name === "AbortError" && event.preventDefault());
+
+export async function showPage(namespace, { takeFocus }) {
+  shown.abort();
+  shown = new AbortController();
+  const { signal } = shown;
+  const {
+    parts: [name = "problems", ...parts],
+    query,
+  } = here();
+  const known = PAGES.find((each) => each.name === name);
+  for (const link of document.querySelectorAll("#menu a"))
+    link.ariaCurrent = link.getAttribute("href") === `#/${name}` ? "page" : null;
+
+  const head = new Head(known?.title ?? "Page not found", signal);
+  const body = h("div", { class: "stack" });
+  const fail = (error) => fill(body, failure(error));
+  const slow = setTimeout(() => signal.aborted || fill(main, empty("Loading…")), SLOW_MS);
+  try {
+    if (!known) throw new Error("There is no dashboard page at this URL.");
+    const { default: draw } = await import(`../pages/${name}.js`).catch(explainImportFailure);
+    signal.throwIfAborted();
+    fill(body, await draw(newPage({ parts, query, namespace, signal }, head, fail)));
+  } catch (error) {
+    if (known && !signal.aborted && error.status === undefined && error.constructor !== Error) console.error(error);
+    if (error.status === 0 && !signal.aborted) unanswered = signal;
+    fail(error);
+  }
+  clearTimeout(slow);
+  if (signal.aborted) return;
+  fill(main, head.element, body);
+  if (takeFocus) {
+    scrollTo(0, 0);
+    if (!body.contains(document.activeElement)) head.heading.focus({ preventScroll: true });
+  }
+}
+
+function explainImportFailure(error) {
+  throw connectionState().name === "reconnecting" ? new ApiError(0, "The master is not responding.") : error;
+}
+
+function newPage(given, head, fail) {
+  const { signal } = given;
+  /** @type {Page} */
+  const page = {
+    ...given,
+    user: session.user,
+    namespaces: session.namespaces,
+    title: (...words) => head.setTitle(...words),
+    command: (text) => fill(head.command, text && command(text)),
+    actions: (...buttons) => fill(head.actions, buttons),
+    problems: (draw) => followProblems(draw, signal),
+
+    setQuery(values) {
+      if (signal.aborted) return;
+      setQuery(values);
+      page.query = here().query;
+    },
+
+    async live(listPath, draw, { optional } = {}) {
+      const refused = (error) => draw([], error);
+      try {
+        await follow(listPath, draw, signal, optional ? refused : fail);
+      } catch (error) {
+        if (!optional || error.status === undefined) throw error;
+        refused(error);
+      }
+    },
+
+    liveObject(kind, namespace, name, draw) {
+      const selector = new URLSearchParams({ fieldSelector: `metadata.name=${name}` });
+      return page.live(`${path(kind, namespace)}?${selector}`, ([object]) => draw(object ?? null));
+    },
+
+    async every(seconds, read) {
+      await read();
+      const warning = h("div", { class: "page-warning" });
+      const again = async () => {
+        if (signal.aborted) return;
+        if (document.hidden || isPaused()) return void setTimeout(again, SLOW_MS);
+        try {
+          await read();
+          warning.remove();
+        } catch (error) {
+          head.element.append(fill(warning, failure(new Error(`This page is out of date. ${error.message}`))));
+        }
+        setTimeout(again, seconds * 1000);
+      };
+      setTimeout(again, seconds * 1000);
+    },
+  };
+  return page;
+}
+
+class Head {
+  crumbs = h("div", { class: "crumbs" });
+  heading = h("h1", { tabindex: -1 });
+  actions = h("div", { class: "row" });
+  command = h("div", { class: "page-command" });
+  element = h("div", { class: "page-head" }, this.crumbs, this.heading, this.actions, this.command);
+
+  constructor(title, signal) {
+    this.signal = signal;
+    this.setTitle(title);
+  }
+
+  setTitle(title, ...crumbs) {
+    fill(this.heading, title);
+    fill(
+      this.crumbs,
+      crumbs
+        .flat()
+        .filter(Boolean)
+        .map((each) => h("span", each)),
+    );
+    if (!this.signal.aborted) document.title = `${clean(this.heading.textContent)} · orchestr8`;
+  }
+}

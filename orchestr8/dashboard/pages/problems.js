@@ -1,0 +1,100 @@
+// The Problems page, which is also the start page.
+
+import { duration, fill, h, problemList, requireKind, status } from "../lib/ui.js";
+
+const MAX_CARDS = 50;
+
+/** @param {Page} page */
+export default async function (page) {
+  page.command("orchestr8 status");
+  const tiles = h("dl", { class: "tiles" });
+  const list = h("div", { class: "stack" });
+  const oninput = () => draw();
+  const search = h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter the problems", oninput });
+  let report;
+  let drawn;
+  let workloadActions;
+
+  // The workload actions are loaded only if a rollout is stuck.
+  const isStuck = ({ remedy }) => /^orchestr8 (rollout undo|rollback) /.test(remedy);
+  const loadActions = async () => {
+    if (workloadActions || !report.problems.some(isStuck)) return;
+    workloadActions = await import("../components/workload_actions.js");
+    drawn = null;
+    draw();
+  };
+  const buttonsOf = (problem) => {
+    const { kind, ...metadata } = problem.subject;
+    return isStuck(problem) && workloadActions?.rollBackButton({ kind: requireKind(kind).kind, metadata });
+  };
+
+  function draw() {
+    const { summary, problems, total } = report;
+    // A problem without a namespace can affect every namespace.
+    const own = problems.filter(({ subject }) => !page.namespace || [page.namespace, ""].includes(subject.namespace));
+    const words = search.value.toLowerCase().split(/\s+/);
+    const found = own.filter((each) => words.every((word) => textOf(each).includes(word)));
+    const more = found.length - MAX_CARDS;
+    const notes = [
+      own.length > 0 && !found.length && "Nothing matches the filter.",
+      more > 0 && `${more} more: filter to see them.`,
+      problems.length > own.length && `${problems.length - own.length} more in other namespaces.`,
+      total > problems.length && `${total - problems.length} more are listed by orchestr8 doctor --json.`,
+    ].filter(Boolean);
+    tiles.hidden = !summary;
+    search.hidden = !own.length;
+    fill(tiles, summary && tilesOf(summary, problems));
+    // Skip identical redraws, which would clear the user's text selection.
+    const json = JSON.stringify([found.slice(0, MAX_CARDS), notes, own.length || summary]);
+    if (json === drawn) return;
+    drawn = json;
+    fill(
+      list,
+      own.length ? problemList(found.slice(0, MAX_CARDS), buttonsOf) : noProblems(summary, page.namespace),
+      notes.map((note) => h("p", { class: "muted" }, note)),
+    );
+  }
+
+  page.actions(search);
+  await page.problems((newest) => {
+    report = newest;
+    draw();
+    loadActions();
+  });
+  await loadActions();
+  return [tiles, list];
+}
+
+function textOf({ hurts, reason, cause }) {
+  return `${hurts} ${reason} ${cause}`.toLowerCase();
+}
+
+function noProblems(summary, namespace) {
+  const detail = summary
+    ? `${summary.nodes.ready}/${summary.nodes.all} nodes, ${backupText(summary, "backup ", "no backup yet")}`
+    : "No problems in the objects that you can access.";
+  const heading = status("ok", namespace ? `No problems in ${namespace}` : "No problems");
+  return h("section", { class: "card all-well" }, h("h2", heading), h("p", { class: "muted" }, detail));
+}
+
+function backupText({ backupMinutes }, prefix, none) {
+  if (backupMinutes === null) return none;
+  return prefix + (backupMinutes < 2 ? "just created" : `${duration(backupMinutes * 60)} old`);
+}
+
+function tilesOf(summary, problems) {
+  const tile = (label, tone, text) => h("div", { class: "card" }, h("dt", label), h("dd", status(tone, text)));
+  const share = ({ ready, all }) => [!all ? "idle" : ready === all ? "ok" : "warn", `${ready}/${all}`];
+  const { Running = 0, Pending = 0, Unknown = 0 } = summary.pods;
+  const isLate = problems.some(({ reason }) => reason.startsWith("Backup"));
+  return [
+    summary.quorum ? tile("Masters", ...share(summary.masters)) : tile("Masters", "bad", "no quorum"),
+    tile("Nodes ready", ...share(summary.nodes)),
+    tile("Pods running", ...share({ ready: Running, all: Running + Pending + Unknown })),
+    tile(
+      "Backup",
+      isLate ? "warn" : summary.backupMinutes === null ? "idle" : "ok",
+      backupText(summary, "", "none yet"),
+    ),
+  ];
+}
