@@ -1,8 +1,9 @@
-"""Answer what operators and restores ask of the leader, from any master.
+"""Administrative operations that any master can request from the leader.
 
-``raft.progress`` tells how far the other masters are, ``raft.hand_over`` transfers leadership, and ``raft.pause`` makes
-users' writes wait. A leader of an older version may know none of them: then there are no figures, leadership moves by
-stopping that leader, and a restore has to wait for its upgrade.
+``raft.progress`` reports the replication progress of each master, ``raft.hand_over`` transfers leadership, and
+``raft.pause`` blocks user writes during a restore. A leader that runs an older version may implement none of them. In
+that case no progress is shown, leadership can be moved only by stopping the leader, and a restore must wait until the
+leader is upgraded.
 """
 
 from __future__ import annotations
@@ -24,11 +25,12 @@ from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
 PROGRESS = "raft.progress"
 TRANSFER_LEADERSHIP = "raft.hand_over"
-_SILENT_SECONDS = 5.0  # a follower answers once a second; a cut network shows by silence before connections break
+# Followers respond once a second. After a network partition, responses stop long before the connections time out.
+_SILENT_SECONDS = 5.0
 
 
 class FollowerProgress(msgspec.Struct, frozen=True):
-    """Describe one master as the leader sees it; ``silent_seconds`` is None if it was never heard."""
+    """The leader's view of one master. ``silent_seconds`` is None if the master has never sent a message."""
 
     lag_entries: int
     connected: bool
@@ -36,13 +38,13 @@ class FollowerProgress(msgspec.Struct, frozen=True):
 
 
 class LeadershipTransfer(msgspec.Struct, frozen=True):
-    """Ask the leader to hand over to ``to``, or with "" to the master that has most of the log."""
+    """Request to transfer leadership to ``to``, or to the most up-to-date master if ``to`` is ""."""
 
     to: str = ""
 
 
 class RaftAdmin:
-    """Report the progress of the masters, and transfer leadership.
+    """Progress reports and leadership transfer.
 
     ``transfer(avoid)`` works like ReplicatedStore.transfer_leadership. ``no_leader_error(consequence)`` returns the
     error that explains why there is no leader.
@@ -66,14 +68,14 @@ class RaftAdmin:
         return RpcService({PROGRESS: self._serve_progress, TRANSFER_LEADERSHIP: self._serve_transfer}, roles=(MASTERS,))
 
     async def wait_for_change(self) -> None:
-        """Wait until the role, the leader, the connections or the members change here."""
+        """Wait until this master's role, leader, connections or membership change."""
         await self._driver.changed.wait()
 
     # -- progress ------------------------------------------------------------------------------------------------
     async def progress(self) -> dict[str, FollowerProgress]:
         """Return the progress of every master by name.
 
-        Raise Unavailable or OutcomeUnknown when no leader answers, and NotFound when an older version leads.
+        Raise Unavailable or OutcomeUnknown if no leader responds, and NotFound if the leader runs an older version.
         """
         if self._driver.replica.leads:
             return self._local_progress()
@@ -84,8 +86,8 @@ class RaftAdmin:
         last_index = replica.journal.last_index
         progress = {replica.me: FollowerProgress(0, True, 0.0)}
         for peer in replica.peers:
-            heard = replica.last_heard_at.get(peer)
-            silent = None if heard is None else round(now - heard, 1)
+            last_seen = replica.last_heard_at.get(peer)
+            silent = None if last_seen is None else round(now - last_seen, 1)
             is_connected = peer in replica.connected and silent is not None and silent <= _SILENT_SECONDS
             progress[peer] = FollowerProgress(max(0, last_index - replica.core.match_index(peer)), is_connected, silent)
         return progress
@@ -93,24 +95,24 @@ class RaftAdmin:
     async def _serve_progress(self, peer: RpcPeer, _params: Any) -> Any:
         self._transport.check_is_member(peer)
         if not self._driver.replica.leads:
-            raise NotLeader("this master does not lead")
+            raise NotLeader("this master is not the leader")
         return msgspec.to_builtins(self._local_progress())
 
     # -- leadership ----------------------------------------------------------------------------------------------
     async def transfer_leadership(self, to: str) -> str:
         """Transfer leadership and return the new leader.
 
-        Raise Conflict or NotFound when ``to`` cannot lead, Unavailable when it did not take over, and OutcomeUnknown
-        when the leader's answer was lost.
+        Raise Conflict or NotFound if ``to`` cannot become leader, Unavailable if it did not take over, and
+        OutcomeUnknown if the leader's response was lost.
         """
         before = await self._wait_for_leader()
         if to == before:
             return before
-        self._check(to)
+        self._check_can_lead(to)
         if before == self._driver.replica.me:
             await self._step_down(to)
         else:
-            # The leader may step down before it can answer. Every other error is a refusal that the caller must see.
+            # The leader may step down before it can respond. Any other error is a rejection that the caller must see.
             with contextlib.suppress(OutcomeUnknown, NotLeader):
                 await self._forwarder.call_leader(TRANSFER_LEADERSHIP, msgspec.to_builtins(LeadershipTransfer(to)))
         leader = await self._wait_for_leader(other_than=before)
@@ -128,14 +130,14 @@ class RaftAdmin:
             raise self._no_leader_error("leadership was not transferred")
         raise OutcomeUnknown(f"{replica.leader} did not confirm the transfer: check with orchestr8 master list")
 
-    def _check(self, to: str) -> None:
-        now = self._driver.replica.members
+    def _check_can_lead(self, to: str) -> None:
+        members = self._driver.replica.members
         if not to:
             return
-        if to not in now.members:
-            raise NotFound(f"there is no master {to!r}; there are {', '.join(sorted(now.members))}")
-        if to not in now.voters:
-            raise Conflict(f"{to} is a learner and cannot lead: orchestr8 master promote {to}")
+        if to not in members.members:
+            raise NotFound(f"there is no master {to!r}; the masters are {', '.join(sorted(members.members))}")
+        if to not in members.voters:
+            raise Conflict(f"{to} is a learner and cannot lead; promote it first: orchestr8 master promote {to}")
 
     async def _step_down(self, to: str) -> None:
         replica = self._driver.replica
@@ -143,19 +145,21 @@ class RaftAdmin:
         if not others:
             raise Conflict(f"{replica.me} is the only voter: add or promote another master first")
         if to and to not in replica.connected:
-            raise Conflict(f"{to} is not connected to {replica.me}, which leads: start it first")
+            raise Conflict(f"{to} is not connected to the leader, {replica.me}: start it first")
         if not await self._transfer([name for name in others if to not in ("", name)]):
-            raise Unavailable(f"{to or 'no other master'} did not take over within a second: {replica.me} still leads")
+            raise Unavailable(
+                f"{to or 'another master'} did not take over within a second: {replica.me} is still the leader"
+            )
 
     async def _serve_transfer(self, peer: RpcPeer, params: Any) -> None:
         self._transport.check_is_member(peer)
         if not self._driver.replica.leads:
-            raise NotLeader("this master does not lead")
+            raise NotLeader("this master is not the leader")
         await self._step_down(msgspec.convert(params, LeadershipTransfer).to)
 
 
 PAUSE = "raft.pause"
-_RESTORES_MAX = 4  # at the same time
+_RESTORES_MAX = 4  # concurrent restores
 
 
 class _PauseRequest(msgspec.Struct, frozen=True):
@@ -164,12 +168,14 @@ class _PauseRequest(msgspec.Struct, frozen=True):
 
 
 class WritePauses:
-    """Make users' writes wait on the leader while a restore replaces the state.
+    """Blocks user writes on the leader while a restore replaces the state.
 
-    Otherwise a write could be acknowledged after the backup of the old state was made and before the new state is in
-    place: it would be in neither. A pause ends by itself, because the master that restores may die, and it ends with
-    its leader. The swap of a restore that asked for a pause is accepted only while the pause lasts (write_refusals.py).
-    ``settle()`` returns when everything that the leader has accepted so far is applied.
+    Without the pause, a write could be acknowledged after the old state was backed up but before the new state is
+    installed, and would then be in neither. A pause expires automatically, because the restoring master may crash, and
+    it does not survive a change of leader. If a restore requested a pause, its swap is accepted only while the pause is
+    in effect (write_refusals.py).
+
+    ``settle()`` returns when every write that the leader has accepted so far is applied.
     """
 
     def __init__(
@@ -183,30 +189,30 @@ class WritePauses:
         self._transport = transport
         self._forwarder = forwarder
         self._settle = settle
-        self._until: dict[str, float] = {}  # the end of each restore's pause, by its id
+        self._until: dict[str, float] = {}  # expiry time of each pause, by restore id
 
     def service(self) -> RpcService:
         return RpcService({PAUSE: self._serve}, roles=(MASTERS,))
 
     @property
     def paused_for(self) -> Collection[str]:
-        """Return the restores for which users' writes wait on this leader."""
+        """Return the ids of the restores that are blocking user writes on this leader."""
         if self._until:
             now = trio.current_time()
             self._until = {name: until for name, until in self._until.items() if until > now}
         return self._until
 
     async def begin(self, restore_id: str) -> None:
-        """Pause users' writes, and return when all earlier ones are applied.
+        """Pause user writes, and return when all earlier writes are applied.
 
-        The id must begin with write_refusals.PAUSING. Raise Unavailable or OutcomeUnknown.
+        The id must start with write_refusals.PAUSING. Raise Unavailable or OutcomeUnknown.
         """
-        await self._ask(_PauseRequest(restore_id, limits.RESTORE_PAUSE_SECONDS))
+        await self._send_to_leader(_PauseRequest(restore_id, limits.RESTORE_PAUSE_SECONDS))
 
     async def end(self, restore_id: str) -> None:
-        await self._ask(_PauseRequest(restore_id, 0))
+        await self._send_to_leader(_PauseRequest(restore_id, 0))
 
-    async def _ask(self, request: _PauseRequest) -> None:
+    async def _send_to_leader(self, request: _PauseRequest) -> None:
         if self._driver.replica.leads:
             await self._apply(request)
             return
@@ -214,8 +220,8 @@ class WritePauses:
             await self._forwarder.call_leader(PAUSE, msgspec.to_builtins(request))
         except Unavailable as error:
             raise Unavailable(
-                f"the leader cannot let writes wait for the restore ({error.message}); if it runs an older version,"
-                " upgrade it first; nothing was changed"
+                f"the leader cannot pause writes for the restore ({error.message}); if it runs an older version, "
+                "upgrade it first; nothing was changed"
             ) from error
 
     async def _apply(self, request: _PauseRequest) -> None:
@@ -223,12 +229,12 @@ class WritePauses:
             self._until.pop(request.restore_id, None)
             return
         if len(self.paused_for) >= _RESTORES_MAX:
-            raise TooManyRequests("several restores are under way")
+            raise TooManyRequests("too many restores are in progress")
         self._until[request.restore_id] = trio.current_time() + min(request.seconds, limits.RESTORE_PAUSE_SECONDS)
         await self._settle()
 
     async def _serve(self, peer: RpcPeer, params: Any) -> None:
         self._transport.check_is_member(peer)
         if not self._driver.replica.leads:
-            raise NotLeader("this master does not lead")
+            raise NotLeader("this master is not the leader")
         await self._apply(msgspec.convert(params, _PauseRequest))

@@ -1,12 +1,13 @@
-"""Drive a replica in one task, beside a second one that writes the journal.
+"""Runs a replica in one task and writes its journal in another.
 
-A slow disk must delay acknowledgements but not heartbeats, or every slow fsync would cost the cluster its leader. So
-the work goes in rounds that never wait for the disk: take what came in, hand over proposals in batches, tick, send what
-may leave, and tell who waits. Writing and fsync run beside the rounds. A round runs when something came in, a write is
-durable, a proposal waits, or the replica's next deadline is due, so an idle master wakes only a few times a second.
+A slow disk must delay acknowledgements but not heartbeats, or every slow fsync would trigger an election. The replica
+therefore runs in rounds that never wait for the disk. Each round processes the input, submits proposals in batches,
+ticks, sends the messages that are ready, and wakes waiting callers. Writes and fsyncs run concurrently with the rounds.
+A round runs only when there is input, a write has become durable, a proposal is waiting, or the replica's next deadline
+expires, so an idle master wakes only a few times a second.
 
-A full disk is a condition: nothing is acknowledged, the leader steps down, and writing is retried. A failed fsync and
-an error out of a tick end the process: the caller sees them raised here.
+A full disk is recoverable: nothing is acknowledged, the leader steps down, and the write is retried. A failed fsync or
+an exception from a tick is fatal to the replica and is raised from ``Driver.run``.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from orchestr8.raft.watch import IndexWaiters, Signal, TopicWaiters
 from orchestr8.store.state import State
 
 _DISK_FULL_PAUSE_SECONDS = 1.0
-_TIMER_SLACK_SECONDS = 0.5  # a timer that is further away is not put off: the next message comes before it
+_TIMER_SLACK_SECONDS = 0.5  # a timer that is further away is not postponed, because the next message will come first
 
 _log = structlog.get_logger("orchestr8.raft")
 
@@ -53,20 +54,20 @@ class _EntryProposal:
 
 @dataclass(slots=True)
 class Driver:
-    """Connect a replica with its disk, its peers and the callers that wait."""
+    """Connects a replica to its disk, its peers and its waiting callers."""
 
     replica: Replica
     disk: Disk
     newest_snapshot: InitVar[SnapshotHead | None]
     send: Callable[[str, Message], None] = lambda _peer, _message: None
-    flush: Callable[[], None] = lambda: None  # sends what was queued
+    flush: Callable[[], None] = lambda: None  # sends the queued messages
     send_snapshot: Callable[[str, trio.Nursery], None] = lambda _peer, _nursery: None
-    on_change: Callable[[], None] = lambda: None  # runs in the round that changed role or leader
+    on_change: Callable[[], None] = lambda: None  # called in the round in which the role or leader changed
     snapshots: Snapshots = field(init=False)
     applied: IndexWaiters = field(init=False)
-    changed: Signal = field(default_factory=Signal)  # role, leader, or a snapshot put in place of the state
+    changed: Signal = field(default_factory=Signal)  # the role or leader changed, or a snapshot was installed
     advanced: Signal = field(default_factory=Signal)  # entries were applied
-    topics: TopicWaiters = field(init=False)  # the same, for who waits for some of the changes
+    topics: TopicWaiters = field(init=False)  # like ``advanced``, for watchers of specific keys
     transferring_leadership: bool = False
     disk_error: str = ""
     free_space: Callable[[], Awaitable[bool]] = no_space_to_free  # returns True if a failed write may be retried
@@ -76,17 +77,17 @@ class Driver:
     _entries: deque[_EntryProposal] = field(default_factory=deque)
     _woken: Signal = field(default_factory=Signal)
     _dirty: trio.Event = field(default_factory=trio.Event)
-    _writer_is_idle: bool = False  # the task that writes the journal waits for something to write
-    _begun: Callable[[], Awaitable[None]] | None = None  # waits for a block that a round has begun to write
+    _writer_is_idle: bool = False  # the journal task is waiting for records to write
+    _begun: Callable[[], Awaitable[None]] | None = None  # waits for a write that a round has already started
     _segment_wanted: bool = False
-    _segment_begun: Signal = field(default_factory=Signal)
+    _segment_started: Signal = field(default_factory=Signal)
     _capacity_freed: Signal = field(default_factory=Signal)
-    _has_input: bool = True  # something came in that no round has handled
+    _has_input: bool = True  # there is input that no round has processed
     _flushed: bool = False
-    _owes_tick: bool = False  # the last round left applying to the one after the journal is durable
+    _owes_tick: bool = False  # the last round deferred its tick until after the journal flush
     _failure: BaseException | None = None
     _nursery: trio.Nursery | None = None  # while ``run`` runs
-    _timer: trio.CancelScope = field(default_factory=trio.CancelScope)  # ends at the replica's next deadline
+    _timer: trio.CancelScope = field(default_factory=trio.CancelScope)  # expires at the replica's next deadline
     _last_reported: tuple[str | None, int, bool, frozenset[str], int, bool] | None = None
 
     def __post_init__(self, newest_snapshot: SnapshotHead | None) -> None:
@@ -115,7 +116,7 @@ class Driver:
         self.wake()
 
     def receive(self, peer: str, messages: Sequence[Message]) -> None:
-        """Queue messages that fit in the queue, and run a round at once if they matter."""
+        """Queue messages after checking ``has_capacity``, and run a round immediately unless they are redundant."""
         self._inbox.extend((peer, message) for message in messages)
         if self.transferring_leadership or not all(map(self.replica.is_redundant_acknowledgement, messages)):
             self.run_round_now()
@@ -125,9 +126,9 @@ class Driver:
         self.wake()
 
     async def append_entry(self, entry: bytes, still_wanted: Callable[[], bool] = lambda: True) -> ProposalOutcome:
-        """Append a whole entry that is no batch of commands, and return its outcome.
+        """Append an entry that is not a batch of commands, and return its outcome.
 
-        It is dropped unless ``still_wanted`` returns True when its turn comes.
+        The entry is dropped if ``still_wanted`` returns False just before it would be appended.
         """
         outcomes: list[ProposalOutcome] = []
         settled = trio.Event()
@@ -142,14 +143,14 @@ class Driver:
         return outcomes[0]
 
     def fail(self, error: Exception) -> None:
-        """End the store with ``error``, which comes from a handler or a task that is not the driver's."""
+        """Shut down the store with ``error``, which was raised outside the driver's own tasks."""
         self._failure = error
         self.wake()
 
     def propose_all(self, proposals: Sequence[Proposal]) -> None:
-        """Propose at once if no write is under way.
+        """Submit the proposals immediately if no write is in flight.
 
-        Otherwise more proposals gather meanwhile, and all of them share the next entry.
+        Otherwise they wait, so that they can share the next entry with proposals that arrive in the meantime.
         """
         self._proposals.extend(proposals)
         if self.replica.has_pending_proposals:
@@ -158,7 +159,7 @@ class Driver:
             self.run_round_now()
 
     def withdraw(self, proposals: Collection[Proposal]) -> None:
-        """Drop proposals that nobody waits for any more and that are in no entry yet. A disk may hang for hours."""
+        """Drop abandoned proposals that are not yet in an entry. They would pile up while a disk hangs."""
         self._proposals = deque(each for each in self._proposals if each not in proposals)
 
     def wake(self) -> None:
@@ -166,14 +167,14 @@ class Driver:
         self._woken.fire()
 
     async def begin_segment(self) -> None:
-        """Return once nothing is appended any more to the files that exist now, except to the journal's new segment."""
+        """Start a new journal segment, and return once no older file will be appended to."""
         self._segment_wanted = True
         self._dirty.set()
         while self._segment_wanted:
-            await self._segment_begun.wait()
+            await self._segment_started.wait()
 
     def install(self, state: State, head: SnapshotHead) -> bool:
-        """Replace the state with a leader's snapshot, which is on disk under its name."""
+        """Replace the state with a leader's snapshot, which is already on disk under its final name."""
         installed = self.replica.install(state, head, trio.current_time())
         self.changed.fire()
         self.wake()
@@ -181,16 +182,16 @@ class Driver:
 
     # -- the task --------------------------------------------------------------------------------------------
     async def run(self) -> None:
-        """Run the replica for ever.
+        """Run the replica forever.
 
-        Raise StartAnew when fsync has failed or the state is not the majority's, and the next start will know it;
-        SyncFailed when even that could not be recorded.
+        If fsync fails or the state diverges from the majority's, mark the files as untrusted for the next start and
+        raise ReopenStore. Raise SyncFailed if even the mark cannot be written.
         """
         try:
             await self._run()
         except* (SyncFailed, Diverged) as failed:
             reason = str(failed.exceptions[0])
-            _log.error("what this master holds cannot be trusted any more", reason=reason)
+            _log.error("this master's data can no longer be trusted", reason=reason)
             await mark_untrusted(self.disk, reason)
             raise ReopenStore(reason) from None
 
@@ -199,9 +200,9 @@ class Driver:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 nursery.start_soon(self._write_journal)
-                nursery.start_soon(self._keep_time)
+                nursery.start_soon(self._run_timer)
                 while self._failure is None:
-                    if self._has_input:  # else the round was run by ``run_round_now``
+                    if self._has_input:  # otherwise ``run_round_now`` has already run the round
                         self._round(trio.current_time(), nursery)
                     if self._has_input or self._failure is not None:
                         await trio.lowlevel.checkpoint()
@@ -209,10 +210,10 @@ class Driver:
                         await self._woken.wait()
                 raise self._failure
         finally:
-            self._nursery = None  # input that still arrives must not run rounds of a replica that has ended
+            self._nursery = None  # late input must not run rounds on a stopped replica
 
-    async def _keep_time(self) -> None:
-        """Run a round at each deadline. Rounds move the timer, so that none of them has to open a cancel scope."""
+    async def _run_timer(self) -> None:
+        """Run a round at each deadline. Rounds only move the timer, which is cheaper than opening a cancel scope."""
         while True:
             with self._timer:
                 await trio.sleep_forever()
@@ -220,7 +221,7 @@ class Driver:
             self.run_round_now()
 
     def run_round_now(self) -> None:
-        """Run a round now, because each task switch before it would delay a write."""
+        """Run a round in the calling task, because a task switch would add to the latency of a write."""
         if self._nursery is None:
             self.wake()
             return
@@ -236,7 +237,7 @@ class Driver:
         if self._flushed:
             self._flushed = False
             replica.journal_flushed(now)
-            self._send_messages()  # the leader's client waits for these acknowledgements, and not for what is applied
+            self._send_messages()  # send acknowledgements before applying: the leader's client is waiting for them
         while self._inbox:
             peer, message = self._inbox.popleft()
             if message is True:
@@ -247,19 +248,19 @@ class Driver:
                 replica.receive(peer, message, now)
         self._capacity_freed.fire()
         if self._entries:
-            self._hand_over_entries()
+            self._submit_entries()
         if self._proposals:
-            self._hand_over_batches()
-        # A follower applies after it has acknowledged what has just come, unless its own callers wait. If the disk
-        # hangs, the next message or the timer brings a round that cannot append, and applies.
+            self._submit_batches()
+        # A follower acknowledges new entries first and applies afterwards, unless its own callers are waiting. If the
+        # disk hangs, the next message or the timer triggers a round that cannot append, and that round applies.
         may_append = self._writer_is_idle and self._begun is None
         applies_later = may_append and replica.journal.dirty and not self.applied and replica.follows
         if not applies_later:
             replica.tick(now)
-        self._send_messages()  # first: the way over a follower's disk is the longer one
+        self._send_messages()  # send before the local write, because the path through a follower's disk takes longer
         if replica.journal.dirty:
             if may_append and not replica.journal.segment_is_full:
-                self._begun = self._begin_append()  # now, not only when the writing task gets its turn
+                self._begun = self._begin_append()  # do not wait for the journal task to be scheduled
             self._dirty.set()
         for peer in replica.take_snapshot_requests():
             self.send_snapshot(peer, nursery)
@@ -278,7 +279,7 @@ class Driver:
                 self.send(peer, message)
             self.flush()
 
-    def _hand_over_entries(self) -> None:
+    def _submit_entries(self) -> None:
         waiting, self._entries = self._entries, deque()
         for proposal in waiting:
             if self.replica.leads and not self.transferring_leadership and proposal.still_wanted():
@@ -286,7 +287,7 @@ class Driver:
             else:
                 proposal.answer(NotApplied())
 
-    def _hand_over_batches(self) -> None:
+    def _submit_batches(self) -> None:
         if not self.replica.leads:
             waiting, self._proposals = self._proposals, deque()
             for proposal in waiting:
@@ -302,7 +303,7 @@ class Driver:
             self.advanced.fire()
             self.topics.notify()
             if self._proposals and replica.may_propose:
-                self.wake()  # entries in flight had held these proposals back
+                self.wake()  # these proposals were blocked by the limit on entries in flight
         version = replica.journal.members.version
         members_committed = replica.core.commit_index >= replica.members_index
         current = (
@@ -336,25 +337,25 @@ class Driver:
                     await create_next_segment(self.disk, journal, self.replica.me)
                     await faultpoints.reach("after_segment_switch", self.replica.me)
                     self._segment_wanted = False
-                    self._segment_begun.fire()
+                    self._segment_started.fire()
                 if begun is None and not journal.dirty:
                     continue
                 end_of_append = begun or self._begin_append()
                 await faultpoints.reach("before_journal_sync", self.replica.me)
-                began = trio.current_time()
+                started_at = trio.current_time()
                 await end_of_append()
                 now = trio.current_time()
-                self.on_sync(now - began, now)
+                self.on_sync(now - started_at, now)
                 await faultpoints.reach("after_sync_before_ack", self.replica.me)
             except SyncFailed:
                 raise
             except OSError as error:
                 if error.errno in (errno.ENOSPC, errno.EDQUOT) and await self.free_space():
                     continue
-                self._note_disk(str(error))
+                self._set_disk_error(str(error))
                 await trio.sleep(_DISK_FULL_PAUSE_SECONDS)
                 continue
-            self._note_disk("")
+            self._set_disk_error("")
             journal.block_flushed()
             self._flushed = True
             if self._owes_tick or self.replica.waits_for_disk:
@@ -364,11 +365,11 @@ class Driver:
         block = self.replica.journal.take_block()
         return self.disk.begin_append(block.segment, block.offset, block.data)
 
-    def _note_disk(self, error: str) -> None:
+    def _set_disk_error(self, error: str) -> None:
         if error != self.disk_error:
             if error:
-                _log.error("cannot write the journal; nothing is acknowledged until it works again", reason=error)
+                _log.error("cannot write the journal; no writes are acknowledged until the disk recovers", reason=error)
             else:
-                _log.info("the journal is written again")
+                _log.info("the journal is writable again")
         self.disk_error = error
         self.replica.disk_full = bool(error)

@@ -1,8 +1,8 @@
-"""Name the points in the code of the log at which a test can cause a crash, a wait or an error.
+"""Fault injection points at which a test can cause a crash, a delay or an error.
 
-Each is a moment that a crash at a random time hardly ever hits, and after which the disk or another master holds one
-half of something. In production nothing is armed, and reaching a point costs one call. tests/simulation/faultpoints.py
-arms them.
+Each point marks a narrow window that a crash at a random time would rarely hit, and in which an operation is half
+complete on the disk or on another master. In production no action is armed, and reaching a point costs one function
+call. tests/simulation/faultpoints.py arms them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Point = Literal[
     "before_claim",
     "after_claim",
     "before_forwarded_answer",
-    "before_rename",  # of any whole file that was written and synced; this one is in the disk's thread
+    "before_rename",  # of any file that was written and synced; reached in the disk's thread
 ]
 
 _armed: Callable[[Point, str], Awaitable[None]] | None = None
@@ -34,9 +34,9 @@ _armed_in_thread: Callable[[Point], None] | None = None
 def arm(
     action: Callable[[Point, str], Awaitable[None]] | None, in_thread: Callable[[Point], None] | None = None
 ) -> None:
-    """Run ``action`` at each point with the point's and the master's name, and ``in_thread`` where there is no trio.
+    """Call ``action(point, master)`` at each point, or ``in_thread(point)`` at points outside trio.
 
-    None disarms.
+    Pass None to disarm.
     """
     global _armed, _armed_in_thread
     _armed, _armed_in_thread = action, in_thread

@@ -1,11 +1,12 @@
-"""Tie leader-only work to one term of leadership: with a cancel scope here, and a claim number in the state.
+"""Confines leader-only work to one term, using a local cancel scope and a fencing number in the state.
 
-Example: a controller on the old leader decides to delete a pod and is then paused for a minute. Meanwhile a new leader
-has been elected and has put the pod to use. The old decision must have no effect.
+For example, a controller on the leader decides to delete a pod, and its process is then suspended for a minute.
+Meanwhile a new leader is elected and starts to use the pod. The old decision must have no effect.
 
-So a master that leads and has applied everything before its term commits a Claim, and the state answers with a number
-that no other leadership has. Leader-only work runs in a scope that is cancelled when the leadership ends, and its
-transactions carry the number: the state itself refuses those that are still on their way then.
+A new leader that has applied all entries of earlier terms therefore commits a LeaderClaim, and the state machine
+assigns it a unique claim number. Leader-only work runs in a scope that is cancelled when leadership is lost, and its
+transactions carry the claim number. The state machine rejects any transaction that is still in flight with an old
+number.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ class Propose(Protocol):
 
 
 class Leadership:
-    """Represent one term of leadership of this master; ``claim`` is its number."""
+    """One term of this master's leadership. ``claim`` is its claim number."""
 
     def __init__(self, term: int, claim: int, propose: Propose) -> None:
         self.term = term
@@ -57,7 +58,7 @@ class Leadership:
 
 
 class LeadershipTracker:
-    """Claim leadership each time this master comes to lead; ``current`` is the present leadership, or None."""
+    """Commits a claim each time this master becomes leader. ``current`` is the current leadership, or None."""
 
     def __init__(
         self,
@@ -69,8 +70,8 @@ class LeadershipTracker:
     ) -> None:
         """Start without leadership.
 
-        ``serving_term`` returns the term in which this master leads with a full state, else None. ``claim`` returns
-        None if the claim did not succeed.
+        ``serving_term`` returns the current term if this master is the leader and its state is up to date, else None.
+        ``claim`` returns None if the claim failed.
         """
         self.current: Leadership | None = None
         self._me = me
@@ -93,9 +94,9 @@ class LeadershipTracker:
             await self._changed.wait()
 
     def end_if_lost(self) -> None:
-        """End leader-only work before anything else runs.
+        """Cancel leader-only work before any other task runs.
 
-        Call this in the step in which leadership may have been lost.
+        Call this in the same step in which leadership may have been lost.
         """
         if self.current is not None and self._serving_term() != self.current.term:
             leadership, self.current = self.current, None

@@ -1,9 +1,9 @@
-"""Open a master's share of the store: recover its folder, get a fresh copy if that is unreliable, and run its tasks.
+"""Opens a master's store: recovers its directory, fetches a fresh copy if it is damaged, and runs its tasks.
 
-Raft learns the commit index from a leader. Without one a restarted master would show the state of its last snapshot, so
-the index is also saved once a second while entries are applied. It is never synced and may be missing or old: then the
-master shows less, never more than was committed. It names the incarnation and the history, so that it is never applied
-to another log.
+In Raft, a follower learns the commit index from the leader. Without a leader, a restarted master would serve the state
+of its last snapshot, so the commit index is also saved once a second while entries are being applied. The file is never
+synced and may be missing or outdated. The master then shows less than was committed, but never more. The file
+identifies the incarnation and the history, so it is never applied to a different log.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from orchestr8.wakeup import next_tick
 COMMIT_INDEX_FILE = "committed"
 _COMMIT_INDEX = struct.Struct("<8sQI")  # id of the log, index, CRC of both
 _SAVE_SECONDS = 1.0
-_SUPERSEDED_SECONDS = 5.0  # how often a master of an old epoch asks to be replaced
+_SUPERSEDED_SECONDS = 5.0  # how often a master with an old epoch asks to be replaced
 _log = structlog.get_logger("orchestr8.raft")
 
 
@@ -54,12 +54,14 @@ async def open_store(
     service: RpcService,
     clock: Clock | None = None,
 ) -> AsyncIterator[ReplicatedStore]:
-    """Open one master's share of the store for the length of the block.
+    """Open this master's store for the duration of the block.
 
-    The methods that other masters call are added to ``service``: serve that at this master's address. Raise
-    CorruptState when the files in ``disk`` are unreliable and nobody else has a copy, ConfigError when they belong to
-    another master or the settings do not name this one. The block itself may end with StartAnew (see rejoin.lives), or
-    with whatever ends the replica, such as a broken invariant. With a ``clock``, transactions carry their time.
+    The RPC methods for other masters are added to ``service``, which the caller must serve at this master's address.
+    With a ``clock``, transactions are timestamped.
+
+    Raise CorruptState if the files in ``disk`` are damaged and no other master has a copy, and ConfigError if they
+    belong to another master or the settings do not list this master. The block itself can fail with ReopenStore (see
+    rejoin.run_and_reopen), or with any error that stops the replica, such as a violated invariant.
     """
     me = settings.node_id
     if me not in settings.members:
@@ -93,7 +95,7 @@ async def open_store(
                 CHANGE: store.serve_change,
                 audit.DIGEST: store.auditor.serve_digest,
                 audit.RESULT: store.auditor.serve_result,
-                disk_reserve.TELL: store.disk_reserve.serve_report,
+                disk_reserve.REPORT: store.disk_reserve.serve_report,
                 LEVEL: transport.serve_level,
             },
             streams={
@@ -117,7 +119,7 @@ async def open_store(
         nursery.start_soon(_save_commit_index, driver, disk, recovered.founding)
         nursery.start_soon(transport.run)
         nursery.start_soon(store.run)
-        nursery.start_soon(_come_back, settings, network, disk, random, driver, transport)
+        nursery.start_soon(_rejoin_if_needed, settings, network, disk, random, driver, transport)
         nursery.start_soon(_record_replacement, me, disk, transport)
         try:
             yield store
@@ -126,7 +128,7 @@ async def open_store(
 
 
 async def _recover_or_rejoin(settings: RaftSettings, network: Network, disk: Disk, random: Random) -> RecoveredMaster:
-    """Recover the folder, or replace damaged files with the leader's copy unless this is the only master."""
+    """Recover the directory. If its files are damaged and there are other masters, rejoin with a fresh copy."""
     me = settings.node_id
     founders = members.founding_members(settings.members)
     try:
@@ -136,7 +138,7 @@ async def _recover_or_rejoin(settings: RaftSettings, network: Network, disk: Dis
         others = {name: at for name, at in {**last_members.addresses, **settings.members}.items() if name != me}
         if not others:
             raise
-        _log.error("the files of this master cannot be trusted; it asks for a fresh copy", reason=error.message)
+        _log.error("this master's files cannot be trusted; requesting a fresh copy", reason=error.message)
     founding = await rejoin.retry_replacement(network, others, settings.members[me], random)
     await foundings.prepare(disk, founding)
     return await recover(disk, me, founders)
@@ -150,21 +152,21 @@ async def _known_members(disk: Disk) -> Members:
     return founding.members if founding is not None else Members()
 
 
-async def _come_back(
+async def _rejoin_if_needed(
     settings: RaftSettings, network: Network, disk: Disk, random: Random, driver: Driver, transport: PeerTransport
 ) -> None:
-    """Find out whether an empty folder has lost its data, and whether the cluster was founded again meanwhile.
+    """Rejoin the cluster if this master has lost its data or the cluster has moved to a new epoch.
 
-    Raise StartAnew when the folder is prepared for the next start.
+    Raise ReopenStore once the directory is prepared for the next start.
     """
     me = settings.node_id
     own_address = settings.members[me]
     others = settings.others
     if driver.replica.may_have_lost_data:
         if await rejoin.has_lost_data(network, others, random):
-            _log.warning("the cluster exists and this folder is empty: this master gets a fresh copy")
+            _log.warning("the cluster exists, but this master's directory is empty; fetching a fresh copy")
             await foundings.prepare(disk, await rejoin.retry_replacement(network, others, own_address, random))
-            raise foundings.ReopenStore(f"{me} continues as a new member")
+            raise foundings.ReopenStore(f"{me} is rejoining as a new member")
         driver.replica.confirm_data_complete(trio.current_time())
         driver.wake()
     id = foundings.new_id(random)
@@ -174,9 +176,9 @@ async def _come_back(
                 try:
                     founding = await rejoin.request_replacement(network, address, own_address, id)
                 except Orchestr8Error:
-                    continue  # it refuses this master: Links.refused says why
+                    continue  # the peer rejects this master; ``transport.refusal_reasons`` has the reason
                 await foundings.prepare(disk, founding)
-                raise foundings.ReopenStore(f"{me} continues in the epoch of {peer}")
+                raise foundings.ReopenStore(f"{me} is rejoining in the epoch of {peer}")
         await trio.sleep_until(next_tick(_SUPERSEDED_SECONDS))
 
 
@@ -184,7 +186,7 @@ async def _record_replacement(me: str, disk: Disk, transport: PeerTransport) -> 
     """Wait until this master turns out to be replaced, and record that on its disk."""
     await transport.replacement_found.wait()
     assert transport.replacement is not None
-    _log.error("this master serves no clients", reason=transport.replacement.message(me))
+    _log.error("this master is no longer serving clients", reason=transport.replacement.message(me))
     while True:
         with contextlib.suppress(OSError):  # the disk may be full
             await save_replacement(disk, transport.replacement)
@@ -198,7 +200,7 @@ def encode_commit_index(founding: Founding, index: int) -> bytes:
 
 
 def decode_commit_index(data: bytes, founding: Founding) -> int:
-    """Return the index, or 0 unless ``data`` is whole and about this log."""
+    """Return the index, or 0 if ``data`` is damaged or belongs to another log."""
     if len(data) != _COMMIT_INDEX.size:
         return 0
     log_id, index, crc = _COMMIT_INDEX.unpack(data)
@@ -217,7 +219,7 @@ async def _load_commit_index(disk: Disk, founding: Founding) -> int:
 
 
 async def _save_commit_index(driver: Driver, disk: Disk, founding: Founding) -> None:
-    """Save the index for ever. A disk that cannot take it keeps the old one."""
+    """Keep saving the commit index. If a write fails, the previous index remains."""
     saved = 0
     replica = driver.replica
     while True:

@@ -1,7 +1,7 @@
-"""Queue the Raft messages to one peer and send them on one stream, in order.
+"""Queues the Raft messages for one peer and sends them in order on one stream.
 
-If the peer reads too slowly, the queue overflows and the connection ends; afterwards the peer is caught up from what
-both logs hold.
+If the peer reads too slowly, the queue overflows and the connection is closed. After reconnecting, replication resumes
+from the point where the two logs match.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _FRAME_BYTES = limits.LOG_ENTRY_BYTES // 2  # queued messages are sent together 
 
 
 class PeerInbox(Protocol):
-    """Describe what takes the connections' events and messages: the driver."""
+    """The receiver of connection events and messages. The driver implements it."""
 
     def connected(self, peer: str) -> None: ...
     def disconnected(self, peer: str) -> None: ...
@@ -38,7 +38,7 @@ class PeerInbox(Protocol):
 
 
 class PeerSender:
-    """Queue and send the messages to one peer."""
+    """The outgoing message queue of one peer."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -46,9 +46,9 @@ class PeerSender:
         self.connection: RpcConnection | None = None
         self._queue: deque[Message] = deque()
         self._stream: MessageStream | None = None
-        self._slow = False  # while the peer reads slowly, only the task sends, so that nothing is overtaken
-        self._more = trio.Event()
-        self._hurry = trio.Event()
+        self._slow = False  # while the peer is slow, only the sender task sends, which preserves the order
+        self._has_backlog = trio.Event()
+        self._dial_now = trio.Event()
         self._scope: trio.CancelScope | None = None
 
     def put(self, message: Message) -> None:
@@ -64,7 +64,7 @@ class PeerSender:
             if not self._stream.send_nowait(batch):
                 self._queue.extendleft(reversed(batch))
                 self._slow = True
-                self._more.set()
+                self._has_backlog.set()
 
     async def use(self, connection: RpcConnection, hello: Hello, inbox: PeerInbox) -> None:
         async with connection.stream(STREAM, msgspec.to_builtins(hello)) as stream:
@@ -76,10 +76,10 @@ class PeerSender:
             try:
                 async with trio.open_nursery() as nursery:
                     self._scope = nursery.cancel_scope
-                    nursery.start_soon(self._end_with, connection)
+                    nursery.start_soon(self._cancel_when_closed, connection)
                     nursery.start_soon(self._send, stream)
                     try:
-                        await stream.receive()  # the peer never sends anything here: this returns when the stream ends
+                        await stream.receive()  # the peer never sends on this stream, so this returns when it closes
                     except trio.EndOfChannel:
                         pass
                     except Orchestr8Error as error:
@@ -91,14 +91,14 @@ class PeerSender:
             if refused is not None:
                 raise refused
 
-    async def _end_with(self, connection: RpcConnection) -> None:
+    async def _cancel_when_closed(self, connection: RpcConnection) -> None:
         await connection.wait_closed()
         assert self._scope is not None
         self._scope.cancel()
 
     async def _send(self, stream: MessageStream) -> None:
-        """Send the queue while the peer reads slowly, until it has caught up."""
-        with contextlib.suppress(Orchestr8Error, trio.BrokenResourceError):  # ``use`` gets the reason from the stream
+        """Drain the queue whenever the peer is too slow for ``flush``."""
+        with contextlib.suppress(Orchestr8Error, trio.BrokenResourceError):  # ``use`` gets the error from the stream
             await self._send_all(stream)
 
     async def _send_all(self, stream: MessageStream) -> None:
@@ -106,14 +106,14 @@ class PeerSender:
             while self._queue:
                 await stream.send(take_batch(self._queue, messages.size_bytes, _FRAME_BYTES))
             self._slow = False
-            self._more = trio.Event()
-            await self._more.wait()
+            self._has_backlog = trio.Event()
+            await self._has_backlog.wait()
 
     def hurry(self) -> None:
-        """Dial at once: the peer is alive, as it has just dialed this master."""
-        self._hurry.set()
+        """Skip the backoff and dial now. The peer has just dialed this master, so it is alive."""
+        self._dial_now.set()
 
     async def pause(self, seconds: float) -> None:
         with trio.move_on_after(seconds):
-            await self._hurry.wait()
-        self._hurry = trio.Event()
+            await self._dial_now.wait()
+        self._dial_now = trio.Event()

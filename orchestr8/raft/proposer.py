@@ -1,9 +1,9 @@
-"""Get commands into the log: on the leader directly, on any other master by forwarding them to the leader.
+"""Submits commands to the log: directly on the leader, and by forwarding on any other master.
 
-``LocalProposer`` proposes writes and confirms reads on the leader itself, for its own callers and for those of other
-masters. ``LeaderForwarder`` sends the writes that wait on a follower together in one call, with a few calls at a time.
-A call is given up when its target no longer counts as the leader. Nothing here retries: the caller learns that the
-outcome is unknown, and tries again with the same request id (store.py).
+``LocalProposer`` proposes writes and confirms reads on the leader, both for local callers and for other masters.
+``LeaderForwarder`` batches a follower's pending writes into calls to the leader, with a few calls in flight at a time.
+A call is abandoned when its target is no longer the leader. Nothing here retries: the caller learns that the outcome
+is unknown, and retries with the same request id (store.py).
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _CALLS_IN_FLIGHT = 4
 
 
 class LocalProposer:
-    """Append commands to the log of this master while it leads."""
+    """Appends commands to this master's log while it is the leader."""
 
     def __init__(self, node_id: str, driver: Driver, transport: PeerTransport, waits: Waits) -> None:
         self._waits = waits
@@ -72,9 +72,9 @@ class LocalProposer:
             case AppliedEntry(index, results), position:
                 return index, results[position]
             case LeadershipLost(), _:
-                raise OutcomeUnknown("this master stopped leading before the write was confirmed")
+                raise OutcomeUnknown("this master lost leadership before the write was confirmed")
             case _:
-                raise NotLeader(f"{self._node_id} does not lead", self._driver.replica.leader)
+                raise NotLeader(f"{self._node_id} is not the leader", self._driver.replica.leader)
 
     async def read_index(self, limit: TimeLimit = NO_LIMIT) -> int:
         """Return the index to apply before a linearizable read. Raise NotLeader or trio.TooSlowError."""
@@ -83,13 +83,13 @@ class LocalProposer:
         self._driver.wake()
         index = await self._waits.wait(answer, limit)
         if index is None:
-            raise NotLeader(f"{self._node_id} does not lead", self._driver.replica.leader)
+            raise NotLeader(f"{self._node_id} is not the leader", self._driver.replica.leader)
         return index
 
     async def serve_propose(self, peer: RpcPeer, params: Any) -> Any:
         """Commit the commands that another master forwards.
 
-        Raise NotLeader, TooManyRequests or BadRequest: then none of them was taken.
+        Raise NotLeader, TooManyRequests or BadRequest, in which case none of the commands was accepted.
         """
         self._transport.check_is_member(peer)
         commands = msgspec.convert(params, ForwardedCommands).commands
@@ -103,11 +103,11 @@ class LocalProposer:
         return msgspec.to_builtins(answers)
 
     async def commit_all(self, commands: Sequence[bytes]) -> ForwardedResults:
-        """Commit encoded commands and return one answer each. Raise what ``serve_propose`` raises."""
+        """Commit encoded commands and return one result for each. Raise the same errors as ``serve_propose``."""
         if not self._driver.replica.leads:
-            raise NotLeader(f"{self._node_id} does not lead", self._driver.replica.leader)
+            raise NotLeader(f"{self._node_id} is not the leader", self._driver.replica.leader)
         for command in commands:
-            decode_command(command)  # one bad command would spoil the entry it travels in
+            decode_command(command)  # one malformed command would invalidate the whole batch
         answers: ForwardedResults = [None] * len(commands)
         unsettled = len(commands)
         all_settled = trio.Event()
@@ -153,7 +153,7 @@ class LocalProposer:
     def take_slots(self, count: int) -> None:
         """Reserve ``count`` of the limits.PROPOSALS_IN_FLIGHT slots for writes, or raise TooManyRequests at once."""
         if self._in_flight + count > limits.PROPOSALS_IN_FLIGHT:
-            raise TooManyRequests(f"{self._in_flight} writes are under way on {self._node_id}, near its bound")
+            raise TooManyRequests(f"too many writes are in progress on {self._node_id} ({self._in_flight}): try again")
         self._in_flight += count
 
     def free_slots(self, count: int) -> None:
@@ -161,33 +161,34 @@ class LocalProposer:
 
 
 class ForwardedCommands(msgspec.Struct, frozen=True):
-    """Carry encoded commands, each as it stands in a batch (store.command)."""
+    """Commands for the leader, each encoded as an element of a batch (store.command)."""
 
     commands: tuple[bytes, ...]
 
 
-# For each command its index and result; None: it is in no log and may be sent elsewhere; False: its outcome is unknown.
+# The index and result of each command. None means that the command was not appended and can safely be sent again. False
+# means that its outcome is unknown.
 ForwardedResults = list[tuple[int, Result] | bool | None]
 
 
-class _Waiting(NamedTuple):
-    """Hold a command and where its outcome goes."""
+class _QueuedCommand(NamedTuple):
+    """A queued command and the slot that receives its outcome."""
 
     command: bytes
     answer: Answer[tuple[int, Result] | Orchestr8Error]
 
 
 class LeaderForwarder:
-    """Send commands and questions to the present leader."""
+    """Forwards commands and other requests to the current leader."""
 
     def __init__(self, transport: PeerTransport, leader: Callable[[], str | None], waits: Waits) -> None:
         self._waits = waits
         self._transport = transport
         self._leader = leader
-        self._queue: deque[_Waiting] = deque()
-        self._more = trio.lowlevel.ParkingLot()
-        self._asking: dict[trio.CancelScope, str] = {}
-        self._readers: list[Answer[int | None]] = []  # who share the next question for the read index
+        self._queue: deque[_QueuedCommand] = deque()
+        self._idle_senders = trio.lowlevel.ParkingLot()
+        self._calls: dict[trio.CancelScope, str] = {}
+        self._readers: list[Answer[int | None]] = []  # readers that share the next read index request
         self._has_readers = Wakeup()
 
     async def propose(self, command: bytes, limit: TimeLimit) -> tuple[int, Result]:
@@ -195,9 +196,9 @@ class LeaderForwarder:
 
         Raise Unavailable (not applied), OutcomeUnknown or trio.TooSlowError.
         """
-        waiting = _Waiting(command, Answer())
+        waiting = _QueuedCommand(command, Answer())
         self._queue.append(waiting)
-        self._more.unpark()
+        self._idle_senders.unpark()
         answer = await self._waits.wait(waiting.answer, limit)
         if isinstance(answer, Orchestr8Error):
             raise type(answer)(answer.message)
@@ -206,7 +207,8 @@ class LeaderForwarder:
     async def read_index(self, limit: TimeLimit = NO_LIMIT) -> int:
         """Return the index to apply before a linearizable read. Raise Unavailable or trio.TooSlowError.
 
-        A question that is under way will not do: its answer may be older than a write that the reader knows of.
+        A reader cannot share a request that is already in flight, because the response could predate a write that the
+        reader has already seen acknowledged.
         """
         answer: Answer[int | None] = Answer()
         self._readers.append(answer)
@@ -223,51 +225,51 @@ class LeaderForwarder:
         if leader is None or connection is None:
             raise Unavailable(f"{leader or 'a leader'} cannot be reached")
         with trio.CancelScope() as scope:
-            self._asking[scope] = leader
+            self._calls[scope] = leader
             try:
                 return await connection.call(method, params)
-            except Forbidden as error:  # not the caller is refused, but this master, which is no longer a member
-                raise Unavailable(f"{leader} does not take what this master forwards: {error.message}") from error
+            except Forbidden as error:  # the leader rejects this master, which is no longer a member, not the caller
+                raise Unavailable(f"{leader} rejects requests that this master forwards: {error.message}") from error
             finally:
-                del self._asking[scope]
-        raise OutcomeUnknown(f"{leader} stopped leading before it answered")
+                del self._calls[scope]
+        raise OutcomeUnknown(f"{leader} lost leadership before it responded")
 
     def leader_changed(self) -> None:
-        """Give up the calls to a master that no longer leads. Call this in the round in which the leader changed."""
-        for scope, leader in self._asking.items():
+        """Cancel the calls to a former leader. Call this in the round in which the leader changed."""
+        for scope, leader in self._calls.items():
             if leader != self._leader():
                 scope.cancel()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             for _ in range(_CALLS_IN_FLIGHT):
-                nursery.start_soon(self._carry)
+                nursery.start_soon(self._forward_batches)
             await self._send_barriers()
 
     async def _send_barriers(self) -> None:
         while True:
             await self._has_readers.wait()
             readers, self._readers, index = self._readers, [], None
-            # Whatever fails, the readers ask again until their own deadlines.
+            # After any failure, the readers retry until their own deadlines.
             with trio.move_on_after(limits.NO_LEADER_SECONDS), suppress(Orchestr8Error):
                 index = msgspec.convert(await self.call_leader(BARRIER, None), int)
             for reader in readers:
                 reader.set(index)
 
-    async def _carry(self) -> None:
+    async def _forward_batches(self) -> None:
         while True:
             batch = take_batch(self._queue, lambda waiting: len(waiting.command), BATCH_BYTES, limits.LOG_ENTRY_TXNS)
             if batch:
                 await self._send(batch)
             else:
-                await self._more.park()
+                await self._idle_senders.park()
 
-    async def _send(self, batch: list[_Waiting]) -> None:
+    async def _send(self, batch: list[_QueuedCommand]) -> None:
         try:
             answer = await self.call_leader(PROPOSE, {"commands": [waiting.command for waiting in batch]})
             answers = msgspec.convert(answer, ForwardedResults)
             if len(answers) != len(batch):
-                raise RemoteProtocolError(f"raft.propose: {len(answers)} answers to {len(batch)} commands")
+                raise RemoteProtocolError(f"raft.propose: received {len(answers)} results for {len(batch)} commands")
         except Orchestr8Error as error:
             for waiting in batch:
                 waiting.answer.set(error)
@@ -276,6 +278,6 @@ class LeaderForwarder:
             if isinstance(each, tuple):
                 waiting.answer.set(each)
             elif each is None:
-                waiting.answer.set(NotLeader("the master that was asked does not lead"))
+                waiting.answer.set(NotLeader("the master that received the write is not the leader"))
             else:
                 waiting.answer.set(OutcomeUnknown("the leader stepped down before the write was confirmed"))

@@ -1,12 +1,12 @@
-"""Write snapshots of the state, send them to followers that need one, and install a leader's.
+"""Writes snapshots of the state, sends them to lagging followers, and installs snapshots from the leader.
 
-Without snapshots the log would fill the disk, and a master that was away for a week would have to replay all of it. So
-when the log has grown long, its state is written to a file; then the log before that index can be deleted.
+Without snapshots the log would fill the disk, and a master that was down for a week would have to replay all of it.
+When the log grows long, the state is therefore written to a file, after which the log up to that index can be deleted.
 
-A follower that needs deleted entries gets the leader's file over the stream ``raft.snapshot``. That runs beside the
-log's messages on the same connection, so heartbeats overtake it. The receiver answers every piece, which lets the
-sender continue and shows the leader that it is followed. It checks the whole file, reads it into a state and renames it
-into place on disk; only then does it replace its own state.
+A follower that needs deleted entries receives the leader's snapshot over the stream ``raft.snapshot``. That stream
+shares a connection with the Raft messages but does not block heartbeats. The receiver acknowledges every chunk, which
+provides flow control and shows the leader that the follower is alive. It verifies the whole file, loads it and renames
+it into place, and only then replaces its own state.
 """
 
 from __future__ import annotations
@@ -31,26 +31,26 @@ from orchestr8.store.state import State
 
 STREAM = "raft.snapshot"
 INCOMING = f"incoming{UNFINISHED}"
-_WINDOW_PIECES = 4
+_WINDOW_CHUNKS = 4
 _FILE_BYTES_MAX = 4 * limits.STORE_BYTES
-_RETRY_SECONDS = 10.0  # it takes seconds to find out that there is no space for a large snapshot
+_RETRY_SECONDS = 10.0  # a large snapshot takes seconds to fail on a full disk
 
 _log = structlog.get_logger("orchestr8.raft")
 
 
 class Snapshots:
-    """Write a snapshot when the log has grown long, and delete what it makes superfluous."""
+    """Writes a snapshot when the log has grown long, and deletes the files that it makes obsolete."""
 
     def __init__(self, replica: Replica, disk: Disk, newest: SnapshotHead | None) -> None:
         self.replica = replica
         self.disk = disk
         self.newest = newest
-        self.newest_since: float | None = None  # when this process wrote or received the newest one
-        self.low_on_space = False  # then the log is cut as short as possible
+        self.newest_since: float | None = None  # when this process wrote or received the newest snapshot
+        self.low_on_space = False  # if set, the log is compacted as far as possible
         self._is_writing = False
 
     def write_if_due(self, nursery: trio.Nursery) -> None:
-        """Start to write a snapshot in ``nursery`` if the log is long enough."""
+        """Start writing a snapshot in ``nursery`` if the log is long enough."""
         if self._is_due() and not self._is_writing:
             self._is_writing = True
             nursery.start_soon(self._write)
@@ -82,7 +82,7 @@ class Snapshots:
         except SyncFailed:
             raise
         except OSError as error:
-            _log.error("cannot write a snapshot; the journal grows until it works again", reason=str(error))
+            _log.error("cannot write a snapshot; the journal will grow until a snapshot succeeds", reason=str(error))
             await trio.sleep(_RETRY_SECONDS)
         else:
             await self.use(head)
@@ -90,7 +90,7 @@ class Snapshots:
             self._is_writing = False
 
     async def use(self, head: SnapshotHead) -> None:
-        """Delete the log and the snapshots that the complete file of ``head`` makes superfluous."""
+        """Compact the log and delete older snapshots, now that the file of ``head`` is complete."""
         if self.newest is not None and self.newest.index >= head.index:
             await self._remove_older_than(self.newest)
             return
@@ -107,24 +107,24 @@ class Snapshots:
         await self._remove_older_than(head)
 
     async def _remove_older_than(self, head: SnapshotHead) -> None:
-        """Remove all older snapshots, including one that was overtaken while it was written or came in too late."""
+        """Remove all older snapshots, including any that was superseded while it was being written or received."""
         for name in await self.disk.names():
             if name.startswith(PREFIX) and name < head.name:
                 await self.disk.remove(name)
 
 
 class SnapshotOffer(msgspec.Struct, frozen=True):
-    """Announce a snapshot that ends at ``index``, sent by the leader of ``term``."""
+    """Announcement of a snapshot that ends at ``index``, from the leader of ``term``."""
 
     term: int
     index: int
 
 
 class SnapshotSender:
-    """Send this leader's newest snapshot to the peers that need it."""
+    """Sends the leader's newest snapshot to the peers that need it."""
 
     def __init__(self, snapshots: Snapshots, transport: PeerTransport, wake: Callable[[], None]) -> None:
-        """Prepare to send; ``wake`` runs the driver's next round."""
+        """``wake`` triggers the driver's next round."""
         self._snapshots = snapshots
         self._replica = snapshots.replica
         self._transport = transport
@@ -143,40 +143,40 @@ class SnapshotSender:
             _log.info("sending a snapshot", peer=peer, index=head.index)
             offer = SnapshotOffer(self._replica.term, head.index)
             async with connection.stream(STREAM, msgspec.to_builtins(offer)) as stream:
-                index = await self._pieces(peer, head, stream)
+                index = await self._send_chunks(peer, head, stream)
         except (Orchestr8Error, trio.EndOfChannel, FileNotFoundError) as error:
-            _log.warning("snapshot not taken", peer=peer, reason=str(error))
-            await trio.sleep(limits.APPEND_PERIOD_SECONDS)  # the peer will ask again
+            _log.warning("the peer did not accept the snapshot", peer=peer, reason=str(error))
+            await trio.sleep(limits.APPEND_PERIOD_SECONDS)  # the peer will request another snapshot
         finally:
             self._replica.snapshot_ended(peer, index, trio.current_time())
             self._wake()
 
-    async def _pieces(self, peer: str, head: SnapshotHead, stream: MessageStream) -> int:
-        offset = unanswered = 0
-        while piece := await self._snapshots.disk.read(head.name, offset, limits.SNAPSHOT_CHUNK_BYTES):
-            await stream.send(piece)
-            offset += len(piece)
-            unanswered += 1
-            while unanswered >= _WINDOW_PIECES:
-                await self._answer(peer, stream)
-                unanswered -= 1
+    async def _send_chunks(self, peer: str, head: SnapshotHead, stream: MessageStream) -> int:
+        offset = unacknowledged = 0
+        while chunk := await self._snapshots.disk.read(head.name, offset, limits.SNAPSHOT_CHUNK_BYTES):
+            await stream.send(chunk)
+            offset += len(chunk)
+            unacknowledged += 1
+            while unacknowledged >= _WINDOW_CHUNKS:
+                await self._receive_ack(peer, stream)
+                unacknowledged -= 1
         await stream.send_eof()
         while True:
-            index = await self._answer(peer, stream)
+            index = await self._receive_ack(peer, stream)
             if index:
                 return index
 
-    async def _answer(self, peer: str, stream: MessageStream) -> int:
-        """Return 0 if a piece was taken, else the index at which the peer now stands."""
+    async def _receive_ack(self, peer: str, stream: MessageStream) -> int:
+        """Return 0 for an acknowledged chunk, or the peer's new index once the transfer is complete."""
         answer = await stream.receive()
         if type(answer) is not int or answer < 0:
-            raise RemoteProtocolError("raft.snapshot: an answer is an index")
+            raise RemoteProtocolError("raft.snapshot: the response must be an index")
         self._replica.snapshot_progress(peer, trio.current_time())
         return answer
 
 
 class SnapshotReceiver:
-    """Receive one snapshot at a time from the leader."""
+    """Receives snapshots from the leader, one at a time."""
 
     def __init__(
         self,
@@ -185,10 +185,7 @@ class SnapshotReceiver:
         install: Callable[[State, SnapshotHead], bool],
         fail: Callable[[Exception], None],
     ) -> None:
-        """Prepare to receive.
-
-        ``install`` replaces the state, unless the snapshot is not newer; ``fail`` ends the store with an error.
-        """
+        """``install`` replaces the state if the snapshot is newer. ``fail`` shuts down the store with an error."""
         self._snapshots = snapshots
         self._replica = snapshots.replica
         self._disk = snapshots.disk
@@ -202,40 +199,40 @@ class SnapshotReceiver:
         offer = msgspec.convert(params, SnapshotOffer)
         replica = self._replica
         if offer.term < replica.term or replica.leader != peer.short_name:
-            raise Unavailable(f"{peer.short_name} does not lead term {replica.term}")
+            raise Unavailable(f"{peer.short_name} is not the leader of term {replica.term}")
         if self._is_receiving:
-            raise Unavailable("another snapshot is just coming in")
+            raise Unavailable("another snapshot is already being received")
         self._is_receiving = True
         try:
-            head = await self._take(offer, stream)
+            head = await self._receive_and_install(offer, stream)
             await stream.send(head.index if head is not None else replica.applied_index)
             await stream.send_eof()
         except SyncFailed as error:
             self._fail(error)
-            raise Unavailable("the disk here has failed") from error
-        except OSError as error:  # no space: the leader tries again, and until then this master keeps its state
+            raise Unavailable("the receiver's disk has failed") from error
+        except OSError as error:  # disk full: the leader will retry, and this master keeps its state until then
             await self._disk.remove(INCOMING)
-            raise Unavailable(f"the snapshot cannot be kept here: {error.strerror}") from error
+            raise Unavailable(f"cannot store the snapshot: {error.strerror}") from error
         finally:
             self._is_receiving = False
 
-    async def _take(self, offer: SnapshotOffer, stream: MessageStream) -> SnapshotHead | None:
+    async def _receive_and_install(self, offer: SnapshotOffer, stream: MessageStream) -> SnapshotHead | None:
         disk, name = self._disk, INCOMING
         await disk.remove(name)
         offset = 0
-        async for piece in stream:
-            if not isinstance(piece, bytes):
-                raise RemoteProtocolError("raft.snapshot: a piece is bytes")
-            if offset + len(piece) > _FILE_BYTES_MAX:
-                raise LimitExceeded(f"a snapshot of more than {_FILE_BYTES_MAX} bytes")
-            await disk.write(name, offset, piece)
+        async for chunk in stream:
+            if not isinstance(chunk, bytes):
+                raise RemoteProtocolError("raft.snapshot: a chunk must be bytes")
+            if offset + len(chunk) > _FILE_BYTES_MAX:
+                raise LimitExceeded(f"the snapshot is larger than {_FILE_BYTES_MAX} bytes")
+            await disk.write(name, offset, chunk)
             await faultpoints.reach("mid_install", self._replica.me)
-            offset += len(piece)
+            offset += len(chunk)
             await stream.send(0)
         try:
             head, state = await read_snapshot(disk, name, self._replica.state)
         except CorruptState as error:
-            raise RemoteProtocolError(f"the snapshot that came is damaged: {error.message}") from error
+            raise RemoteProtocolError(f"the received snapshot is damaged: {error.message}") from error
         if head.index != offer.index or head.index <= self._replica.applied_index:
             return None
         await faultpoints.reach("before_install_rename", self._replica.me)

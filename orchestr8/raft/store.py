@@ -1,8 +1,9 @@
-"""Offer the replicated store to the rest of a master: propose from any master, read, watch, and work while leading.
+"""The replicated store as the rest of a master uses it: write, read, watch, and run leader-only work.
 
-A write goes to the leader, in this process or over rpc, and is answered when it is applied here. Whatever happens on
-the way (no leader, a new one, a lost connection) is retried until the caller's time is up (waits.py); the request
-id makes that safe. Then the caller learns whether its write may still happen (OutcomeUnknown) or not (Unavailable).
+A write is sent to the leader, in this process or over RPC, and returns when it is applied locally. Transient failures
+(no leader, a change of leader, a lost connection) are retried until the caller's time limit expires (waits.py), and the
+request id makes the retries safe. The error then tells the caller whether the write may still take effect
+(OutcomeUnknown) or not (Unavailable).
 """
 
 from __future__ import annotations
@@ -51,12 +52,12 @@ from orchestr8.store.snapshot import StateDump
 from orchestr8.store.view import View
 
 CHANGE = "raft.change"
-_RETRY_SECONDS = 0.25  # at the latest; a change of leader or connection is noticed at once
+_RETRY_SECONDS = 0.25  # upper bound; a change of leader or connection triggers a retry immediately
 _TRANSFER_POLL_SECONDS = 0.005
 
 
 class ReplicatedStore:
-    """Give access to the store that ``open_store`` has opened."""
+    """The handle that ``open_store`` yields."""
 
     def __init__(
         self, settings: RaftSettings, driver: Driver, transport: transport.PeerTransport, clock: Clock | None
@@ -84,9 +85,9 @@ class ReplicatedStore:
         self.write_pauses = WritePauses(
             driver, transport, self._forwarder, lambda: self.proposer.commit(encode_command(Txn("", (), ())))
         )
-        self.admin = RaftAdmin(driver, transport, self._forwarder, self.transfer_leadership, self._without_leader)
-        self._tenures = LeadershipTracker(
-            settings.node_id, self._serving_term, self._claim_here, self.propose, driver.changed
+        self.admin = RaftAdmin(driver, transport, self._forwarder, self.transfer_leadership, self._no_leader_error)
+        self._leadership = LeadershipTracker(
+            settings.node_id, self._serving_term, self._commit_claim, self.propose, driver.changed
         )
 
     @property
@@ -95,12 +96,14 @@ class ReplicatedStore:
 
     # -- writing -----------------------------------------------------------------------------------------------
     async def propose(self, txn: Txn | StageChunk | SwapState) -> Result:
-        """Commit ``txn`` and return its result when it is applied here.
+        """Commit ``txn`` and return its result once it is applied locally.
 
-        The deadline is the caller's cancel scope, at most limits.RPC_CALL_SECONDS_MAX. Raise what the state machine
-        refused it with (Conflict, AlreadyExists, NotFound, Invalid, LimitExceeded), TooManyRequests at once when
-        limits.PROPOSALS_IN_FLIGHT are under way, Unavailable when nothing happened by the deadline, and OutcomeUnknown
-        when it may have. Without a request id nothing is tried twice.
+        The deadline is that of the caller's cancel scope, up to limits.RPC_CALL_SECONDS_MAX. A transaction without a
+        request id is not retried if it may have been applied.
+
+        Raise the error with which the state machine rejected it (Conflict, AlreadyExists, NotFound, Invalid,
+        LimitExceeded), TooManyRequests immediately if limits.PROPOSALS_IN_FLIGHT writes are in progress, Unavailable if
+        it was not applied by the deadline, and OutcomeUnknown if it may have been.
         """
         if self._clock is not None and isinstance(txn, Txn):
             txn = msgspec.structs.replace(txn, unix_millis=self._clock.unix_millis())
@@ -115,48 +118,52 @@ class ReplicatedStore:
         return result
 
     async def _until_applied(self, command: bytes, limit: TimeLimit, *, repeatable: bool) -> Result:
-        maybe_applied = under_way = False
+        maybe_applied = in_flight = False
         paused: Result | None = None
         started = trio.current_time()
         with suppress(trio.TooSlowError):
             while True:
-                under_way, leader = True, self._driver.replica.leader
+                in_flight, leader = True, self._driver.replica.leader
                 try:
                     if self._driver.replica.leads:
                         _, result = await self.proposer.commit(command, limit)
                     else:
                         index, result = await self._forwarder.propose(command, limit)
-                        await self._applied(index, limit)
+                        await self._wait_until_applied(index, limit)
                     if not result.error:
                         return result
                     paused = result if write_refusals.is_paused(result) else None
                     waits = trio.current_time() - started < limits.LEVEL_WAIT_SECONDS
                     if paused or (result.error == OlderMasters.code and waits):
-                        under_way = False
+                        in_flight = False
                         await self._wait_for_change(limit)  # for the pause to end, or for the feature level to rise
                         continue
                     if not (maybe_applied and write_refusals.was_refused(result)):
                         return result
-                    # An earlier attempt may have been applied, so a refusal now does not mean that nothing was done.
+                    # An earlier attempt may have been applied, so this rejection does not prove that the write had no
+                    # effect.
                 except (OutcomeUnknown, DeadlineExceeded) as error:
                     maybe_applied = True
                     if not repeatable:
                         raise OutcomeUnknown(error.message) from error
                 except Unavailable:
-                    pass  # there is no leader, or it is another master: nothing was done
+                    pass  # there is no leader, or the leader has changed; nothing was applied
                 except TooManyRequests:
                     if not maybe_applied:
                         raise
-                under_way = False
+                in_flight = False
                 await self._wait_for_leader_other_than(leader, limit)
-        if maybe_applied or under_way:
-            raise OutcomeUnknown("the deadline passed before the write was confirmed: read, or repeat the same request")
+        if maybe_applied or in_flight:
+            raise OutcomeUnknown(
+                "the deadline passed before the write was confirmed: read the object to check, or repeat the "
+                "same request"
+            )
         if paused:
             return paused
-        raise self._without_leader("nothing was done")
+        raise self._no_leader_error("nothing was done")
 
-    async def _applied(self, index: int, limit: TimeLimit) -> None:
-        """Wait until the entry at ``index`` is applied here. Raise trio.TooSlowError."""
+    async def _wait_until_applied(self, index: int, limit: TimeLimit) -> None:
+        """Wait until the entry at ``index`` is applied locally. Raise trio.TooSlowError."""
         if self._driver.applied.reached < index:
             applied = Answer[None]()
             self._driver.applied.call_at(index, partial(applied.set, None))
@@ -164,7 +171,7 @@ class ReplicatedStore:
 
     # -- reading -----------------------------------------------------------------------------------------------
     def view(self) -> View:
-        """Return a view of what is applied here now. Use it without an await in between."""
+        """Return a view of the locally applied state. It is valid only until the next await."""
         return self._driver.replica.state.view()
 
     @property
@@ -172,17 +179,17 @@ class ReplicatedStore:
         return self._driver.replica.state.revision
 
     def dump(self) -> StateDump:
-        """Return what is applied here now, unaffected by later changes."""
+        """Return a dump of the locally applied state that later changes do not affect."""
         return StateDump(self.revision, self._driver.replica.state.dump_for_backup())
 
     def digest(self) -> str:
-        """Return a digest that is equal on all masters at an equal applied index."""
+        """Return a digest of the state, which is the same on all masters at the same applied index."""
         return self._driver.replica.state.digest()
 
     async def read_barrier(self) -> int:
-        """Bring ``view`` up to everything that was acknowledged anywhere before this call.
+        """Wait until ``view`` includes every write that any master acknowledged before this call.
 
-        Return the revision reached. Raise Unavailable when no leader confirmed it by the caller's deadline.
+        Return the revision reached. Raise Unavailable if no leader confirmed the read by the caller's deadline.
         """
         limit, replica = callers_limit(), self._driver.replica
         try:
@@ -193,39 +200,39 @@ class ReplicatedStore:
                 except Unavailable:
                     await self._wait_for_leader_other_than(leader, limit)
                     continue
-                await self._applied(index, limit)
+                await self._wait_until_applied(index, limit)
                 return replica.state.revision
         except trio.TooSlowError:
-            raise self._without_leader("what this master has may be old: `orchestr8 get --stale` shows it") from None
+            raise self._no_leader_error("this master's data may be stale: `orchestr8 get --stale` shows it") from None
 
     @asynccontextmanager
     async def watch(self, since_revision: int, topic: Key | None = None) -> AsyncIterator[StoreWatch]:
-        """Watch the changes after ``since_revision``; the iteration raises Expired when some are no longer known.
+        """Watch the changes after ``since_revision``. Iteration raises Expired if they are no longer in the history.
 
-        With a ``topic`` it waits only for changes of this key, where an empty name or namespace means any.
+        With a ``topic``, the watch wakes only for changes to that key. An empty name or namespace is a wildcard.
         """
         driver = self._driver
         yield StoreWatch(since_revision, lambda: driver.replica.state, driver.advanced, driver.topics, topic)
 
     # -- the disk ----------------------------------------------------------------------------------------------
     async def begin_segment(self) -> None:
-        """Return once nothing is appended any more to the files that exist now, except to the journal's new segment."""
+        """Start a new journal segment, and return once no older file will be appended to."""
         await self._driver.begin_segment()
 
-    # -- leading -----------------------------------------------------------------------------------------------
+    # -- leadership --------------------------------------------------------------------------------------------
     async def while_leading(self, work: Callable[[Leadership], Awaitable[None]]) -> None:
-        """Run ``work`` each time this master comes to lead, in a scope that ends with its leadership. Never return."""
-        await self._tenures.while_leading(work)
+        """Run ``work`` each time this master becomes leader, and cancel it when leadership is lost. Never return."""
+        await self._leadership.while_leading(work)
 
     @property
     def leads(self) -> bool:
-        """Tell whether this master leads and has applied everything that was acknowledged before its term."""
+        """Return whether this master is the leader and has applied all writes acknowledged in earlier terms."""
         return self._driver.replica.leads_with_full_state
 
     async def transfer_leadership(self, avoid: Collection[str] = ()) -> bool:
-        """Hand leadership to the peer with the newest log, none of ``avoid``, for example before a planned stop.
+        """Transfer leadership to the most up-to-date peer outside ``avoid``, for example before a planned shutdown.
 
-        Return False if this master still leads after a second.
+        Return False if this master is still the leader after a second.
         """
         driver = self._driver
         driver.transferring_leadership = True
@@ -237,7 +244,7 @@ class ReplicatedStore:
                         with trio.move_on_after(limits.APPEND_PERIOD_SECONDS):
                             await driver.changed.wait()
                     else:
-                        await trio.sleep(_TRANSFER_POLL_SECONDS)  # acknowledgements are still on their way
+                        await trio.sleep(_TRANSFER_POLL_SECONDS)  # acknowledgements are still in flight
         finally:
             driver.transferring_leadership = False
             driver.wake()
@@ -255,15 +262,15 @@ class ReplicatedStore:
         return "" if replacement is None else replacement.message(self.node_id)
 
     def members(self) -> Members:
-        """Return the members that the newest entry of the local log names."""
+        """Return the latest membership in the local log."""
         return self._driver.replica.members
 
     async def change_members(self, change: MemberChange) -> Members:
-        """Commit a change of the members, from any master, and return them.
+        """Commit a membership change from any master, and return the new membership.
 
-        Raise what members.decide refuses it with (Conflict, NotFound, AlreadyExists, BadRequest), TooManyRequests,
-        Unavailable when nothing happened by the caller's deadline, and OutcomeUnknown when it may have: list the
-        members then. Every change may be made twice, so one whose answer was lost is retried.
+        Every change is idempotent, so it is retried if the response is lost. Raise the errors of members.apply_change
+        (Conflict, NotFound, AlreadyExists, BadRequest), TooManyRequests, Unavailable if nothing was changed by the
+        caller's deadline, and OutcomeUnknown if the change may have been made.
         """
         maybe_made = False
         with trio.move_on_at(callers_limit().patient_until):
@@ -286,8 +293,10 @@ class ReplicatedStore:
                     raise
                 await self._wait_for_leader_other_than(leader, NO_LIMIT)
         if maybe_made:
-            raise OutcomeUnknown("the deadline passed before the change was confirmed: list the masters")
-        raise self._without_leader("the masters are as they were")
+            raise OutcomeUnknown(
+                "the deadline passed before the change was confirmed: check with orchestr8 master list"
+            )
+        raise self._no_leader_error("the membership was not changed")
 
     async def serve_change(self, peer: RpcPeer, params: Any) -> Any:
         self._transport.check_is_member(peer)
@@ -312,10 +321,10 @@ class ReplicatedStore:
 
     # -- internal ----------------------------------------------------------------------------------------------
     async def run(self) -> None:
-        self._driver.on_change = self._notice_change
+        self._driver.on_change = self._handle_change
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._waits.run)
-            nursery.start_soon(self._tenures.run)
+            nursery.start_soon(self._leadership.run)
             nursery.start_soon(self._forwarder.run)
             nursery.start_soon(self._changes.run)
             nursery.start_soon(self.auditor.run)
@@ -341,36 +350,36 @@ class ReplicatedStore:
         replica = self._driver.replica
         return replica.term if replica.leads_with_full_state else None
 
-    async def _claim_here(self, claim: LeaderClaim) -> Result | None:
+    async def _commit_claim(self, claim: LeaderClaim) -> Result | None:
         try:
             return (await self.proposer.commit(encode_command(claim)))[1]
         except (NotLeader, OutcomeUnknown):
             return None
 
-    def _notice_change(self) -> None:
-        """Update what depends on role, leader and members, in the round in which they changed."""
+    def _handle_change(self) -> None:
+        """Update everything that depends on the role, leader or membership, in the round in which they changed."""
         self._transport.refresh()
-        self._tenures.end_if_lost()
+        self._leadership.end_if_lost()
         self._forwarder.leader_changed()
 
-    def _without_leader(self, consequence: str) -> Unavailable:
+    def _no_leader_error(self, consequence: str) -> Unavailable:
         if reason := self.why_replaced():
             return MasterReplaced(reason)
-        # Without a leader masters keep asking each other for votes, so a silent one is down or cut off.
+        # Without a leader, masters keep requesting votes from each other, so a silent master is down or unreachable.
         since = trio.current_time() - limits.LEADER_FALLBACK_SECONDS
-        heard = {peer for peer, at in self._driver.replica.last_heard_at.items() if at >= since}
+        reachable = {peer for peer, at in self._driver.replica.last_heard_at.items() if at >= since}
         if longer_log := self.longer_log.find():
-            heard.add(longer_log)  # a learner receives no vote requests
-        return no_leader_error(self.node_id, self._driver.replica.members.voters, heard, consequence, longer_log)
+            reachable.add(longer_log)  # a learner receives no vote requests
+        return no_leader_error(self.node_id, self._driver.replica.members.voters, reachable, consequence, longer_log)
 
     def _has_leader(self) -> bool:
-        """Tell whether this master leads, or has heard its leader a moment ago."""
+        """Return whether this master is the leader, or has recently received a message from the leader."""
         replica, silent_seconds = self._driver.replica, self.last_contact_seconds
-        is_heard = silent_seconds is not None and silent_seconds < limits.LEADER_FALLBACK_SECONDS
-        return replica.leads or (replica.leader is not None and is_heard)
+        has_recent_contact = silent_seconds is not None and silent_seconds < limits.LEADER_FALLBACK_SECONDS
+        return replica.leads or (replica.leader is not None and has_recent_contact)
 
     async def _wait_for_leader_other_than(self, leader: str | None, limit: TimeLimit) -> None:
-        """Wait a moment before the next attempt, unless there is a new leader already. Raise trio.TooSlowError."""
+        """Wait briefly before the next attempt, unless there is already a new leader. Raise trio.TooSlowError."""
         if self._driver.replica.leader in (None, leader):
             await self._wait_for_change(limit)
 

@@ -1,11 +1,11 @@
-"""Let callers of the store wait for their answers, all under one timer.
+"""Timeouts for all callers of the store, driven by one shared timer.
 
-A cancel scope for each write and read would cost as much as the rest of the store's work for it. So a caller notes when
-its time is up, and one task wakes those whose time has come.
+A cancel scope per read or write would cost as much as all the other work that the store does for it. Instead, each
+caller registers its expiry time, and one task wakes the callers that have expired.
 
-Two times count. The caller's deadline is that of its cancel scope. Its patience, if it has set one, is how long it
-waits for a cluster that has no leader: a request of the API may take a minute on a busy host, but should not hang that
-long when there is no quorum.
+A caller has two limits. Its deadline is that of its cancel scope. Its patience, which is optional, is how long it waits
+while the cluster has no leader. An API request may take a minute on a busy host, but should not hang for that long when
+there is no quorum.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ T = TypeVar("T")
 
 patience_seconds: ContextVar[float] = ContextVar("patience", default=math.inf)
 
-_ANSWER_SECONDS = 0.05  # reserved before the caller's deadline, so that it gets our answer and not its own timeout
-_LOOK_AGAIN_SECONDS = 1.0  # whether there is still a leader, once a caller's patience is used up
+_DEADLINE_MARGIN_SECONDS = 0.05  # expire this much early, so that the caller gets our error and not its own timeout
+_RECHECK_SECONDS = 1.0  # how often to check for a leader once a caller's patience has run out
 
 
 class TimeLimit(NamedTuple):
-    """Say when a caller gives up: at ``patient_until`` unless a leader works for it, at ``deadline`` in any case."""
+    """When a caller gives up: at ``patient_until`` if there is no leader, and at ``deadline`` in any case."""
 
     patient_until: float
     deadline: float
@@ -38,15 +38,15 @@ NO_LIMIT = TimeLimit(math.inf, math.inf)
 
 
 def callers_limit() -> TimeLimit:
-    """Return the current task's limit, which ends a little before its cancel scope."""
+    """Return the current task's limit, which expires shortly before its cancel scope."""
     now = trio.current_time()
     seconds = min(trio.current_effective_deadline() - now, limits.RPC_CALL_SECONDS_MAX)
-    seconds = max(0.0, seconds - min(_ANSWER_SECONDS, seconds / 10))
+    seconds = max(0.0, seconds - min(_DEADLINE_MARGIN_SECONDS, seconds / 10))
     return TimeLimit(now + min(seconds, patience_seconds.get()), now + seconds)
 
 
 class Answer(Generic[T]):
-    """Hold what one task waits for. ``value`` exists once it ``is_set``."""
+    """A lightweight future that one task waits for. ``value`` exists once ``is_set`` is true."""
 
     __slots__ = ("is_set", "task", "value")
     value: T
@@ -70,7 +70,7 @@ class Answer(Generic[T]):
 
 
 class Waits:
-    """End the waits whose time is up, while ``run`` runs. ``has_leader`` tells whether a leader is at work."""
+    """Expires waits while ``run`` is running. ``has_leader`` returns whether there is an active leader."""
 
     def __init__(self, has_leader: Callable[[], bool]) -> None:
         self._has_leader = has_leader
@@ -79,7 +79,7 @@ class Waits:
         self._next = math.inf
 
     async def wait(self, answer: Answer[T], limit: TimeLimit) -> T:
-        """Return the answer's value. Raise trio.TooSlowError when the limit comes first."""
+        """Return the answer's value. Raise trio.TooSlowError if the limit expires first."""
         due, wake = limit.patient_until, answer.wake
         while not answer.is_set:
             self._due[wake] = due
@@ -93,7 +93,7 @@ class Waits:
             if not answer.is_set:
                 if due >= limit.deadline or not self._has_leader():
                     raise trio.TooSlowError
-                due = min(limit.deadline, trio.current_time() + _LOOK_AGAIN_SECONDS)
+                due = min(limit.deadline, trio.current_time() + _RECHECK_SECONDS)
         return answer.value
 
     async def run(self) -> None:

@@ -1,10 +1,12 @@
-"""Wait for changes of the replicated state, and deliver them in order from a revision on.
+"""Watches on the replicated state, which deliver changes in order from a given revision.
 
-Every watcher is a position in the state's one history. Nothing is queued per watcher, so ten thousand watchers cost ten
-thousand numbers. A watcher that falls behind the history, or whose state was replaced by a leader's snapshot, gets
-Expired and lists again. A watcher that names a topic is woken only by changes that may concern it: with a thousand
-watchers of one object each, a change wakes one. Those without a topic, such as controllers and scheduler, would run
-after every write: when writes go on and on, they are woken only now and then, for all that has gathered.
+A watcher is only a position in the state's shared history. Nothing is queued per watcher, so ten thousand watchers cost
+ten thousand integers. A watcher that falls behind the history, or whose state was replaced by a leader's snapshot, gets
+Expired and must list again.
+
+A watcher with a topic is woken only by changes that may match it: with a thousand watchers of one object each, a change
+wakes one of them. Watchers without a topic, such as the controllers and the scheduler, would run after every write.
+Their wakeups are therefore rate-limited under sustained load, and they receive changes in batches.
 """
 
 from __future__ import annotations
@@ -22,12 +24,12 @@ from orchestr8.store.command import Key
 from orchestr8.store.state import State
 from orchestr8.store.view import Change
 
-_WAKES_AT_ONCE = 16  # enough for all the steps from a new Deployment to its running pods
-_WAKE_SECONDS = 0.01  # after those, a watcher without a topic earns another wake-up in this time
+_WAKE_BURST = 16  # burst size, enough for all the steps from a new Deployment to its running pods
+_WAKE_SECONDS = 0.01  # after the burst, a watcher without a topic is woken once per interval
 
 
 class Signal:
-    """Wake everybody who waits now with ``fire``. Check what you wait for before and after."""
+    """Wakes all tasks that are currently waiting. Like a condition variable, it requires a check in a loop."""
 
     def __init__(self) -> None:
         self._lot = trio.lowlevel.ParkingLot()
@@ -41,7 +43,7 @@ class Signal:
 
 
 class IndexWaiters:
-    """Let tasks wait for a growing number; each is woken once, by the first number that reaches its own."""
+    """Tasks that wait for an increasing index. Each is woken once, when the index reaches its target."""
 
     def __init__(self, reached: int) -> None:
         self.reached = reached
@@ -49,7 +51,7 @@ class IndexWaiters:
         self._waiting: list[tuple[int, int, Callable[[], None]]] = []
 
     def __bool__(self) -> bool:
-        """Tell whether somebody waits."""
+        """Return whether any task is waiting."""
         return bool(self._waiting)
 
     async def wait(self, number: int) -> None:
@@ -60,7 +62,7 @@ class IndexWaiters:
         await event.wait()
 
     def call_at(self, number: int, wake: Callable[[], None]) -> None:
-        """Call ``wake`` when ``number``, which has not been reached yet, is reached."""
+        """Call ``wake`` when the index reaches ``number``, which must still be in the future."""
         heapq.heappush(self._waiting, (number, next(self._order), wake))
 
     def advance(self, number: int) -> None:
@@ -69,64 +71,65 @@ class IndexWaiters:
             heapq.heappop(self._waiting)[2]()
 
 
-class _Bell:
-    """Wake the watchers of one topic once. ``before`` is the revision before the change that did it."""
+class _TopicEvent:
+    """A one-shot event for the watchers of a topic. ``before`` is the revision before the triggering change."""
 
     def __init__(self) -> None:
-        self.rung = trio.Event()
+        self.fired = trio.Event()
         self.before = 0
 
-    def ring(self, before: int) -> None:
+    def fire(self, before: int) -> None:
         self.before = before
-        self.rung.set()
+        self.fired.set()
 
 
 class TopicWaiters:
-    """Keep a bell for each topic that somebody waits for: a key, or one without its name, or without its namespace too.
+    """One event for each watched topic. A topic is a key, a kind and namespace, or only a kind.
 
-    ``notify`` follows each advance of the state at once, so that a watcher that begins to wait has missed nothing.
+    ``notify`` must be called immediately after each advance of the state, so that a watcher that starts waiting cannot
+    miss a change.
     """
 
     def __init__(self, state: Callable[[], State]) -> None:
         self._state = state
         self._checked_revision = state().revision
-        self._bells: dict[Key, _Bell] = {}
+        self._events: dict[Key, _TopicEvent] = {}
 
-    def subscribe(self, topic: Key) -> _Bell:
-        """Return the bell that the next change of the topic rings; always call ``unsubscribe`` with it afterwards."""
-        return self._bells.setdefault(topic, _Bell())
+    def subscribe(self, topic: Key) -> _TopicEvent:
+        """Return the event that the next change of the topic sets. Always call ``unsubscribe`` with it afterwards."""
+        return self._events.setdefault(topic, _TopicEvent())
 
-    def unsubscribe(self, topic: Key, bell: _Bell) -> int:
-        """Return the revision up to which no change concerned the topic."""
-        if bell.rung.is_set():
-            return bell.before
-        if self._bells.get(topic) is bell and not bell.rung.statistics().tasks_waiting:
-            del self._bells[topic]  # unless another watcher that was cancelled in the same moment has done it
+    def unsubscribe(self, topic: Key, subscription: _TopicEvent) -> int:
+        """Return the revision up to which no change matched the topic."""
+        if subscription.fired.is_set():
+            return subscription.before
+        if self._events.get(topic) is subscription and not subscription.fired.statistics().tasks_waiting:
+            del self._events[topic]  # another watcher that was cancelled at the same time may have deleted it
         return self._checked_revision
 
     def notify(self) -> None:
         state = self._state()
         since, self._checked_revision = self._checked_revision, state.revision
-        if not self._bells:
+        if not self._events:
             return
         try:
             changes = state.since(since)
-        except Expired:  # a snapshot replaced the state: each watcher finds out for itself
-            for bell in self._bells.values():
-                bell.ring(since)
-            self._bells.clear()
+        except Expired:  # a snapshot replaced the state; wake every watcher so that it gets Expired itself
+            for subscription in self._events.values():
+                subscription.fire(since)
+            self._events.clear()
             return
         for change in changes:
             kind, namespace, _ = change.key
             for topic in (change.key, Key(kind, namespace, ""), Key(kind, "", "")):
-                if topic in self._bells:
-                    self._bells.pop(topic).ring(change.revision - 1)
+                if topic in self._events:
+                    self._events.pop(topic).fire(change.revision - 1)
 
 
 class StoreWatch:
-    """Iterate over lists of 1 to limits.WATCH_BUFFER_CHANGES changes, which may concern more than ``topic``.
+    """Iterator over batches of 1 to limits.WATCH_BUFFER_CHANGES changes, which may include other topics.
 
-    All changes up to ``revision`` were returned or do not concern the topic. Raise Expired.
+    Every change up to ``revision`` was either returned or does not match the topic. Iteration raises Expired.
     """
 
     def __init__(
@@ -137,36 +140,36 @@ class StoreWatch:
         self._advanced = advanced
         self._topics = topics
         self._topic = topic
-        self._wake_earned_at = -math.inf
+        self._next_wake_at = -math.inf
 
     def __aiter__(self) -> StoreWatch:
         return self
 
     async def __anext__(self) -> list[Change]:
         while (newest := self._state().revision) <= self.revision:
-            # A state older than the watcher's revision, which came from another master, must first catch up.
+            # The watcher's revision may come from another master, in which case the local state must catch up first.
             if self._topic is None:
                 await self._wait_for_any()
             elif newest < self.revision:
                 await self._advanced.wait()
             else:
                 await self._wait_for_topic(self._topic)
-        # Take only one batch: changes that a slow reader holds stay in memory after the history has dropped them.
+        # Fetch only one batch: changes that a slow reader holds stay in memory after the history has dropped them.
         batch = self._state().since(self.revision, limits.WATCH_BUFFER_CHANGES)
         self.revision = batch[-1].revision
         return batch
 
     async def _wait_for_any(self) -> None:
-        if trio.current_time() < self._wake_earned_at:
-            await trio.sleep_until(self._wake_earned_at)
+        if trio.current_time() < self._next_wake_at:
+            await trio.sleep_until(self._next_wake_at)
         if self._state().revision <= self.revision:
             await self._advanced.wait()
-        earliest = trio.current_time() - (_WAKES_AT_ONCE - 1) * _WAKE_SECONDS
-        self._wake_earned_at = max(self._wake_earned_at, earliest) + _WAKE_SECONDS
+        earliest = trio.current_time() - (_WAKE_BURST - 1) * _WAKE_SECONDS
+        self._next_wake_at = max(self._next_wake_at, earliest) + _WAKE_SECONDS
 
     async def _wait_for_topic(self, topic: Key) -> None:
-        bell = self._topics.subscribe(topic)
+        subscription = self._topics.subscribe(topic)
         try:
-            await bell.rung.wait()
+            await subscription.fired.wait()
         finally:
-            self.revision = max(self.revision, self._topics.unsubscribe(topic, bell))
+            self.revision = max(self.revision, self._topics.unsubscribe(topic, subscription))

@@ -1,12 +1,13 @@
-"""Refuse writes that the leader must not accept at the moment. Everything here is pure.
+"""Rejects writes that the leader must not accept at the moment. Pure.
 
-    a kind that not every master knows           it is not written (levels.py)
-    states differ, and no majority agrees        nothing is written (audit.py)
-    the disks of a majority are full             nothing may grow; deletes pass, or the disks would stay full
-    (health/disk_reserve.py) a restore replaces the state                 users' writes wait (admin.py)
+    condition                                  effect
+    not every master supports the kind         the kind cannot be written (health/feature_level.py)
+    states differ and no majority agrees       nothing can be written (health/audit.py)
+    the disks of a majority are full           only deletes are accepted, to free space (health/disk_reserve.py)
+    a restore is replacing the state           user writes wait (admin.py)
 
-A refusal is a result like the state machine's own. It is in no log and is remembered nowhere, so the same request may
-come again.
+A rejection is a Result, like those of the state machine. It is neither appended to the log nor remembered, so the same
+request can be retried.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from orchestr8.api import codec, kinds
 from orchestr8.errors import BadRequest, Conflict, OlderMasters, Orchestr8Error, StorageFull, Unavailable
 from orchestr8.store.command import Command, Put, Result, StageChunk, SwapState, Txn, decode_command
 
-_RESTORING = "a backup is being restored: try again in a minute"  # masters recognise these words: do not change them
-PAUSING = "pausing-"  # begins the id of a restore that pauses users' writes; restores of older masters have other ids
-_REQUEST_ID_WITHIN_BYTES = 64  # the request's id is in these first bytes, and begins like the restore's
+_RESTORING = "a backup is being restored: try again in a minute"  # other masters match this text: do not change it
+PAUSING = "pausing-"  # prefix of the id of a restore that pauses user writes; older masters do not use it
+_REQUEST_ID_WITHIN_BYTES = 64  # the request id, which starts like the restore id, is within this many bytes
 
 
 def refusal(
@@ -30,20 +31,20 @@ def refusal(
     missing: str = "",
     paused_for: Collection[str] = (),
 ) -> Result | None:
-    """Return why an encoded command must not be proposed, or None if it may.
+    """Return the rejection of an encoded command, or None if it may be proposed.
 
-    ``suspended`` and ``full`` are the reasons to refuse writes or growth, or "". ``level`` is the state's feature
-    level, and ``missing`` says who keeps it from being raised. ``paused_for`` has the ids of restores that make users'
-    writes wait.
+    ``suspended`` is the reason to reject all writes and ``full`` the reason to reject growth, or "". ``level`` is the
+    state's feature level, and ``missing`` explains why it cannot be raised. ``paused_for`` has the ids of the restores
+    that are blocking user writes.
     """
     if not suspended and not full and level == kinds.LEVEL and not paused_for and not _may_pause(command):
         return None
     try:
         decoded = decode_command(command)
     except BadRequest:
-        return None  # the state machine refuses it with its own words
-    if level < kinds.LEVEL and (needed := _above(decoded, level)):
-        return Result(0, OlderMasters.code, f"{needed} cannot be used until all masters know it; {missing}")
+        return None  # the state machine will reject it with its own message
+    if level < kinds.LEVEL and (needed := _unsupported_feature(decoded, level)):
+        return Result(0, OlderMasters.code, f"{needed} cannot be used until all masters support it; {missing}")
     if suspended and isinstance(decoded, Txn) and decoded.writes:
         return Result(0, Unavailable.code, suspended)
     if paused_for and isinstance(decoded, Txn) and decoded.writes and not decoded.claim:
@@ -53,35 +54,35 @@ def refusal(
         and decoded.restore_id.startswith(PAUSING)
         and decoded.restore_id not in paused_for
     ):
-        return Result(0, Conflict.code, "others have written since the backup before the restore was made")
+        return Result(0, Conflict.code, "other clients have written since the pre-restore backup was created")
     if full and (isinstance(decoded, StageChunk) or (isinstance(decoded, Txn) and any(map(_grows, decoded.writes)))):
         return Result(0, StorageFull.code, full)
     return None
 
 
 def _may_pause(command: bytes) -> bool:
-    """Tell whether this may be the swap of a restore that pauses writes, without decoding the command."""
+    """Return whether this could be the swap of a restore that pauses writes, without decoding the command."""
     return PAUSING.encode() in command[:_REQUEST_ID_WITHIN_BYTES]
 
 
 def is_users(command: bytes) -> bool:
-    """Tell whether a user asked for the command, rather than the leader's own controllers."""
+    """Return whether the command comes from a user rather than from the leader's own controllers."""
     decoded = decode_command(command)
     return not isinstance(decoded, Txn) or decoded.claim == 0
 
 
 def is_paused(result: Result) -> bool:
-    """Tell whether the write only has to wait."""
+    """Return whether the write was rejected only because a restore has paused writes."""
     return (result.error, result.message) == (Unavailable.code, _RESTORING)
 
 
 def was_refused(result: Result) -> bool:
-    """Tell whether the result came from here, not from the state machine."""
+    """Return whether the result came from this module rather than from the state machine."""
     return result.error in (Unavailable.code, StorageFull.code, OlderMasters.code)
 
 
-def _above(command: Command, level: int) -> str:
-    """Return what in the command is unknown to masters below the newest level, or "" if they know everything."""
+def _unsupported_feature(command: Command, level: int) -> str:
+    """Return the name of the feature in the command that needs a level above ``level``, or "" if there is none."""
     if isinstance(command, StageChunk | SwapState):
         return "restore"
     if not isinstance(command, Txn):
@@ -91,9 +92,9 @@ def _above(command: Command, level: int) -> str:
 
 
 def _grows(write: object) -> bool:
-    """Tell whether a write may enlarge the state.
+    """Return whether a write may grow the state.
 
-    Deletes do not, nor do updates of an object that is being deleted.
+    Deletes do not, and neither do updates of an object that is being deleted.
     """
     if not isinstance(write, Put):
         return False

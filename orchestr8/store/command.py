@@ -1,11 +1,12 @@
-"""Define the commands that may change the replicated state, and how they are encoded in a log entry.
+"""The commands that change the replicated state, and their encoding in a log entry. Pure.
 
-A transaction is the only write: compares and writes, all or nothing. A claim makes one master the leader and gives it a
-number; the state itself refuses a transaction with an older number, so a deposed leader's late work is harmless. A
-restore carries a whole state through the log: Stage by Stage into a staging area, then one Swap.
+All object writes are transactions: a set of comparisons and writes that is applied atomically. A claim records a new
+leader and assigns it a number. The state machine rejects transactions with an older number, so late work from a former
+leader is harmless. A restore sends a whole state through the log: each StageChunk adds to a staging area, and one
+SwapState installs it.
 
-One log entry is a batch: a msgpack array of commands, each tagged with its type. Stage, Swap and Raise are used only
-where every master knows them, because an older version could not read an entry that holds one. Everything here is pure.
+A log entry is a batch: a msgpack array of commands, each tagged with its type. StageChunk, SwapState and RaiseLevel are
+used only if every master supports them, because an older version could not decode an entry that contains one.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _ARRAY_OF_ONE = b"\x91"  # the msgpack header of an array with one element
 
 
 class Key(NamedTuple):
-    """Identify an object by kind as in Kubernetes (``Pod``), namespace ("" for cluster scope) and name."""
+    """The identity of an object: its Kubernetes kind (``Pod``), namespace ("" if cluster-scoped) and name."""
 
     kind: str
     namespace: str
@@ -34,32 +35,32 @@ class Key(NamedTuple):
 
 
 class Compare(msgspec.Struct, frozen=True, array_like=True):
-    """Require a revision of a key: ABSENT, PRESENT, or the revision of its last write."""
+    """A precondition on a key: ABSENT, PRESENT, or the revision of its last write."""
 
     key: Key
     revision: int
 
 
 class Put(msgspec.Struct, frozen=True, array_like=True, tag="put"):
-    """Write an object. ``data`` is its whole JSON without a resourceVersion, which would be ignored."""
+    """Write an object. ``data`` is its complete JSON; a resourceVersion in it would be ignored."""
 
     key: Key
     data: bytes
 
 
 class Delete(msgspec.Struct, frozen=True, array_like=True, tag="delete"):
-    """Remove the key at once, or fail with NotFound."""
+    """Delete the key immediately, or fail with NotFound."""
 
     key: Key
 
 
 class Txn(msgspec.Struct, frozen=True, array_like=True, tag="txn"):
-    """Make all writes if all compares hold, else none.
+    """Apply all writes if all comparisons hold, and none otherwise.
 
-    ``request_id`` is unique per intent and stays the same in a retry; "" is never remembered. ``claim`` is 0 for
-    everything but leader-only work. ``author`` is the user who asked for it, "" for the cluster's own work, and
-    ``unix_millis`` the time of the master that proposed it. These two never touch the state, so that masters of older
-    versions, which skip what follows ``claim``, stay in step.
+    ``request_id`` is unique per operation and stays the same across retries; "" disables deduplication. ``claim`` is 0
+    except for leader-only work. ``author`` is the requesting user, or "" for the cluster's own work. ``unix_millis`` is
+    the time on the proposing master. These last two never affect the state, because older masters ignore the fields
+    after ``claim`` and must still reach the same state.
     """
 
     request_id: str
@@ -71,14 +72,14 @@ class Txn(msgspec.Struct, frozen=True, array_like=True, tag="txn"):
 
 
 class LeaderClaim(msgspec.Struct, frozen=True, array_like=True, tag="claim"):
-    """Make ``master`` the leader from here on; the result carries its claim number."""
+    """Record ``master`` as the leader. The result contains its claim number."""
 
     request_id: str
     master: str
 
 
 class StageChunk(msgspec.Struct, frozen=True, array_like=True, tag="stage"):
-    """Stage chunk ``number`` (from 0, in order) of the dump that restore ``restore_id`` will put in place."""
+    """Stage chunk ``number`` (in order, from 0) of the dump that the restore ``restore_id`` will install."""
 
     request_id: str
     restore_id: str
@@ -87,7 +88,7 @@ class StageChunk(msgspec.Struct, frozen=True, array_like=True, tag="stage"):
 
 
 class SwapState(msgspec.Struct, frozen=True, array_like=True, tag="swap"):
-    """Replace all objects at once with what was staged: ``chunks`` chunks of the state with ``digest``."""
+    """Atomically replace all objects with the staged state, which must have ``chunks`` chunks and ``digest``."""
 
     request_id: str
     restore_id: str
@@ -96,17 +97,17 @@ class SwapState(msgspec.Struct, frozen=True, array_like=True, tag="swap"):
 
 
 class RaiseLevel(msgspec.Struct, frozen=True, array_like=True, tag="raise"):
-    """Allow the state to hold the kinds of feature level ``level`` (api/kinds.py), because every master knows them."""
+    """Allow the kinds of feature level ``level`` (api/kinds.py), now that every master supports them."""
 
     request_id: str
     level: int
 
 
 class Result(msgspec.Struct, frozen=True, array_like=True):
-    """Report what became of a command.
+    """The outcome of a command.
 
-    ``revision`` is that of the last write, or the state's if nothing was written; ``error`` is "" or a code of
-    errors.py.
+    ``revision`` is the revision of its last write, or the current revision if it wrote nothing. ``error`` is "" or a
+    code from errors.py.
     """
 
     revision: int
@@ -127,10 +128,10 @@ def encode_batch(commands: Sequence[Command]) -> bytes:
 
 
 def encode_command(command: Command) -> bytes:
-    """Return one command as it stands in a batch. Raise LimitExceeded if it is too large."""
+    """Encode one command as an element of a batch. Raise LimitExceeded if it is too large."""
     encoded = encode_batch([command])[len(_ARRAY_OF_ONE) :]
     if len(encoded) > limits.TXN_BYTES:
-        raise LimitExceeded(f"a transaction of {len(encoded)} bytes: at most {limits.TXN_BYTES}")
+        raise LimitExceeded(f"the transaction has {len(encoded)} bytes; the limit is {limits.TXN_BYTES}")
     return encoded
 
 
@@ -140,7 +141,7 @@ def decode_command(data: bytes) -> Command:
 
 
 def decode_batch(entry: bytes) -> tuple[Command, ...]:
-    """Return the commands of an entry, or raise BadRequest for anything that ``encode_batch`` does not write."""
+    """Return the commands of an entry, or raise BadRequest if it is not valid output of ``encode_batch``."""
     try:
         return _commands.decode(entry)
     except (msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:
@@ -148,7 +149,7 @@ def decode_batch(entry: bytes) -> tuple[Command, ...]:
 
 
 def describe(key: Key) -> str:
-    """Name an object as Kubernetes does in a message: ``deployments.apps "web"``."""
+    """Format an object's name as Kubernetes does in messages: ``deployments.apps "web"``."""
     try:
         kind = kinds.by_name(key.kind)
     except NotFound:

@@ -1,9 +1,9 @@
-"""Index all objects, so that the questions of controllers, scheduler and API server are cheap.
+"""In-memory indexes over all objects, which make queries by the controllers, scheduler and API server cheap.
 
-Everything is updated with each change and never rebuilt: sorted names per kind and namespace (so a list needs no
-sorting), pods by node, dependents by owner uid, objects by label, Services by what they hold and select. Sets are dicts
-without values, so that the order of iteration does not depend on the process; every answer is sorted by (namespace,
-name).
+The indexes are updated incrementally and never rebuilt: sorted names per kind and namespace (so a list needs no
+sorting), pods by node, dependents by owner uid, objects by label, and Services by their allocations and selectors. Sets
+are represented as dicts without values, so that iteration order is the same in every process. Every result is sorted by
+(namespace, name).
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from orchestr8.store.command import Key
 from orchestr8.store.stored import StoredObject
 
 Names = dict[str, None]
-# A plain tuple of strings, which the garbage collector skips; it would not skip a Key.
+# A plain tuple of strings, because the garbage collector stops tracking those but would keep tracking a Key.
 ObjectPath = tuple[str, str, str]
 ObjectPaths = dict[ObjectPath, None]
-# A Service's cluster IP, node port (number, protocol), or namespace with one label that its selector asks for.
+# A Service's cluster IP, its node port (number, protocol), or its namespace with one label from its selector.
 ServiceEntry = str | tuple[int, str] | tuple[str, tuple[str, str]]
 _Group = TypeVar("_Group")
-_Made = TypeVar("_Made")
+_Derived = TypeVar("_Derived")
 _Member = TypeVar("_Member")
 
 
 class NamespaceObjects:
-    """Hold the objects of one kind in one namespace."""
+    """The objects of one kind in one namespace."""
 
     __slots__ = ("by_label", "objects", "sorted_names")
 
@@ -43,17 +43,17 @@ class NamespaceObjects:
         return map(self.objects.__getitem__, self.sorted_names)
 
     def copy(self) -> NamespaceObjects:
-        twin = NamespaceObjects()
-        twin.objects, twin.sorted_names = self.objects.copy(), self.sorted_names.copy()
-        twin.by_label = _copied(self.by_label)
-        return twin
+        clone = NamespaceObjects()
+        clone.objects, clone.sorted_names = self.objects.copy(), self.sorted_names.copy()
+        clone.by_label = _copy_groups(self.by_label)
+        return clone
 
 
 _NO_NAMESPACES: Mapping[str, NamespaceObjects] = {}
 
 
 class ObjectIndex:
-    """Hold all objects: ``count`` of them, whose JSON takes ``json_bytes`` bytes."""
+    """All objects. ``count`` is their number and ``json_bytes`` the total size of their JSON."""
 
     def __init__(self) -> None:
         self._by_kind: dict[str, dict[str, NamespaceObjects]] = {}
@@ -61,23 +61,24 @@ class ObjectIndex:
         self._by_owner: dict[str, ObjectPaths] = {}
         self._by_service_entry: dict[ServiceEntry, ObjectPaths] = {}
         self._derived: dict[object, Any] = {}
-        self._derived_from: dict[str, dict[object, None]] = {}  # by kind, the keys of what is derived from it
+        # by kind, the keys of the cached values that depend on it
+        self._derived_from: dict[str, dict[object, None]] = {}
         self.count = 0
         self.json_bytes = 0
 
     def copy(self) -> ObjectIndex:
-        """Return an index of the same objects that changes by itself. The objects are shared: they never change."""
-        twin = ObjectIndex()
-        twin._by_kind = {
+        """Return an independent copy of the index. The objects are immutable, so they are shared."""
+        clone = ObjectIndex()
+        clone._by_kind = {
             kind: {name: objects.copy() for name, objects in namespaces.items()}
             for kind, namespaces in self._by_kind.items()
         }
-        twin._by_node, twin._by_owner = _copied(self._by_node), _copied(self._by_owner)
-        twin._by_service_entry = _copied(self._by_service_entry)
-        twin.count, twin.json_bytes = self.count, self.json_bytes
-        return twin
+        clone._by_node, clone._by_owner = _copy_groups(self._by_node), _copy_groups(self._by_owner)
+        clone._by_service_entry = _copy_groups(self._by_service_entry)
+        clone.count, clone.json_bytes = self.count, self.json_bytes
+        return clone
 
-    # -- questions ------------------------------------------------------------------------------------
+    # -- queries --------------------------------------------------------------------------------------
 
     def get(self, kind: str, namespace: str, name: str) -> StoredObject | None:
         objects = self._by_kind.get(kind, _NO_NAMESPACES).get(namespace)
@@ -87,9 +88,9 @@ class ObjectIndex:
         return self._by_kind.get(kind, _NO_NAMESPACES).get(namespace)
 
     def in_order(self, kind: str, namespace: str | None) -> Iterable[StoredObject]:
-        """Return the objects of one kind by (namespace, name); ``namespace`` None means all namespaces.
+        """Return the objects of one kind sorted by (namespace, name). ``namespace`` None means all namespaces.
 
-        Each write asks for a dozen kinds of which there is nothing, so that case costs least.
+        Every write queries about a dozen kinds that usually have no objects, so that case is the fast path.
         """
         namespaces = self._by_kind.get(kind)
         if not namespaces:
@@ -101,7 +102,7 @@ class ObjectIndex:
     def page(
         self, kind: str, namespace: str | None, after: tuple[str, str], limit: int
     ) -> tuple[list[StoredObject], int]:
-        """Return the first ``limit`` objects behind ``after``, a (namespace, name), and how many follow them."""
+        """Return up to ``limit`` objects that follow ``after``, a (namespace, name), and the number that remain."""
         objects: list[StoredObject] = []
         remaining = 0
         namespaces = self._by_kind.get(kind, {})
@@ -138,13 +139,13 @@ class ObjectIndex:
                 objects.extend(in_namespace.in_order())
         return objects
 
-    def derived(self, kinds: frozenset[str], make: Callable[[Any], _Made], argument: object) -> _Made:
-        """Return ``make(argument)``, which is kept under ``make`` until an object of one of ``kinds`` changes."""
+    def derived(self, kinds: frozenset[str], make: Callable[[Any], _Derived], argument: object) -> _Derived:
+        """Return ``make(argument)``, cached with ``make`` as the key until an object of one of ``kinds`` changes."""
         if make not in self._derived:
             self._derived[make] = make(argument)
             for kind in kinds:
                 self._derived_from.setdefault(kind, {})[make] = None
-        value: _Made = self._derived[make]
+        value: _Derived = self._derived[make]
         return value
 
     def _look_up(self, paths: Iterable[ObjectPath]) -> list[StoredObject]:
@@ -217,7 +218,7 @@ class ObjectIndex:
             _discard(self._by_service_entry, entry, path)
 
     def _update_indexes(self, siblings: NamespaceObjects, before: StoredObject, after: StoredObject) -> None:
-        """Update the indexes for a changed object. Most writes (status) change none of them."""
+        """Update the indexes for a changed object. Most writes only change the status and affect no index."""
         old, new = before.obj.metadata, after.obj.metadata
         if (
             old.labels != new.labels
@@ -230,13 +231,13 @@ class ObjectIndex:
 
 
 def node_of(stored: StoredObject) -> str:
-    """Return the node that a pod is bound to, or "" for everything else."""
+    """Return the node that a pod is bound to, or "" for any other object."""
     obj = stored.obj
     return obj.spec.node_name or "" if isinstance(obj, Pod) else ""
 
 
 def service_entries(stored: StoredObject) -> tuple[ServiceEntry, ...]:
-    """Return what a Service is found by, and nothing for any other object."""
+    """Return the index entries of a Service, or an empty tuple for any other object."""
     if stored.kind != "Service" or not isinstance(stored.obj, Service):
         return ()
     spec = stored.obj.spec
@@ -248,12 +249,12 @@ def owner_uids(stored: StoredObject) -> list[str]:
     return [owner.uid for owner in stored.obj.metadata.owner_references]
 
 
-def _copied(groups: dict[_Group, dict[_Member, None]]) -> dict[_Group, dict[_Member, None]]:
+def _copy_groups(groups: dict[_Group, dict[_Member, None]]) -> dict[_Group, dict[_Member, None]]:
     return {group: members.copy() for group, members in groups.items()}
 
 
 def _discard(groups: dict[_Group, dict[_Member, None]], group: _Group, member: _Member) -> None:
-    """Remove a member from its group, and the group with its last member."""
+    """Remove a member from its group, and delete the group if it is now empty."""
     members = groups.get(group)
     if members is not None:
         members.pop(member, None)

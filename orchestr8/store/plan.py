@@ -1,8 +1,8 @@
-"""Define what a decider returns: preconditioned writes, events for the user, and when to run again.
+"""The result of a decider: conditional writes, events for the user, and when to run again.
 
-A decider is a pure function of (desired, observed, now). It names the objects that it has read; the shell turns their
-resource versions into compares, fills in uids and timestamps, and proposes the transaction. A plan whose preconditions
-no longer hold changes nothing, and the decider runs again on the newer view.
+A decider is a pure function of (desired, observed, now). Its writes carry the objects that it has read. The calling
+controller turns their resource versions into preconditions, fills in uids and timestamps, and proposes the transaction.
+If a precondition no longer holds, the plan changes nothing and the decider runs again on the newer view.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from orchestr8.api.meta import Object
 class Create(msgspec.Struct, frozen=True):
     """Create ``obj``, which has a ``name`` or ``generateName``.
 
-    The shell fills in uid, creation time and generation.
+    The uid, creation time and generation are filled in when the plan is applied.
     """
 
     obj: Object
 
 
 class Update(msgspec.Struct, frozen=True):
-    """Write ``obj`` on the condition that its resource_version is still current. A changed spec raises the generation.
+    """Write ``obj`` if its resource_version is still current. A changed spec increments the generation.
 
-    ``subresource`` is the one through which a client would have written, for ``metadata.managedFields``.
+    ``subresource`` is the subresource that a client would have used, which is recorded in ``metadata.managedFields``.
     """
 
     obj: Object
@@ -35,25 +35,25 @@ class Update(msgspec.Struct, frozen=True):
 
 
 class UpdateStatus(msgspec.Struct, frozen=True):
-    """Write ``obj`` like Update, for a decider that changed nothing but ``status``."""
+    """Like Update, for a decider that changed only ``status``."""
 
     obj: Object
 
 
 class UpdateQuota(msgspec.Struct, frozen=True):
-    """Write a quota with the usage that the plan's new objects cause.
+    """Write a quota with the usage that includes the plan's new objects.
 
-    It is written even if nothing changed, and is a precondition of every write of the plan. So of two plans that count
-    on the same free quota only the first succeeds.
+    The quota is written even if it is unchanged, and is a precondition of every write in the plan. If two plans rely on
+    the same remaining quota, only the first succeeds.
     """
 
     obj: Object
 
 
 class Remove(msgspec.Struct, frozen=True):
-    """Delete ``obj`` as a user would: finalizers and a pod's grace period apply (0 removes it at once).
+    """Delete ``obj`` as a user would: finalizers and a pod's grace period apply (0 deletes it immediately).
 
-    ``propagation`` is Background, Foreground or Orphan. The condition is the object's resource_version.
+    ``propagation`` is Background, Foreground or Orphan. The object's resource_version is the precondition.
     """
 
     obj: Object
@@ -74,9 +74,9 @@ Write = UpdateQuota | Create | Update | UpdateStatus | Remove
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """Hold everything that a decider returns.
+    """Everything that a decider returns.
 
-    ``wake_at`` is when to run again even if nothing changes; ``reasons`` explain the plan to people, one line each.
+    ``wake_at`` is when to run again even if nothing changes. ``reasons`` explain the plan to users, one line each.
     """
 
     writes: tuple[Write, ...] = ()
@@ -89,7 +89,7 @@ NOTHING = Plan()
 
 
 def merge(plans: Iterable[Plan]) -> Plan:
-    """Return one plan with all that the plans ask for, and the earliest of their wake-up times."""
+    """Combine the plans into one, with the earliest of their wakeup times."""
     parts = list(plans)
     return Plan(
         writes=tuple(write for part in parts for write in part.writes),

@@ -1,13 +1,15 @@
-"""Encode and decode a whole state in small chunks, with digests that prove that it is the same.
+"""Serialises the whole state in small chunks, with digests that verify the round trip.
 
-The chunks are a head, objects, remembered requests and an end. Packing everything in one call would hold the
-interpreter for 150 ms and more, during which no heartbeat leaves. So a chunk carries at most 200 objects and about
-limits.SNAPSHOT_CHUNK_BYTES. Every chunk is a msgpack array that starts with its type. The end carries a checksum of all
-bytes before it.
+A dump consists of a header, the objects, the remembered request results and an end marker. Encoding everything in one
+call would hold the GIL for 150 ms or more, during which no heartbeat is sent. A chunk therefore has at most 200 objects
+and about limits.SNAPSHOT_CHUNK_BYTES. Each chunk is a msgpack array that starts with its type. The end marker contains
+a checksum of all preceding bytes.
 
-The digest of a state is equal on all masters that applied the same log. Each object has a fingerprint, and their sum is
-updated with every change, so the digest of a large state is cheap. The head carries it, which proves that what was
-decoded is what was dumped.
+The digest of a state is the same on all masters that applied the same log. Each object has a fingerprint, and the sum
+of the fingerprints is updated with every change, so the digest is cheap even for a large state. The header contains the
+digest, which proves that the decoded state equals the dumped one.
+
+The error messages of ``DumpReader`` can become the result of a restore command, so they must not change (see state.py).
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from orchestr8.store.stored import DecodedCache, StoredObject, from_snapshot
 
 FORMAT = 1
 OBJECTS_PER_CHUNK = 200
-_BROKEN = "take a snapshot from another master, or restore a backup"
+_REMEDY = "take a snapshot from another master, or restore a backup"
 
 
 class DumpHead(msgspec.Struct, frozen=True, array_like=True, tag="head"):
@@ -35,7 +37,7 @@ class DumpHead(msgspec.Struct, frozen=True, array_like=True, tag="head"):
     leader: str
     digest: str
     format: int = FORMAT
-    level: int = 0  # older versions wrote none, and read past it
+    level: int = 0  # older versions neither write nor read this field
 
 
 class _Objects(msgspec.Struct, frozen=True, array_like=True, tag="objects"):
@@ -47,7 +49,7 @@ class _Requests(msgspec.Struct, frozen=True, array_like=True, tag="requests"):
 
 
 class _Staged(msgspec.Struct, frozen=True, array_like=True, tag="staged"):
-    """Carry one chunk that a restore under way has staged. It is written only while there is one."""
+    """One chunk that a restore has staged. It appears only in dumps taken during a restore."""
 
     restore_id: str
     chunk: bytes
@@ -69,7 +71,7 @@ def write(
     requests: Sequence[tuple[str, Result]],
     staged: tuple[str, Sequence[bytes]] | None = None,
 ) -> Iterator[bytes]:
-    """Return the chunks, each made when it is needed. ``staged`` has the restore id and its chunks."""
+    """Yield the chunks lazily. ``staged`` is the id and the chunks of a restore in progress."""
     checksum = _checksum()
     count = 0
     for part in _parts(head, objects, requests, staged):
@@ -81,10 +83,11 @@ def write(
 
 
 class DumpReader:
-    """Take the chunks one by one; every object goes to ``take``, every remembered request to ``remember``.
+    """Incremental decoder that passes each object to ``take`` and each request result to ``remember``.
 
-    ``restage`` gets the restore id and each staged chunk; None means that nothing may be staged (in a backup).
-    ``known`` finds objects in memory: one that is the same is used again instead of a second copy.
+    ``restage`` receives the restore id and each staged chunk. If it is None, as for a backup, staged chunks are an
+    error. ``known`` looks up objects that are already in memory, so that an identical object is shared instead of
+    copied.
     """
 
     def __init__(
@@ -106,9 +109,9 @@ class DumpReader:
         self.count = 0
 
     def feed(self, chunk: bytes) -> None:
-        """Take the next chunk. Raise CorruptState; after that the reader is of no more use."""
+        """Decode the next chunk. Raise CorruptState, after which the reader must not be used again."""
         if self._end is not None:
-            raise CorruptState(f"snapshot has data after its end: {_BROKEN}")
+            raise CorruptState(f"snapshot has data after its end: {_REMEDY}")
         part = _decode(chunk, self.count)
         match part:
             case _End():
@@ -136,23 +139,23 @@ class DumpReader:
                 except Orchestr8Error as error:
                     raise CorruptState(f"snapshot holds a restore that cannot be read: {error.message}") from error
             case _:
-                raise CorruptState(f"snapshot chunk {self.count} is out of place: {_BROKEN}")
+                raise CorruptState(f"snapshot chunk {self.count} is out of place: {_REMEDY}")
         self._checksum.update(chunk)
         self.count += 1
 
     def finish(self) -> DumpHead:
-        """Return the head, or raise CorruptState unless everything came unchanged."""
+        """Return the header, or raise CorruptState if the dump is incomplete or damaged."""
         if self._head is None or self._end is None:
-            raise CorruptState(f"snapshot is cut short after {self.count} chunks: {_BROKEN}")
+            raise CorruptState(f"snapshot is cut short after {self.count} chunks: {_REMEDY}")
         if self._end.chunks != self.count or self._end.checksum != self._checksum.digest():
-            raise CorruptState(f"snapshot fails its checksum: {_BROKEN}")
+            raise CorruptState(f"snapshot fails its checksum: {_REMEDY}")
         return self._head
 
 
 def verify(head: DumpHead, digest: str) -> None:
-    """Raise CorruptState when the state that was read is not the one that was dumped."""
+    """Raise CorruptState if the digest of the decoded state differs from the digest in the header."""
     if head.digest != digest:
-        raise CorruptState(f"snapshot of digest {head.digest} was read as {digest}: {_BROKEN}")
+        raise CorruptState(f"snapshot of digest {head.digest} was read as {digest}: {_REMEDY}")
 
 
 def _parts(
@@ -186,7 +189,7 @@ def _decode(chunk: bytes, number: int) -> _Part:
     try:
         return _decoder.decode(chunk)
     except (msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:
-        raise CorruptState(f"snapshot chunk {number} cannot be read ({error}): {_BROKEN}") from error
+        raise CorruptState(f"snapshot chunk {number} cannot be read ({error}): {_REMEDY}") from error
 
 
 def _restore(key: Key, json: bytes, revision: int, decoded: DecodedCache) -> StoredObject:
@@ -194,7 +197,7 @@ def _restore(key: Key, json: bytes, revision: int, decoded: DecodedCache) -> Sto
         return from_snapshot(key, json, revision, decoded)
     except (Orchestr8Error, msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:
         raise CorruptState(
-            f'snapshot holds {key.kind} "{key.name}", which cannot be read ({error}): {_BROKEN}'
+            f'snapshot holds {key.kind} "{key.name}", which cannot be read ({error}): {_REMEDY}'
         ) from error
 
 
@@ -208,7 +211,7 @@ def fingerprint(stored: StoredObject) -> int:
 
 
 def add_fingerprint(total: int, stored: StoredObject, sign: int = 1) -> int:
-    """Add the object's fingerprint to the sum ``total``; ``sign`` -1 takes it out."""
+    """Add the object's fingerprint to the sum ``total``, or subtract it if ``sign`` is -1."""
     return (total + sign * fingerprint(stored)) % (1 << _BITS)
 
 
@@ -223,14 +226,14 @@ def state_digest(
 ) -> str:
     """Return the digest of a whole state.
 
-    ``staged`` stands for what a restore under way has brought so far, b"" for none. Level 0 is left out, as older
-    versions know no level.
+    ``staged`` is the digest of a restore in progress, or b"". Level 0 is omitted for compatibility with versions that
+    have no feature level.
     """
     result = hashlib.blake2b(digest_size=_BITS // 8)
     head = (revision, claim, leader, f"{total:x}")
     result.update(msgspec.msgpack.encode((*head, level) if level else head))
     requests = list(results)
-    header_bytes = 1 if len(requests) < 16 else 3 if len(requests) < 65_536 else 5  # of a msgpack array of this length
+    header_bytes = 1 if len(requests) < 16 else 3 if len(requests) < 65_536 else 5  # size of the msgpack array header
     result.update(memoryview(msgspec.msgpack.encode(requests))[header_bytes:])
     result.update(staged)
     return result.hexdigest()
@@ -238,9 +241,9 @@ def state_digest(
 
 @dataclass(frozen=True, slots=True)
 class StateDump:
-    """Hold the state of one moment for a backup.
+    """A point-in-time dump of the state, for a backup.
 
-    The chunks are for State.load and made as they are taken, in a thread if need be.
+    The chunks are input for State.load. They are generated lazily, and may be consumed in a thread.
     """
 
     revision: int

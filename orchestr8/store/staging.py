@@ -1,8 +1,10 @@
-"""Stage a restore: build a second state chunk by chunk beside the one in use.
+"""Stages a restore by building a second state, chunk by chunk, alongside the live state.
 
-Each chunk is decoded when it is applied, so the swap at the end only changes references and delays nobody. Nothing here
-touches the state in use. Still, what is staged is part of the state (digest, snapshots), because a master that starts
-or joins in the middle of a restore must reach the same result.
+Each chunk is decoded when it is applied, so the final swap only exchanges references and causes no delay. Nothing here
+modifies the live objects. The staged data is nevertheless included in digests and snapshots, because a master that
+restarts or joins during a restore must reach the same result.
+
+The error messages here become command results, so they must not change (see state.py).
 """
 
 from __future__ import annotations
@@ -21,9 +23,9 @@ from orchestr8.store.stored import DecodedCache, StoredObject
 
 
 class StagedRestore:
-    """Hold the staged objects. At the swap ``index`` and ``total`` (the sum of fingerprints) become the state's own.
+    """The staged objects. The swap moves ``index`` and ``total`` (the sum of fingerprints) into the state.
 
-    ``known`` finds objects in memory: one that is the same in both states is shared, not held twice.
+    ``known`` looks up live objects, so that an object that is identical in both states is stored only once.
     """
 
     def __init__(
@@ -37,11 +39,11 @@ class StagedRestore:
         self.chunks: list[bytes] = []
         self._bytes = 0
         self._results: OrderedDict[str, Result] = OrderedDict()
-        self._reader = DumpReader(decoded, self._take, self._results.__setitem__, known=known)
+        self._reader = DumpReader(decoded, self._add_object, self._results.__setitem__, known=known)
         self._chunks_digest = hashlib.blake2b(restore_id.encode(), digest_size=16)
 
     def add(self, number: int, chunk: bytes) -> None:
-        """Add the next chunk. Raise Conflict, LimitExceeded or CorruptState; then the staging is of no more use."""
+        """Add the next chunk. Raise Conflict, LimitExceeded or CorruptState, after which this object is unusable."""
         if number != len(self.chunks):
             raise Conflict(
                 f"restore {self.restore_id} waits for chunk {len(self.chunks)}, not {number}: start it again"
@@ -56,7 +58,7 @@ class StagedRestore:
         self._chunks_digest.update(len(chunk).to_bytes(8, "big") + chunk)
 
     def finish(self, swap: SwapState) -> DumpHead:
-        """Return the head of the staged dump. Raise CorruptState unless everything came as it was announced."""
+        """Return the header of the staged dump. Raise CorruptState unless it matches what ``swap`` announces."""
         if swap.chunks != len(self.chunks):
             raise CorruptState(f"restore {self.restore_id}: {len(self.chunks)} of {swap.chunks} chunks are here")
         head = self._reader.finish()
@@ -72,10 +74,10 @@ class StagedRestore:
         return head
 
     def digest(self) -> bytes:
-        """Return a digest of everything that was staged so far."""
+        """Return a digest of the chunks staged so far."""
         return self._chunks_digest.digest()
 
-    def _take(self, stored: StoredObject) -> None:
+    def _add_object(self, stored: StoredObject) -> None:
         self.index.put(stored)
         self.total = snapshot.add_fingerprint(self.total, stored)
 
@@ -86,9 +88,9 @@ def add(
     decoded: DecodedCache,
     known: Callable[[str, str, str], StoredObject | None],
 ) -> StagedRestore:
-    """Return the staging with one more chunk; number 0 starts a new one.
+    """Add a chunk and return the staged restore. Chunk 0 starts a new restore.
 
-    Raise Conflict and what ``StagedRestore.add`` raises.
+    Raise Conflict and the errors of ``StagedRestore.add``.
     """
     if stage.number == 0:
         staging = StagedRestore(stage.restore_id, decoded, known)

@@ -1,15 +1,17 @@
-"""Apply the log to the replicated state: the same log makes the same state, byte for byte, on every master.
+"""The replicated state machine. The same log produces the same state, byte for byte, on every master.
 
-``apply`` answers every entry with Results and never raises, whatever bytes come, because a master that raised on an
-entry would raise again at every start. A transaction is checked as a whole before its first write, so it happens
-entirely or not at all, and every write gets a revision of its own.
+``apply`` returns Results for any input and never raises, because a master that crashed on an entry would crash on it
+again at every start. A transaction is validated as a whole before its first write, so it is atomic, and each write gets
+its own revision.
 
-A client whose connection broke cannot know whether its write was applied, so it retries. The results of commands are
-therefore remembered by request id, in a bounded ring that is part of the state: a retry gets the first result and is
-applied once.
+A client whose connection broke cannot know whether its write was applied, so it retries. The state therefore remembers
+the results of recent commands by request id. A retry gets the original result and is not applied again. These results,
+including their error messages, are covered by the state's digest. Rewording an error that a command can produce would
+make masters of different versions diverge.
 
-A restore stages a whole state beside this one (staging.py) and swaps it in with one command: everywhere at the same
-index, or nowhere. There is no clock, no randomness and no I/O here: whoever proposes chooses uids and timestamps.
+A restore stages a complete second state (staging.py) and swaps it in with one command, so it takes effect at the same
+index on every master, or not at all. Nothing here uses a clock, randomness or I/O: the proposer chooses uids and
+timestamps.
 """
 
 from __future__ import annotations
@@ -54,15 +56,15 @@ from orchestr8.store.staging import StagedRestore
 from orchestr8.store.stored import DecodedCache, StoredObject, from_put
 from orchestr8.store.view import Change, ChangeHistory, View
 
-# Updates may exceed limits.STORE_BYTES by this much, so that a full store can still be used while it is emptied.
+# Updates may exceed limits.STORE_BYTES by this much, so that a full store remains usable while objects are deleted.
 _UPDATE_HEADROOM_BYTES = limits.STORE_BYTES // 8
 
 
 class State:
-    """Hold the objects and everything else that the log determines.
+    """The objects, and everything else that the log determines.
 
-    ``revision`` is that of the last write; ``claim`` is the number of the newest claim and ``leader`` the master that
-    made it; ``level`` is the feature level: kinds up to it may be written, since all masters know them.
+    ``revision`` is the revision of the last write. ``claim`` is the latest claim number and ``leader`` the master that
+    made the claim. ``level`` is the feature level: all masters support the kinds up to it, so those may be written.
     """
 
     def __init__(self, level: int = 0) -> None:
@@ -76,7 +78,7 @@ class State:
         self._results: OrderedDict[str, Result] = OrderedDict()
         self._fingerprint_sum = 0
         self._staging: StagedRestore | None = None
-        self._view: View | None = None  # index and history are only replaced together with the revision
+        self._view: View | None = None  # cached; the index and history are only replaced together with the revision
 
     # -- writing --------------------------------------------------------------------------------------
 
@@ -114,26 +116,26 @@ class State:
             case SwapState():
                 return self._swap(command)
             case RaiseLevel():
-                return self._raise(command)
+                return self._raise_level(command)
 
     def _claim(self, command: LeaderClaim) -> Result:
         _check_request_id(command)
         self.claim += 1
         self.leader = command.master
-        self._staging = None  # the master that staged it cannot know whether all of it arrived
+        self._staging = None  # the restoring master cannot know whether all of its chunks arrived
         return Result(self.revision, claim=self.claim)
 
     def _stage(self, command: StageChunk) -> Result:
         _check_request_id(command)
-        # Any error ends the restore: what is staged is either complete or gone.
+        # Any error aborts the restore, so the staged data never has a gap.
         before, self._staging = self._staging, None
         self._staging = staging.add(before, command, self._decoded, self._index.get)
         return Result(self.revision)
 
     def _swap(self, command: SwapState) -> Result:
-        """Replace the state with the staged one.
+        """Replace the objects with the staged ones.
 
-        Remembered requests stay remembered, because they were applied before.
+        The remembered results are kept, because those requests must still not be applied twice.
         """
         _check_request_id(command)
         staged, self._staging = self._staging, None
@@ -145,7 +147,7 @@ class State:
         self._expire_history()
         return Result(self.revision)
 
-    def _raise(self, command: RaiseLevel) -> Result:
+    def _raise_level(self, command: RaiseLevel) -> Result:
         _check_request_id(command)
         self.level = max(self.level, command.level)
         return Result(self.revision)
@@ -176,7 +178,7 @@ class State:
             )
 
     def _prepare(self, writes: Sequence[Put | Delete]) -> list[tuple[Key, StoredObject | None]]:
-        """Decode the writes and check them against the limits. Raise before anything is written."""
+        """Decode the writes and check them against the limits, so that any error is raised before the first write."""
         prepared: list[tuple[Key, StoredObject | None]] = []
         size: dict[Key, int] = {}
         count, total = self._index.count, self._index.json_bytes
@@ -222,9 +224,10 @@ class State:
         self._history.append(Change(self.revision, key, before, stored, txn.author, txn.unix_millis))
 
     def _describe(self, key: Key) -> str:
-        """Name an object in a message.
+        """Format an object's name for a message.
 
-        A kind above the feature level is named as by masters that do not know it, because all results must be the same.
+        A kind above the feature level is formatted as an older master would format it, because all masters must produce
+        identical results.
         """
         return describe(key) if kinds.level_of(key.kind) <= self.level else f'{key.kind} "{key.name}"'
 
@@ -251,9 +254,9 @@ class State:
         return self._history.since(revision, at_most)
 
     def digest(self) -> str:
-        """Return a digest that is equal on all masters that applied the same log.
+        """Return a digest that is the same on all masters that applied the same log.
 
-        It is cheap, as a sum is kept up to date.
+        This is cheap, because the sum of the objects' fingerprints is maintained incrementally.
         """
         staged = self._staging.digest() if self._staging is not None else b""
         return snapshot.state_digest(
@@ -263,20 +266,20 @@ class State:
     # -- snapshots ------------------------------------------------------------------------------------
 
     def dump(self) -> Iterator[bytes]:
-        """Return the state of this moment in chunks.
+        """Return a point-in-time dump of the state in chunks.
 
-        Later changes do not show, so they may be taken one by one or in a thread.
+        Later changes do not affect it, so the chunks may be consumed lazily or in a thread.
         """
         if self._staging is None:
             return self._chunks(None)
         return self._chunks((self._staging.restore_id, list(self._staging.chunks)), self._staging.digest())
 
     def dump_for_backup(self) -> Iterator[bytes]:
-        """Return the same chunks as ``dump``, without what a restore has staged."""
+        """Return the same chunks as ``dump``, without the data that a restore has staged."""
         return self._chunks(None)
 
-    def _chunks(self, staged: tuple[str, list[bytes]] | None, seen: bytes = b"") -> Iterator[bytes]:
-        """Copy the references now, and do everything that takes longer when the first chunk is requested."""
+    def _chunks(self, staged: tuple[str, list[bytes]] | None, staged_digest: bytes = b"") -> Iterator[bytes]:
+        """Copy the references now, and defer the expensive work until the first chunk is requested."""
         objects, requests = self._index.all_objects(), dict(self._results)
         revision, claim, leader, total, level = (
             self.revision,
@@ -288,7 +291,7 @@ class State:
 
         def chunks() -> Iterator[bytes]:
             items = list(requests.items())
-            state_digest = snapshot.state_digest(revision, claim, leader, total, items, seen, level)
+            state_digest = snapshot.state_digest(revision, claim, leader, total, items, staged_digest, level)
             yield from snapshot.write(
                 snapshot.DumpHead(revision, claim, leader, state_digest, level=level), objects, items, staged
             )
@@ -297,7 +300,7 @@ class State:
 
     @classmethod
     def load(cls, chunks: Iterable[bytes]) -> State:
-        """Return the state that ``dump`` wrote. Raise CorruptState for damaged, missing or foreign chunks."""
+        """Return the state that ``dump`` wrote. Raise CorruptState for damaged, missing or unexpected chunks."""
         loader = StateLoader()
         for chunk in chunks:
             loader.feed(chunk)
@@ -305,29 +308,29 @@ class State:
 
     @classmethod
     def copy_of(cls, view: View, level: int) -> State:
-        """Return a state with the objects of the newest view, to try changes on. It has no digest that others share."""
+        """Return a scratch state with the latest objects of ``view``. Its digest is not comparable with others."""
         state = cls(level)
         state._index, state.revision, state._history = view.copy_index(), view.revision, ChangeHistory(view.revision)
         return state
 
     def begin_new_history(self) -> None:
-        """Prepare a state from a backup to become the first one of a new log.
+        """Prepare a recovered or restored state to be the initial state of a new log.
 
-        Claims are forgotten, because their request ids name terms, which the new log counts from its own beginning.
+        The results of claims are dropped, because their request ids contain terms that the new log may reuse.
         """
         self._expire_history()
         self._results = OrderedDict((id, result) for id, result in self._results.items() if not result.claim)
 
     def _expire_history(self) -> None:
-        """Move past every revision that anybody holds, so that every watch is Expired and every client lists again."""
+        """Jump past every revision that a client may hold, so that all watches expire and all clients list again."""
         self.revision += limits.RESTORE_REVISIONS
         self._history = ChangeHistory(self.revision)
 
 
 class StateLoader:
-    """Build a state chunk by chunk. Each chunk takes some milliseconds, so a running master pauses between them.
+    """Builds a state chunk by chunk. A chunk takes a few milliseconds, so a running master yields between chunks.
 
-    ``base`` is the state that will be replaced. Objects that are the same in both are shared, which saves memory.
+    ``base`` is the state that will be replaced. Objects that are identical in both are shared to save memory.
     """
 
     def __init__(self, base: State | None = None) -> None:
@@ -336,22 +339,22 @@ class StateLoader:
         if base is not None:
             state._decoded = base._decoded
         self._reader = snapshot.DumpReader(
-            state._decoded, self._take, state._results.__setitem__, self._restage, known=known
+            state._decoded, self._add_object, state._results.__setitem__, self._restage, known=known
         )
 
     def feed(self, chunk: bytes) -> None:
-        """Raises CorruptState."""
+        """Decode the next chunk. Raise CorruptState."""
         self._reader.feed(chunk)
 
     def finish(self) -> State:
-        """Return the state. Raise CorruptState when chunks are missing or what was read is not what was dumped."""
+        """Return the state. Raise CorruptState if chunks are missing or the digest does not match."""
         head, state = self._reader.finish(), self._state
         state.revision, state.claim, state.leader, state.level = head.revision, head.claim, head.leader, head.level
         state._history = ChangeHistory(head.revision)
         snapshot.verify(head, state.digest())
         return state
 
-    def _take(self, stored: StoredObject) -> None:
+    def _add_object(self, stored: StoredObject) -> None:
         self._state._index.put(stored)
         self._state._fingerprint_sum = snapshot.add_fingerprint(self._state._fingerprint_sum, stored)
 

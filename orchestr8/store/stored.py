@@ -1,11 +1,13 @@
-"""Hold one object as the state keeps it: encoded once, shared by every reader, and decoded while it is in use.
+"""The stored form of an object: encoded once, shared by all readers, and decoded on demand.
 
-``json`` is what the API sends: what was proposed, byte for byte, with its resourceVersion filled in. So it is the same
-on all masters, even on one whose version does not know a field yet.
+``json`` is what the API returns: the proposed bytes, with the resourceVersion filled in. It is therefore identical on
+all masters, even on an older one that does not know one of the fields.
 
-A decoded pod takes four times the memory of its JSON. So only limits.DECODED_OBJECTS objects stay decoded, and the one
-decoded longest ago makes room for the next; an object that is read again is decoded again, in some microseconds.
-Nothing but memory and time depends on it.
+A decoded pod needs four times as much memory as its JSON, so only limits.DECODED_OBJECTS objects stay decoded. The
+object that was decoded longest ago is evicted first, and decoding it again takes microseconds. The cache affects only
+memory use and speed.
+
+The error messages here become command results, so they must not change (see state.py).
 """
 
 from __future__ import annotations
@@ -32,11 +34,12 @@ _NESTING = re.compile(rb'[{}\[\]]|"(?:[^"\\]|\\.)*"', re.DOTALL)
 
 
 class StoredObject(msgspec.Struct, eq=False, gc=False):
-    """Hold one version of an object, which never changes except for its decoded form.
+    """One version of an object. It is immutable, apart from the cached decoded form.
 
-    ``revision`` is that of the object's last write and equals ``obj.metadata.resource_version``. The garbage collector
-    does not track it (``gc=False``), because walking a hundred thousand of them would stop the process for a third of a
-    second now and then. So nothing in it may refer back to it: hence the weak reference.
+    ``revision`` is the revision of the object's last write and equals ``obj.metadata.resource_version``. The garbage
+    collector does not track instances (``gc=False``), because scanning a hundred thousand of them would periodically
+    pause the process for a third of a second. An instance must therefore never be part of a reference cycle, which is
+    why it refers to the cache weakly.
     """
 
     kind: str
@@ -62,12 +65,12 @@ class StoredObject(msgspec.Struct, eq=False, gc=False):
         return obj
 
     def drop_decoded(self) -> None:
-        """Drop the decoded form; the next reader decodes again."""
+        """Drop the decoded form. The next reader decodes the object again."""
         self._obj = None
 
 
 class DecodedCache:
-    """Hold the objects that are decoded at the moment, oldest first."""
+    """FIFO cache that limits how many objects are decoded at once."""
 
     def __init__(self, bound: int = limits.DECODED_OBJECTS) -> None:
         self._bound = bound
@@ -80,35 +83,41 @@ class DecodedCache:
 
 
 def from_put(key: Key, data: bytes, revision: int, decoded: DecodedCache, level: int) -> StoredObject:
-    """Return the object of a Put at its revision. Raise Orchestr8Error for bytes that are not an object of that key.
+    """Return the stored object for a Put. Raise Orchestr8Error if ``data`` is not a valid object for ``key``.
 
-    A kind above ``level`` is refused with the same words, and at the same point, as by a master that does not know it.
+    A kind above ``level`` is rejected with the same message, and at the same point, as on a master that does not know
+    the kind.
     """
     _check_depth(data)
     if kinds.level_of(key.kind) > level:
-        if (key.kind, level) == ("APIService", 1):  # masters of that level know the kind, and compute its objects
+        if (key.kind, level) == ("APIService", 1):  # masters of that level know the kind but compute its objects
             raise BadRequest(f"{key.kind} objects are answered, never stored")
         raise NotFound(f"no kind {key.kind!r} is served here")
     obj = _decode(key.kind, data)
     kind = kinds.by_name(key.kind)
-    if kind.cls is not CustomObject and kind.namespaced != bool(
-        key.namespace
-    ):  # a custom kind's scope is not known here
+    # The scope of a custom kind is not known here.
+    if kind.cls is not CustomObject and kind.namespaced != bool(key.namespace):
         raise Invalid(f"{key.kind} {key.name!r} has the wrong scope: namespace {key.namespace!r}")
     meta = obj.metadata
     if meta.namespace != key.namespace or meta.name != key.name or not key.name:
         raise Invalid(f"metadata names {meta.namespace}/{meta.name}, the key {key.namespace}/{key.name}")
-    return _made(key, revision, _numbered(data, revision), with_metadata(obj, resource_version=str(revision)), decoded)
+    return _new_stored_object(
+        key,
+        revision,
+        _with_resource_version(data, revision),
+        with_metadata(obj, resource_version=str(revision)),
+        decoded,
+    )
 
 
 def from_snapshot(key: Key, json: bytes, revision: int, decoded: DecodedCache) -> StoredObject:
-    """Return an object of a snapshot, byte for byte as it was. Raise Orchestr8Error for an unknown kind or body."""
+    """Return a stored object with the exact bytes from a snapshot. Raise Orchestr8Error if they are invalid."""
     _check_depth(json)
-    return _made(key, revision, json, _decode(key.kind, json), decoded)
+    return _new_stored_object(key, revision, json, _decode(key.kind, json), decoded)
 
 
-def _numbered(data: bytes, revision: int) -> bytes:
-    """Return the JSON of an object with its resourceVersion, where ``codec.encode`` puts it."""
+def _with_resource_version(data: bytes, revision: int) -> bytes:
+    """Insert the resourceVersion into an object's JSON, at the position where ``codec.encode`` puts it."""
     members = _members.decode(data)
     metadata = _members.decode(members["metadata"])
     metadata["resourceVersion"] = msgspec.Raw(b'"%d"' % revision)
@@ -116,8 +125,8 @@ def _numbered(data: bytes, revision: int) -> bytes:
     return msgspec.json.encode(members)
 
 
-def _made(key: Key, revision: int, json: bytes, obj: Object, decoded: DecodedCache) -> StoredObject:
-    """Return the object with interned strings, because kinds and namespaces are few."""
+def _new_stored_object(key: Key, revision: int, json: bytes, obj: Object, decoded: DecodedCache) -> StoredObject:
+    """Create a StoredObject. Kinds and namespaces repeat often, so they are interned."""
     kind, namespace = sys.intern(key.kind), sys.intern(key.namespace)
     stored = StoredObject(kind, namespace, key.name, revision, json, obj, weakref.ref(decoded))
     decoded.add(stored)
@@ -125,11 +134,10 @@ def _made(key: Key, revision: int, json: bytes, obj: Object, decoded: DecodedCac
 
 
 def _check_depth(json: bytes) -> None:
-    """Raise BadRequest for JSON that is nested deeper than any object may be.
+    """Raise BadRequest if the JSON is nested too deeply.
 
-    How deep a decoder can recurse depends on the stack it is called from, which differs between masters. What one
-    master applies and another refuses would make their states differ, so the limit is checked before and is the same
-    everywhere.
+    How deep a decoder can recurse depends on the depth of the caller's stack, which differs between masters. If one
+    master applied an object that another rejected, their states would diverge, so a fixed limit is checked first.
     """
     if json.count(b"{") + json.count(b"[") <= _DEPTH or _is_shallow(json):
         return
@@ -144,11 +152,10 @@ def _check_depth(json: bytes) -> None:
 
 
 def _is_shallow(json: bytes) -> bool:
-    """Tell in a few steps, whatever the length, whether the JSON is surely within the limit."""
+    """Return whether the JSON is certainly within the depth limit, using a bounded number of bulk operations."""
     without_escapes = json.replace(rb"\\", b"").replace(rb"\"", b"").translate(_ONE_BRACKET_TYPE, _NO_BRACKETS)
-    brackets = b"".join(
-        without_escapes.replace(b'""', b"").split(b'"')[::2]
-    )  # all remaining quotes begin or end a string
+    # Every remaining quote starts or ends a string.
+    brackets = b"".join(without_escapes.replace(b'""', b"").split(b'"')[::2])
     for _ in range(_DEPTH):
         if not brackets:
             break

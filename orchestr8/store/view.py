@@ -1,14 +1,14 @@
-"""Read the state and its recent changes, as controllers, scheduler, node sessions and the API server see them.
+"""Read access to the state and its recent changes, for controllers, scheduler, node sessions and API server.
 
-A view shows *now*: it reads the live indexes, costs nothing to make, and changes at the reader's next await. Whoever
-needs one revision across awaits (pages of a list) asks ``at(revision)``, which undoes the newer changes. Lists are
-ordered by (namespace, name). Objects carry ``metadata.resource_version``.
+A view shows the current state. It reads the live indexes, so it is free to create but may change at the reader's next
+await. A reader that needs a fixed revision across awaits, such as a paginated list, calls ``at(revision)``, which
+undoes the newer changes. Lists are ordered by (namespace, name). Objects have ``metadata.resource_version`` set.
 
-``ChangeHistory`` keeps the last changes in order, for watches and for reading the recent past. It is a ring of
-limits.HISTORY_CHANGES changes, or fewer while the objects they replaced take more than limits.HISTORY_BYTES. Every
-write has a revision of its own and revisions have no gaps, so the position of a revision in the ring is plain
-arithmetic. A reader of a revision that fell out of the ring gets Expired and lists again. The history is not part of
-the state's digest: a replica that started from a snapshot has a shorter one, but the same state.
+``ChangeHistory`` keeps the most recent changes in order, for watches and for reads of earlier revisions. It is a ring
+buffer of limits.HISTORY_CHANGES changes, or fewer if the objects that they replaced exceed limits.HISTORY_BYTES. Every
+write has its own revision and revisions have no gaps, so a revision's position in the ring can be calculated. A reader
+whose revision has left the ring gets Expired and lists again. The history is not part of the state's digest: a replica
+that started from a snapshot has a shorter history but the same state.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from orchestr8.store.stored import StoredObject
 
 
 class Change(msgspec.Struct, frozen=True, gc=False):
-    """Hold one write. ``before`` is None for a created object, ``after`` for one that was deleted at ``revision``.
+    """One write. ``before`` is None if it created the object, and ``after`` is None if it deleted the object.
 
-    ``author`` and ``unix_millis`` are those of its transaction.
+    ``author`` and ``unix_millis`` come from its transaction.
     """
 
     revision: int
@@ -47,12 +47,12 @@ class Change(msgspec.Struct, frozen=True, gc=False):
 
 
 class ChangeHistory:
-    """Hold the changes from ``oldest + 1`` to ``newest``; ``oldest`` is the first revision that can still be read."""
+    """The changes from ``oldest + 1`` to ``newest``. ``oldest`` is the earliest revision that can still be read."""
 
     def __init__(self, revision: int, bound: int = limits.HISTORY_CHANGES) -> None:
         self._changes: deque[Change] = deque()
         self._bound = bound
-        self._bytes = 0  # of replaced objects, which nothing else keeps in memory
+        self._bytes = 0  # size of the replaced objects, which only the history keeps in memory
         self.newest = revision
 
     @property
@@ -69,13 +69,14 @@ class ChangeHistory:
     def since(self, revision: int, at_most: int = limits.HISTORY_CHANGES) -> list[Change]:
         """Return the first changes after ``revision``, oldest first.
 
-        Raise Expired when some are gone, or for a future revision.
+        Raise Expired if some of them are no longer in the history, or if ``revision`` is in the future.
         """
         changes = self.newest_first(revision)
         if self.newest - revision > at_most:
             first = revision - self.oldest
             return list(islice(self._changes, first, first + at_most))
-        newest_first = list(changes)  # from the end: a reader that is nearly up to date does not walk the whole ring
+        # iterate from the end, so that a reader that is nearly up to date does not walk the whole ring
+        newest_first = list(changes)
         newest_first.reverse()
         return newest_first
 
@@ -86,7 +87,9 @@ class ChangeHistory:
                 f"revision {revision} is newer than this master's {self.newest}: list again and watch from there"
             )
         if revision < self.oldest:
-            raise Expired(f"revision {revision} is older than the history kept (from {self.oldest}): list again")
+            raise Expired(
+                f"revision {revision} is older than the retained history (which starts at {self.oldest}): list again"
+            )
         return islice(reversed(self._changes), self.newest - revision)
 
 
@@ -95,21 +98,21 @@ def _replaced_bytes(change: Change) -> int:
 
 
 T = TypeVar("T", bound=Object)
-Made = TypeVar("Made")
+Derived = TypeVar("Derived")
 
 
 class View:
-    """Read the state at ``revision``, the newest write that this view shows."""
+    """Read-only view of the state. ``revision`` is the latest write that it includes."""
 
     def __init__(self, index: ObjectIndex, history: ChangeHistory, revision: int, level: int = 0) -> None:
-        """Read the given indexes; kinds up to feature level ``level`` may be written (api/kinds.py)."""
+        """``level`` is the feature level, which determines the kinds that may be written (api/kinds.py)."""
         self._index = index
         self._history = history
         self.revision = revision
         self.level = level
 
     def get(self, cls: type[T], namespace: str, name: str) -> T | None:
-        """Return an object or None; ``namespace`` is "" for cluster scope."""
+        """Return an object or None. ``namespace`` is "" for a cluster-scoped kind."""
         stored = self.stored(cls.__name__, namespace, name)
         return _as(cls, stored) if stored is not None else None
 
@@ -119,7 +122,7 @@ class View:
         return [_as(cls, stored) for stored in objects] if objects else []
 
     def matching(self, cls: type[T], namespace: str, selector: selectors.Selector) -> builtins.list[T]:
-        """Return the objects of one namespace whose labels the selector accepts."""
+        """Return the objects in a namespace whose labels match the selector."""
         return [_as(cls, stored) for stored in self.stored_matching(cls.__name__, namespace, selector)]
 
     def pods_on(self, node: str) -> builtins.list[Pod]:
@@ -131,12 +134,12 @@ class View:
         return self._services_under(address)
 
     def services_selecting(self, namespace: str, labels: dict[str, str]) -> builtins.list[Service]:
-        """Return the Services of the namespace whose selector chooses pods with these labels."""
+        """Return the Services in the namespace whose selector matches these labels."""
         candidates = (each for label in labels.items() for each in self._services_under((namespace, label)))
         return [each for each in candidates if each.spec.selector.items() <= labels.items()]
 
     def kinds(self) -> builtins.list[str]:
-        """Return the names of all kinds, custom ones included, that there are objects of."""
+        """Return the names of all kinds that have objects, including custom kinds."""
         return self._index.kinds()
 
     def owned_by(self, uid: str) -> builtins.list[Object]:
@@ -152,9 +155,9 @@ class View:
     def stored_page(
         self, kind: str, namespace: str | None, after: tuple[str, str], limit: int
     ) -> tuple[builtins.list[StoredObject], int]:
-        """Return the first ``limit`` objects behind ``after``, a (namespace, name), and how many follow them.
+        """Return up to ``limit`` objects that follow ``after``, a (namespace, name), and the number that remain.
 
-        It costs as much as the page is long, however many objects there are.
+        The cost depends on the size of the page, not on the total number of objects.
         """
         return self._index.page(kind, namespace, after, limit)
 
@@ -162,9 +165,9 @@ class View:
         return self._index.count_of(kind, namespace)
 
     def stored_matching(self, kind: str, namespace: str, selector: selectors.Selector) -> builtins.list[StoredObject]:
-        """Return the same objects as ``matching``, encoded.
+        """Return the same objects as ``matching``, in their stored form.
 
-        An equality in the selector narrows the search by the label index.
+        If the selector has an equality requirement, the label index narrows the search.
         """
         objects = self._index.namespace_objects(kind, namespace)
         if objects is None:
@@ -176,16 +179,16 @@ class View:
         candidates = (objects.objects[name] for name in names)
         return [stored for stored in candidates if selector.matches(stored.obj.metadata.labels)]
 
-    def derived(self, kinds: frozenset[str], make: Callable[[View], Made]) -> Made:
-        """Return ``make(self)``, and keep it for all callers until an object of one of ``kinds`` changes.
+    def derived(self, kinds: frozenset[str], make: Callable[[View], Derived]) -> Derived:
+        """Return ``make(self)``, cached for all callers until an object of one of ``kinds`` changes.
 
-        ``make`` may read no other kinds.
+        ``make`` must not read any other kind.
         """
         return self._index.derived(kinds, make, self)
 
     @property
     def oldest_revision(self) -> int:
-        """Return the first revision that ``at`` and ``changes_since`` still reach."""
+        """Return the earliest revision that ``at`` and ``changes_since`` accept."""
         return self._history.oldest
 
     def changes_since(self, revision: int, at_most: int) -> builtins.list[Change]:
@@ -193,7 +196,7 @@ class View:
         return self._history.since(revision, at_most)
 
     def copy_index(self) -> ObjectIndex:
-        """Return the newest objects in an index of their own."""
+        """Return an independent copy of the index of the latest objects."""
         return self._index.copy()
 
     def at(self, revision: int) -> View:
@@ -213,9 +216,9 @@ class View:
 
 
 class PastView(View):
-    """Read an earlier revision: the live indexes with the newer changes undone.
+    """View of an earlier revision: the live indexes with the newer changes undone.
 
-    It is valid until the next await, too.
+    Like any view, it is valid only until the next await.
     """
 
     def __init__(
@@ -235,7 +238,7 @@ class PastView(View):
         everything = (stored for kind in self.kinds() for stored in self._in_order(kind, None))
         return [stored.obj for stored in everything if uid in owner_uids(stored)]
 
-    def derived(self, kinds: frozenset[str], make: Callable[[View], Made]) -> Made:
+    def derived(self, kinds: frozenset[str], make: Callable[[View], Derived]) -> Derived:
         return make(self)
 
     def stored(self, kind: str, namespace: str, name: str) -> StoredObject | None:
@@ -246,7 +249,7 @@ class PastView(View):
         self, kind: str, namespace: str | None, after: tuple[str, str], limit: int
     ) -> tuple[builtins.list[StoredObject], int]:
         changed = {key: stored for key, stored in self._changed(kind, namespace).items() if key[1:] > after}
-        # Each changed object takes the place of at most one other, so these are enough to choose from.
+        # Each changed object displaces at most one other object, so this many candidates are enough.
         newest, remaining = self._index.page(kind, namespace, after, limit + len(changed))
         gone = sum(self._index.get(*key) is not None for key in changed)
         past = [stored for stored in changed.values() if stored is not None]
@@ -270,7 +273,7 @@ class PastView(View):
         return [_as(Service, stored) for stored in services if entry in service_entries(stored)]
 
     def _changed(self, kind: str, namespace: str | None) -> dict[Key, StoredObject | None]:
-        """Return the objects that have changed since, as they were."""
+        """Return the earlier versions of the objects that have changed since this revision."""
         return {
             key: stored
             for key, stored in self._undone.items()

@@ -1,18 +1,18 @@
-"""Keep what this master promises to others in step with what is durable on its disk.
+"""Ensures that a master promises its peers only what is durable on its disk.
 
-A vote, a vote request and an acknowledgement each promise something about the log. Two things could break such a
+Votes, vote requests and acknowledgements each make a promise about the persistent state. Two failures can break such a
 promise, and either can lose acknowledged writes.
 
-A power cut: if a message left before the disk has what it promises, this master could vote twice in a term, or forget
-an entry that the leader already counts as stored. So ``HeldMessages`` holds messages back until the journal is durable
-that far. A leader also waits before it looks at acknowledgements of entries that are not durable on its own disk,
-because the core counts the leader itself for every entry.
+Power loss. If a message were sent before the state behind it reached the disk, the master could vote twice in one term,
+or forget an entry that the leader already counts as replicated. ``HeldMessages`` therefore delays messages until the
+journal is durable up to that point. A leader also defers acknowledgements of entries that are not yet durable on its
+own disk, because the core always counts the leader towards the majority.
 
-A disk that is put back to an earlier day: m1 and m2 acknowledge a write, m3 misses it, and then m1's virtual machine is
-restored from last week's snapshot. If m1 could vote freely, m3 would win an election with its vote, and the write would
-be lost. So ``LogEnds`` remembers how far the logs of the other masters had come, and masters tell each other when they
-connect. A master whose log ends earlier than that does not campaign until it has caught up, and votes only for a log
-that is at least as long as its own once was.
+A disk that is rolled back. Suppose m1 and m2 acknowledge a write, m3 misses it, and m1's virtual machine is then
+restored from last week's snapshot. If m1 could vote freely, m3 could win an election with its vote, and the write would
+be lost. ``LogEnds`` therefore records how far each peer's log has reached, and masters exchange these positions when
+they connect. A master whose log is shorter than its peers remember does not start an election until it has caught up,
+and votes only for candidates whose log is at least as up to date as its own once was.
 
 This module does no I/O.
 """
@@ -28,7 +28,7 @@ _PROMISES = frozenset({"next_node_idx", "request_vote", "response_vote"})
 
 
 class HeldMessages:
-    """Hold outgoing messages and incoming acknowledgements in the order in which they came."""
+    """Outgoing messages and incoming acknowledgements that are waiting for the journal, in arrival order."""
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
@@ -36,20 +36,21 @@ class HeldMessages:
         self._acks: list[tuple[str, Message]] = []
 
     def __bool__(self) -> bool:
-        """Tell whether something is waiting for the journal."""
+        """Return whether any message is waiting for the journal."""
         return bool(self._messages or self._acks)
 
     def hold(self, peer: str, message: Message) -> bool:
-        """Hold a message to ``peer`` if it must wait, and tell whether it does; ``release`` returns it."""
+        """Hold a message to ``peer`` until ``release`` if it must wait. Return whether it was held."""
         if not self.must_wait(message["type"]):
             return False
         held = (self._journal.position, peer, message)
-        if not self._messages or self._messages[-1] != held:  # a hanging disk would pile up equal answers to heartbeats
+        # Skip duplicates, or identical heartbeat responses would pile up while the disk hangs.
+        if not self._messages or self._messages[-1] != held:
             self._messages.append(held)
         return True
 
     def hold_ack(self, peer: str, message: Message) -> bool:
-        """Hold an acknowledgement from ``peer`` if its entry is not durable here yet, and tell whether it is held."""
+        """Hold an acknowledgement whose entry is not yet durable locally. Return whether it was held."""
         if not self.rests_on_unsafe_entry(message):
             return False
         self._acks.append((peer, message))
@@ -62,9 +63,9 @@ class HeldMessages:
         return bool(ack["success"]) and ack["next_node_idx"] - 1 > self._journal.durable_index
 
     def release(self) -> tuple[list[tuple[str, Message]], list[tuple[str, Message]]]:
-        """Return the messages that may leave now, and the acknowledgements to handle again.
+        """Return the messages that can now be sent, and the acknowledgements to process again.
 
-        Call this after the journal has become durable further than before.
+        Call this after each journal flush.
         """
         position = self._journal.durable_position
         leaving = [(peer, message) for required, peer, message in self._messages if required <= position]
@@ -73,16 +74,16 @@ class HeldMessages:
         return leaving, acks
 
     def forget(self, peer: str) -> None:
-        """Drop everything that waits for ``peer``, because nothing survives its connection."""
+        """Drop all messages held for ``peer``, because messages do not survive a disconnect."""
         self._messages = [held for held in self._messages if held[1] != peer]
         self._acks = [held for held in self._acks if held[0] != peer]
 
     def forget_acks(self) -> None:
-        """Drop the acknowledgements, because this master no longer leads."""
+        """Drop the held acknowledgements after this master has lost leadership."""
         self._acks = []
 
 
-LogEnd = tuple[int, int]  # term and index of the last entry: the greater pair is the newer log
+LogEnd = tuple[int, int]  # term and index of the last entry; the greater pair is the more up-to-date log
 
 
 class LocalLogEnd(Protocol):
@@ -95,9 +96,9 @@ class TermLookup(Protocol):
 
 
 class LogEnds:
-    """Remember how far the masters' logs have surely come.
+    """The last log position that each master is known to have reached.
 
-    ``acknowledged_end`` is where the local log once ended, as the others remember it.
+    ``acknowledged_end`` is the position that the peers remember for the local log.
     """
 
     def __init__(self, core: LocalLogEnd, log: TermLookup) -> None:
@@ -118,9 +119,9 @@ class LogEnds:
 
     @property
     def has_lost_entries(self) -> bool:
-        """Tell whether the local log ends before entries that this master once acknowledged."""
+        """Return whether the local log is missing entries that this master once acknowledged."""
         return (self._core.last_term(), self._core.last_index()) < self.acknowledged_end
 
     def allows_leader(self, last_term: int, last_index: int) -> bool:
-        """Tell whether a candidate whose log ends so holds everything that this master has acknowledged."""
+        """Return whether a candidate with this last entry has everything that this master has acknowledged."""
         return (last_term, last_index) >= self.acknowledged_end

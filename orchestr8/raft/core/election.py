@@ -1,12 +1,14 @@
-"""Decide who may campaign, and when: pre-vote and leader stickiness, which pysyncobj lacks.
+"""Pre-vote and leader stickiness, two extensions of Raft elections that pysyncobj lacks.
 
-Without them one bad cable can stop a healthy cluster. A master that was cut off has raised its term again and again;
-when it comes back, its higher term deposes the leader although nothing was wrong.
+Without them, one bad cable can disrupt a healthy cluster. A partitioned master increments its term at every election
+timeout. When it reconnects, its higher term forces a working leader to step down.
 
-With pre-vote a follower whose election deadline passes first asks the others whether they would vote for it, and
-campaigns with a new term only if a majority would. With stickiness a voter refuses while it hears a leader. When the
-connection to the leader breaks, the leader no longer counts as heard, so its death is noticed without waiting for the
-election timeout. Source: Raft thesis, 4.2.3 and 9.6. This module does no I/O.
+With pre-vote, a follower whose election timeout expires first asks the other voters whether they would vote for it. It
+increments its term and becomes a candidate only if a majority would. With leader stickiness, a voter denies its vote
+while it is receiving messages from a leader. Stickiness ends as soon as the connection to the leader breaks, so a
+crashed leader is replaced without waiting for the election timeout.
+
+Source: Raft thesis, 4.2.3 and 9.6. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -19,9 +21,9 @@ from orchestr8.raft.core.messages import Message
 from orchestr8.raft.core.pysyncobj_core import ABSENT_VOTER
 from orchestr8.raft.core.quorum import is_majority
 
-# After a failed round the next pre-vote comes sooner than a real campaign would: asking harms nobody.
-_ASK_AGAIN_SECONDS = (0.25, 0.5)
-_LEADER_GONE_SECONDS = (0.05, 0.3)
+# A failed pre-vote is retried sooner than a real election would be, because a pre-vote disrupts nothing.
+_PRE_VOTE_RETRY_SECONDS = (0.25, 0.5)
+_LEADER_LOST_SECONDS = (0.05, 0.3)
 _TIE_SECONDS = 0.05
 
 
@@ -37,52 +39,52 @@ class ElectionState(Protocol):
 
 
 class Election:
-    """Track the leader's last sign of life and the current round of pre-votes."""
+    """The time of the last message from a leader, and the current pre-vote round."""
 
     def __init__(self, me: str, core: ElectionState, uniform: Callable[[float, float], float]) -> None:
-        self.voters: Sequence[str] = ()  # the other voters; ABSENT_VOTER stands in where this master has no vote
+        self.voters: Sequence[str] = ()  # the other voters, plus ABSENT_VOTER if this master has no vote
         self._me = me
         self._core = core
         self._uniform = uniform
-        self._last_heard = float("-inf")  # when a valid leader was last heard
-        self._heard_while_connected = float("-inf")  # the same, but reset when the connection to it breaks
+        self._leader_seen_at = float("-inf")  # time of the last message from a valid leader
+        self._connected_leader_seen_at = float("-inf")  # the same, but reset when the connection to the leader breaks
         self._round = 0
-        self._asked = float("-inf")
-        self._granted: set[str] | None = None  # the voters who agreed; None: no round is open
+        self._requested_at = float("-inf")
+        self._granted: set[str] | None = None  # the voters that granted a pre-vote; None outside a round
 
     @property
     def last_contact(self) -> float:
-        """Return when a leader was last heard or a majority last followed this one; -inf if never since the start."""
+        """Return the time of the last contact with a leader or, on the leader, with a majority; -inf if none yet."""
         responses = sorted((self._core.last_response(peer) for peer in self.voters), reverse=True)
         needed = (len(self.voters) + 1) // 2
-        return max(self._last_heard, responses[needed - 1]) if needed else float("inf")
+        return max(self._leader_seen_at, responses[needed - 1]) if needed else float("inf")
 
     @property
     def is_requesting_votes(self) -> bool:
-        """Tell whether this master has asked for votes since a leader was last heard."""
+        """Return whether this master has started a pre-vote since the last message from a leader."""
         return self._granted is not None
 
     def leader_heard(self, now: float) -> None:
-        self._heard_while_connected = self._last_heard = now
+        self._connected_leader_seen_at = self._leader_seen_at = now
         self._granted = None
 
     def leader_unreachable(self, now: float) -> None:
-        """Count the leader as silent, because there is no connection to it.
+        """Stop treating the leader as alive, because the connection to it is lost.
 
-        Messages it sent earlier may still come in.
+        Messages that it sent earlier may still arrive.
         """
-        self._heard_while_connected = float("-inf")
-        delay = self._uniform(*_LEADER_GONE_SECONDS)
+        self._connected_leader_seen_at = float("-inf")
+        delay = self._uniform(*_LEADER_LOST_SECONDS)
         self._core.election_deadline = min(self._core.election_deadline, now + delay)
 
     def request_pre_votes(self, now: float) -> list[tuple[str, Message]]:
-        """Start a new round of pre-votes and return its requests.
+        """Start a pre-vote round and return its requests.
 
-        The core's own election deadline moves on meanwhile.
+        The core's election deadline is postponed, so that the core does not start a real election meanwhile.
         """
-        self._core.election_deadline = now + self._uniform(*_ASK_AGAIN_SECONDS)
+        self._core.election_deadline = now + self._uniform(*_PRE_VOTE_RETRY_SECONDS)
         self._round += 1
-        self._asked = now
+        self._requested_at = now
         self._granted = set()
         request: Message = {
             "type": "pre_vote",
@@ -94,14 +96,15 @@ class Election:
         return [(peer, request) for peer in self.voters if peer != ABSENT_VOTER]
 
     def answer_pre_vote(self, peer: str, request: Message, now: float) -> Message:
-        """Answer a pre-vote request of ``peer``."""
+        """Return the response to a pre-vote request from ``peer``."""
         ours = (self._core.last_term(), self._core.last_index())
         theirs = (request["last_log_term"], request["last_log_index"])
         granted = request["term"] > self._core.term() and theirs >= ours and not self._follows_or_leads(now)
-        if granted and now - self._asked < _TIE_SECONDS:
-            # Both ask at once. If both campaigned, each would vote for itself and the term would have no leader.
+        if granted and now - self._requested_at < _TIE_SECONDS:
+            # Both masters started a pre-vote at once. If both became candidates, each would vote for itself and the
+            # vote could split, so only one of them may continue.
             if self._granted is not None and (theirs > ours or peer < self._me):
-                self._round += 1  # answers to our own request no longer count
+                self._round += 1  # ignore responses to our own request
             else:
                 granted = False
         if granted and self._core.election_deadline > 0.0:
@@ -114,7 +117,7 @@ class Election:
         }
 
     def receive_pre_vote(self, peer: str, answer: Message) -> None:
-        """Count a pre-vote; a majority lets the core campaign at its next tick."""
+        """Count a pre-vote. Once a majority has granted one, the core starts an election at its next tick."""
         if self._granted is None or answer["round"] != self._round or not answer["granted"]:
             return
         self._granted.add(peer)
@@ -123,7 +126,7 @@ class Election:
             self._core.election_deadline = 0.0
 
     def refuses_vote(self, request: Message, now: float) -> bool:
-        """Tell whether to ignore a vote request, because a leader is heard that has not handed over itself."""
+        """Return whether to ignore a vote request because the leader is alive and is not transferring leadership."""
         return not request["transfer"] and self._follows_or_leads(now)
 
     def _follows_or_leads(self, now: float) -> bool:
@@ -131,4 +134,4 @@ class Election:
         if self._core.leads():
             followers = sum(self._core.last_response(peer) > since for peer in self.voters)
             return is_majority(followers + 1, len(self.voters) + 1)
-        return self._heard_while_connected > since
+        return self._connected_leader_seen_at > since

@@ -1,17 +1,19 @@
-"""Check every message between the wire and pysyncobj, so that defects of the library cannot lose acknowledged writes.
+"""Filters messages to and from pysyncobj, so that the library's defects cannot lose acknowledged writes.
 
-Example: a follower holds entries 1 to 5, and a repeated message with entry 3 arrives late. pysyncobj as shipped cuts
-the log after 2, although entries 4 and 5 agree and were acknowledged; if the leader dies now, they are gone. The five
-defects and the rule against each:
+For example, a follower has entries 1 to 5, and a duplicate message with entry 3 arrives late. Unmodified pysyncobj
+truncates the log after entry 2, although entries 4 and 5 match the leader's and were acknowledged. If the leader
+crashes now, they are lost. There are five defects, each with its own rule:
 
-    G1  cuts a follower's log even where the entries agree      deliver only entries that are missing or differ
-    G2  counts an acknowledgement of an old term                drop it
-    G3  commits on a message that proves nothing about the log  do not raise the commit index
-    G4  counts one vote twice                                   count a voter once a term
-    G5  never catches up with several conflicting batches       go back to where the conflicting term begins
+        defect                                                 rule
+    G1  truncates a follower's log even where entries match    deliver only missing or conflicting entries
+    G2  counts an acknowledgement from an old term             drop the acknowledgement
+    G3  commits on a message without a log consistency check   do not advance the commit index
+    G4  counts the same vote twice                             count each voter once per term
+    G5  never catches up across several conflicting batches    go back to the start of the conflicting term
 
-Each rule is one method, so that the simulation can take one away and must then find the bug. The guard reads the log
-and changes nothing. It assumes that messages.parse has checked the shapes and that the sender is a member.
+Each rule is a separate method, so that the simulation can disable it and verify that the bug is then detected. The
+guard reads the log but never modifies it. It assumes that messages.parse has validated the message and that the sender
+is a member.
 """
 
 from __future__ import annotations
@@ -21,11 +23,12 @@ from typing import Protocol
 from orchestr8.errors import Diverged
 from orchestr8.raft.core.messages import Message
 
-OVERRULED = "acknowledged writes are only in this log"  # how the reason begins for which a log is kept (founding.py)
+# founding.py looks for this prefix in the reason stored on disk to decide whether to keep a log. Do not change it.
+OVERRULED = "acknowledged writes are only in this log"
 
 
 class GuardedLog(Protocol):
-    """Describe what the guard reads of the journal."""
+    """The part of the journal that the guard reads."""
 
     @property
     def base_index(self) -> int: ...
@@ -35,7 +38,7 @@ class GuardedLog(Protocol):
 
 
 class GuardedCore(Protocol):
-    """Describe what the guard reads of the core."""
+    """The part of the core that the guard reads."""
 
     @property
     def commit_index(self) -> int: ...
@@ -46,12 +49,12 @@ class GuardedCore(Protocol):
 
 
 class Guard:
-    """Filter the messages that enter and leave the core."""
+    """Filter for the messages that enter and leave the core."""
 
     def __init__(self, core: GuardedCore, log: GuardedLog) -> None:
         self._core = core
         self._log = log
-        # While a message is being delivered: the index to acknowledge instead of the log's end.
+        # Set during the delivery of a message: the index to acknowledge instead of the last index of the log.
         self._matched: int | None = None
         self._votes: tuple[int, set[str]] = (0, set())
         self._reset: tuple[str, int, int] | None = None  # leader, term, lowest index requested since the last success
@@ -73,20 +76,20 @@ class Guard:
             case "request_vote" | "timeout_now":
                 return message
             case _:
-                return None  # apply_command, transmission and everything else that the library would serve
+                return None  # apply_command, transmission and any other type that the library would accept
 
     def delivered(self) -> None:
         self._matched = None
 
     def skip_known_entries(self, message: Message) -> Message:
-        """Keep entries that the log holds with the same term, and deliver only the rest (G1)."""
+        """Deliver only the entries that the log does not already have with the same term (G1)."""
         log = self._log
         matched = message["prevLogIdx"]
         if matched >= log.base_index and log.term_at(matched) != message["prevLogTerm"]:
-            return message  # missing here, or in conflict: the core asks for an earlier one
+            return message  # the previous entry is missing or conflicts, so the core requests earlier entries
         new_entries: list[tuple[bytes, int, int]] = []
         for position, (_, index, term) in enumerate(message["entries"]):
-            # Entries up to the base are committed, so every leader of this term or later has the same ones there.
+            # Entries up to the base are committed, so they are identical on every current or future leader.
             if index > log.base_index and log.term_at(index) != term:
                 new_entries = message["entries"][position:]
                 break
@@ -109,15 +112,15 @@ class Guard:
         return {**message, "prevLogIdx": matched, "prevLogTerm": log.term_at(matched), "entries": new_entries}
 
     def commit_without_proof(self, message: Message) -> Message:
-        """Keep the commit index, because the message says nothing about the log before it (G3)."""
+        """Leave the commit index unchanged, because the message does not prove that the logs match (G3)."""
         return {**message, "commit_index": min(message["commit_index"], self._core.commit_index)}
 
     def is_of_this_term(self, message: Message) -> bool:
-        """Tell whether an acknowledgement was made in the term that this master leads (G2)."""
+        """Return whether an acknowledgement belongs to the term in which this master is the leader (G2)."""
         return self._core.leads() and message["term"] == self._core.term()
 
     def is_new_vote(self, peer: str, message: Message) -> bool:
-        """Tell whether this is the voter's first vote of the term (G4)."""
+        """Return whether this is the voter's first vote in the term (G4)."""
         if self._votes[0] != message["term"]:
             self._votes = (message["term"], set())
         if peer in self._votes[1]:
@@ -146,13 +149,16 @@ class Guard:
         return message
 
     def ask_for_conflict_start(self, peer: str, message: Message) -> Message:
-        """Ask for entries from where the conflicting term begins, and never from a later one before a success (G5)."""
+        """Request entries from the start of the conflicting term (G5).
+
+        Until an append succeeds, the requested index never increases.
+        """
         log, index, commit = self._log, message["next_node_idx"], self._core.commit_index
         term = log.term_at(index)
         while term is not None and index > commit + 1 and log.term_at(index - 1) == term:
             index -= 1
         if self._reset is not None and self._reset[:2] == (peer, self._core.term()):
             index = min(index, self._reset[2])
-        index = max(index, commit + 1)  # last, because a snapshot may have been installed since the last reset
+        index = max(index, commit + 1)  # must come last: a snapshot may have been installed since the last reset
         self._reset = (peer, self._core.term(), index)
         return {**message, "next_node_idx": index}

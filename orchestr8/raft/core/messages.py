@@ -1,8 +1,8 @@
-"""Check the messages between masters on arrival, and split them to fit the wire on departure.
+"""Validates incoming Raft messages, and splits outgoing messages to fit into frames.
 
-The types are pysyncobj's where it sends them; ours are pre_vote, pre_vote_answer, higher_term, read_probe and
-read_probe_answer. A message of another type or shape ends the stream it came on, so nothing behind this module has to
-check again.
+Most message types are pysyncobj's. We add pre_vote, pre_vote_answer, higher_term, read_probe and read_probe_answer. A
+message with an unknown type or the wrong fields closes the stream that it arrived on, so later code need not validate
+messages again.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ _FIELDS: dict[str, dict[str, type]] = {
     "read_probe": {"term": int, "number": int},
     "read_probe_answer": {"term": int, "number": int},
 }
-_ENTRIES_MAX = 4_096  # in one message, because the wire bounds arrays
+_ENTRIES_MAX = 4_096  # per message, because the wire protocol limits the length of arrays
 _WITH_ENTRIES = {**_FIELDS["append_entries"], "prevLogIdx": int, "prevLogTerm": int, "entries": list}
 
 
 def parse(value: object) -> Message:
-    """Return the message if it has exactly the known fields, else raise RemoteProtocolError naming what is wrong."""
+    """Return the message if it has exactly the expected fields, else raise RemoteProtocolError."""
     if not isinstance(value, dict) or value.get("type") not in _FIELDS:
-        raise RemoteProtocolError(f"raft: {str(value)[:80]!r} is no message that masters exchange")
+        raise RemoteProtocolError(f"raft: {str(value)[:80]!r} is not a known message")
     fields = _FIELDS[value["type"]]
     if value["type"] == "append_entries" and "prevLogIdx" in value:
         fields = _WITH_ENTRIES
@@ -44,13 +44,13 @@ def parse(value: object) -> Message:
         raise RemoteProtocolError(f"raft: {value['type']} has fields {sorted(map(str, value))}, not {sorted(fields)}")
     for name, kind in fields.items():
         if type(value[name]) is not kind or (kind is int and value[name] < 0):
-            raise RemoteProtocolError(f"raft: {value['type']}.{name} is not a sound {kind.__name__}")
+            raise RemoteProtocolError(f"raft: {value['type']}.{name} is not a valid {kind.__name__}")
     if "entries" in value:
-        value["entries"] = _entries(value["prevLogIdx"], value["entries"])
+        value["entries"] = _parse_entries(value["prevLogIdx"], value["entries"])
     return value
 
 
-def _entries(previous: int, entries: list[Any]) -> list[tuple[bytes, int, int]]:
+def _parse_entries(previous: int, entries: list[Any]) -> list[tuple[bytes, int, int]]:
     checked = []
     for entry in entries:
         previous += 1
@@ -63,14 +63,14 @@ def _entries(previous: int, entries: list[Any]) -> list[tuple[bytes, int, int]]:
 
 
 def size_bytes(message: Message) -> int:
-    """Return the size of the message's entries, which is nearly all of it."""
+    """Return the size of the message's entries. The other fields are negligible."""
     return sum(len(entry[0]) for entry in message.get("entries", ()))
 
 
 def pieces(message: Message) -> Iterator[Message]:
-    """Split a message into several, in order, each with entries of at most limits.LOG_ENTRY_BYTES.
+    """Split a message into consecutive messages with at most limits.LOG_ENTRY_BYTES of entries each.
 
-    The core sends up to 4 MiB and one entry more in one message; a frame of the wire carries less.
+    The core puts up to 4 MiB plus one more entry into a message, which is more than a frame can hold.
     """
     entries = message.get("entries")
     if not entries or (len(entries) <= _ENTRIES_MAX and size_bytes(message) <= limits.LOG_ENTRY_BYTES):
@@ -90,7 +90,7 @@ def pieces(message: Message) -> Iterator[Message]:
 
 
 def take_batch(queue: deque[T], size_bytes: Callable[[T], int], bytes_max: int, count_max: int = 2**60) -> list[T]:
-    """Take items from the front of ``queue`` until they reach ``bytes_max`` together, or ``count_max`` in number."""
+    """Pop items from the front of ``queue`` until the batch reaches ``bytes_max`` bytes or ``count_max`` items."""
     batch: list[T] = []
     size = 0
     while queue and len(batch) < count_max and size < bytes_max:

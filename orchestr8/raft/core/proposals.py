@@ -1,7 +1,7 @@
-"""Batch the commands that callers propose into log entries, and tell each caller what became of its command.
+"""Batches proposed commands into log entries, and reports the outcome of each command to its caller.
 
-Writes that come while another one is under way share the next entry, so that many writers cost one fsync. This module
-does no I/O.
+Writes that arrive while another write is in flight share the next entry, so many concurrent writers cost one fsync.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from orchestr8.raft.core.pysyncobj_core import RaftCore
 from orchestr8.raft.files.log import REGULAR_ENTRY
 from orchestr8.store.command import Result
 
-BATCH_BYTES = limits.LOG_ENTRY_BYTES // 2  # one transaction more still fits into an entry
+BATCH_BYTES = limits.LOG_ENTRY_BYTES // 2  # leaves space in the entry for one more transaction
 
 
 @dataclass(frozen=True, slots=True)
 class AppliedEntry:
-    """Report that the entry is committed at ``index`` and applied here, with one result for each of its commands."""
+    """The entry was committed at ``index`` and applied locally. There is one result per command."""
 
     index: int
     results: list[Result]
@@ -31,12 +31,12 @@ class AppliedEntry:
 
 @dataclass(frozen=True, slots=True)
 class NotApplied:
-    """Report that the entry is in no log and never will be, or was overruled before it was committed."""
+    """The entry was never appended, or a new leader overwrote it. It will never be committed."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeadershipLost:
-    """Report that this master stopped leading before the entry was committed; the next leader may commit it or not."""
+    """This master lost leadership before the entry was committed. The next leader may or may not commit it."""
 
 
 ProposalOutcome = AppliedEntry | NotApplied | LeadershipLost
@@ -45,14 +45,14 @@ OutcomeCallback = Callable[[ProposalOutcome], None]  # called once, from a later
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Proposal:
-    """Hold one encoded command on its way into the log. ``answer`` is called once and must not raise."""
+    """An encoded command that is waiting to be appended. ``answer`` is called once and must not raise."""
 
     command: bytes
-    answer: Callable[[ProposalOutcome, int], None]  # gets the outcome of the entry and the command's position in it
+    answer: Callable[[ProposalOutcome, int], None]  # receives the entry's outcome and the command's position in it
 
 
 def next_entry(queue: deque[Proposal]) -> tuple[bytes, OutcomeCallback]:
-    """Put the first proposals of ``queue`` into one log entry; the callback passes its outcome on to each of them."""
+    """Batch the first proposals of ``queue`` into one entry. Return it with a callback that notifies them all."""
     batch = take_batch(queue, lambda proposal: len(proposal.command), BATCH_BYTES, limits.LOG_ENTRY_TXNS)
     header = REGULAR_ENTRY + msgpack.Packer().pack_array_header(len(batch))
 
@@ -65,7 +65,7 @@ def next_entry(queue: deque[Proposal]) -> tuple[bytes, OutcomeCallback]:
 
 
 class PendingProposals:
-    """Hold the callbacks of the proposals that are not settled yet."""
+    """The callbacks of proposals whose outcome is not yet known."""
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
@@ -85,13 +85,13 @@ class PendingProposals:
             callback = self._waiting.pop(number, None)
             if callback is not None:
                 applied = isinstance(results, list) and reason == 0
-                # The library raises the applied index only after this callback.
+                # The library advances the applied index only after this callback returns.
                 callback(AppliedEntry(self._core.applied_index + 1, results) if applied else NotApplied())  # type: ignore[arg-type]
 
         self._core.submit(entry, settled)
 
     def leadership_lost(self) -> None:
-        """Settle everything as lost: leadership has ended, and nobody here will learn the outcome."""
+        """Fail all pending proposals with LeadershipLost, because this master will not learn their outcome."""
         waiting, self._waiting = self._waiting, {}
         self._core.forget_callbacks()
         for done in waiting.values():

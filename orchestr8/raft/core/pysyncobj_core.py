@@ -1,12 +1,13 @@
-"""Wrap pysyncobj 0.3.17: the only module that touches the library's private names and module globals.
+"""Adapter for pysyncobj 0.3.17. No other module uses the library's private names or module globals.
 
-pysyncobj implements Raft, but it also pickles what peers send, opens sockets, starts threads, reads the clock and keeps
-files of its own. None of that may happen here: a peer could run its code in this process, and the simulation could not
-replay a run from its seed. So this module replaces those parts. Time is what the last caller of ``set_now`` said,
-election jitter comes from an injected function, commands go to an injected ``apply``, and log compaction and snapshots
-are ours, so that the library's serializer only reports which peer needs a snapshot.
+pysyncobj implements Raft, but it also unpickles messages from peers, opens sockets, starts threads, reads the clock and
+manages its own files. We cannot allow that: a peer could run arbitrary code in this process, and the simulation could
+not replay a run from its seed. This module replaces those parts. The time is set with ``set_now``, election jitter
+comes from an injected function, and committed commands are passed to an injected ``apply``. We implement log compaction
+and snapshots ourselves, so the library's serializer only reports which peers need a snapshot.
 
-Another version of the library fails here on import, until tests/simulation has proven it.
+Importing this module fails with any other version of the library. Change the pin only after tests/simulation passes
+with the new version.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ from pysyncobj.version import VERSION
 from orchestr8 import limits
 
 PINNED_VERSION = "0.3.17"
-# A voter that never answers. The core counts itself in every majority. Where it has no vote, one absent voter beside
-# the n real ones makes the sum right: 1 + yes > (n + 1 + 1) / 2 is the same as yes > n / 2.
+# A placeholder voter that never responds. The core always counts itself towards a majority. If this master has no vote,
+# adding one absent voter to the n real voters corrects the sum: 1 + yes > (n + 1 + 1) / 2 is equivalent to yes > n / 2.
 ABSENT_VOTER = ""
 
 # Every private name that we read, write or override. They are looked up in the compiled constructor and on the class.
@@ -64,15 +65,15 @@ _GLOBALS = ("monotonicTime", "createJournal", "createPoller", "pickle", "PIPE_NO
 
 
 def check_private_names(version: str, cls: type, module: object) -> None:
-    """Raise RuntimeError naming the private names that are gone, so that an upgrade cannot go unnoticed."""
+    """Raise RuntimeError if the version differs or a private name is missing, so that an upgrade is noticed."""
     names = cls.__init__.__code__.co_names  # type: ignore[misc]
     missing = [name for name in _FIELDS if f"_{cls.__name__}__{name}" not in names]
     missing += [name for name in _METHODS if not hasattr(cls, f"_{cls.__name__}__{name}")]
     missing += [name for name in _GLOBALS if not hasattr(module, name)]
     if version != PINNED_VERSION or missing:
         raise RuntimeError(
-            f"pysyncobj {version} is not the {PINNED_VERSION} that raft/ was proven with "
-            f"(private names gone: {', '.join(missing) or 'none'}); install the pinned version"
+            f"pysyncobj {version} is installed, but raft/ was tested with {PINNED_VERSION} (missing private names: "
+            f"{', '.join(missing) or 'none'}); install the pinned version"
         )
 
 
@@ -82,13 +83,13 @@ _now_seconds = 0.0
 
 
 def set_now(now: float) -> None:
-    """Set the time that pysyncobj sees until the next call; the replica does so before each step."""
+    """Set the time that pysyncobj sees until the next call. The replica calls this before each step."""
     global _now_seconds
     _now_seconds = now
 
 
 class _NoPickle:
-    """Replace pickle. Reaching it is a bug, because unpickling what a peer sent would run the peer's code."""
+    """Stub for pickle. Any call is a bug, because unpickling a peer's message could run arbitrary code."""
 
     @staticmethod
     def _refuse(*_: object) -> NoReturn:
@@ -98,7 +99,7 @@ class _NoPickle:
 
 
 class _NoPoller:
-    """Replace the library's poller for sockets, which belong to the transport."""
+    """Stub for the library's socket poller. Our transport owns the sockets."""
 
     def poll(self, _timeout: float) -> None:
         """Do nothing."""
@@ -107,7 +108,7 @@ class _NoPoller:
 pysyncobj.syncobj.monotonicTime = lambda: _now_seconds
 pysyncobj.syncobj.createJournal = lambda journal: journal
 pysyncobj.syncobj.createPoller = lambda _kind: _NoPoller()
-pysyncobj.syncobj.PIPE_NOTIFIER_ENABLED = False  # two file descriptors for each instance, never closed
+pysyncobj.syncobj.PIPE_NOTIFIER_ENABLED = False  # the notifier leaks two file descriptors per instance
 pysyncobj.syncobj.pickle = _NoPickle
 pysyncobj.serializer.pickle = _NoPickle
 pysyncobj.journal.loads = pysyncobj.journal.dumps = _NoPickle._refuse
@@ -115,9 +116,9 @@ pysyncobj.tcp_connection.pickle = _NoPickle
 
 
 class RaftNode(Node):  # type: ignore[misc]
-    """Identify a master by its name.
+    """A master, identified by its name.
 
-    The hash is stable, so that sets of members are iterated in the same order in every run.
+    The hash is deterministic, so that sets of members are iterated in the same order in every run.
     """
 
     def __init__(self, name: str) -> None:
@@ -129,13 +130,13 @@ class RaftNode(Node):  # type: ignore[misc]
 
 
 class SendMessage(Protocol):
-    """Describe the function that takes the core's messages."""
+    """The function that receives the core's outgoing messages."""
 
     def __call__(self, peer: str, message: dict[str, Any]) -> None: ...
 
 
 class _Transport:
-    """Stand in for the library's transport: pass messages to a function and keep the callbacks."""
+    """Replacement for the library's transport. It passes messages to a function and stores the callbacks."""
 
     ready = True
 
@@ -160,23 +161,23 @@ class _Transport:
         self.disconnected = callback
 
     def _ignore(self, *_: object) -> None:
-        """Ignore callbacks for learners, whom ``RaftCore.set_members`` names, and for requests of other peers."""
+        """Ignore callbacks for utility messages, and for learners, which ``RaftCore.set_members`` manages."""
 
     setOnReadonlyNodeConnectedCallback = setOnReadonlyNodeDisconnectedCallback = _ignore
     setOnUtilityMessageCallback = destroy = _ignore
 
 
 class _SnapshotRequests:
-    """Replace the library's serializer: only record which peers ask for entries that the log no longer holds."""
+    """Replacement for the library's serializer. It only records which peers need entries that were compacted."""
 
     def __init__(self, core: RaftCore) -> None:
         self._core = core
 
     def checkSerializing(self) -> tuple[int, None]:
-        return 0, None  # NOT_SERIALIZING, always: compaction is ours
+        return 0, None  # always NOT_SERIALIZING, because we compact the log ourselves
 
     def getTransmissionData(self, node: RaftNode) -> None:
-        # Without a new next index the library would loop until its clock moves, which it never does within a step.
+        # Advance the next index, or the library would loop until its clock advances, which never happens within a step.
         self._core.next_index[node] = self._core.last_index() + 1
         self._core.snapshot_requests.add(node.id)
 
@@ -190,7 +191,7 @@ def _mangled(name: str) -> Any:
 
 
 class RaftCore(SyncObj):  # type: ignore[misc]
-    """Give the library's Raft and its private state plain names."""
+    """The library's Raft implementation, with readable names for its private state."""
 
     election_deadline: float = _mangled("raftElectionDeadline")
     commit_index: int = _mangled("raftCommitIndex")
@@ -214,7 +215,7 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         self._members: dict[str, RaftNode] = {}
         self._wire = _Transport(outlet)
         self.snapshot_requests: set[str] = set()
-        self.last_sent = (0, 0)  # last and commit index when entries were last sent to all
+        self.last_sent = (0, 0)  # last index and commit index at the last broadcast
         conf = SyncObjConf(
             autoTick=False,
             raftMinTimeout=limits.ELECTION_SECONDS_MIN,
@@ -224,7 +225,7 @@ class RaftCore(SyncObj):  # type: ignore[misc]
             connectionTimeout=10,
             commandsWaitLeader=False,
             commandsQueueSize=limits.PROPOSALS_IN_FLIGHT,
-            appendEntriesUseBatch=True,  # the replica says when, once for all that a round brings
+            appendEntriesUseBatch=True,  # the replica triggers sending, once per round
             appendEntriesBatchSizeBytes=append_batch_bytes,
             useFork=False,
             logCompactionMinEntries=2**60,
@@ -243,13 +244,13 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         return self._uniform(limits.ELECTION_SECONDS_MIN, limits.ELECTION_SECONDS_MAX)
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> object:
-        # The library raises the applied index after this returns.
+        # The library advances the applied index after this returns.
         return self._apply_entry(self._SyncObj__raftLastApplied + 1, command)
 
     def _SyncObj__applyLogEntries(self) -> bool:
-        """Apply a bounded number of entries a tick.
+        """Apply a limited number of entries per tick.
 
-        The library would apply all of them at once, which after a restart means seconds without a heartbeat.
+        The library would apply all of them at once, which after a restart would block heartbeats for seconds.
         """
         committed, end, size_bytes = self.commit_index, self.applied_index, 0
         while end < committed and size_bytes < limits.APPLY_BYTES_IN_TICK:
@@ -262,13 +263,13 @@ class RaftCore(SyncObj):  # type: ignore[misc]
             self.commit_index = committed
 
     def _SyncObj__parseChangeClusterRequest(self, command: bytes) -> None:
-        return None  # the library's own change of members is never used: see membership/
+        return None  # we do not use the library's membership changes; see membership/
 
     def _SyncObj__sendAppendEntries(self) -> None:
         super()._SyncObj__sendAppendEntries()
         self.last_sent = (self.last_index(), self.commit_index)
 
-    # -- what the replica reads --------------------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------------
     def leads(self) -> bool:
         return bool(self._SyncObj__raftState == 2)
 
@@ -293,18 +294,18 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         return self._SyncObj__raftNextIndex  # type: ignore[no-any-return]
 
     def votes(self, peer: str) -> bool:
-        """Tell whether ``peer`` is another member whose vote and acknowledgement count."""
+        """Return whether ``peer`` is another member whose votes and acknowledgements count."""
         return self._member(peer) in self._SyncObj__otherNodes
 
     def follows(self, peer: str) -> bool:
-        """Tell whether ``peer`` is another member, voter or learner."""
+        """Return whether ``peer`` is another member, either a voter or a learner."""
         return self.votes(peer) or self._member(peer) in self._SyncObj__readonlyNodes
 
     def match_index(self, peer: str) -> int:
         return int(self._SyncObj__raftMatchIndex.get(self._member(peer), 0))
 
     def no_op_index(self) -> int | None:
-        """Return the index of the entry with which the present leader opened its term."""
+        """Return the index of the no-op entry that the current leader appended at the start of its term."""
         return self._SyncObj__noopIDx  # type: ignore[no-any-return]
 
     def last_response(self, peer: str) -> float:
@@ -324,7 +325,7 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         self._SyncObj__sendAppendEntries()
 
     def send_append_to(self, peers: Iterable[str]) -> None:
-        """Send them only to these connected peers. The library takes the others for unreachable meanwhile."""
+        """Send AppendEntries only to ``peers``, by hiding the other connections from the library during the call."""
         connected = self._SyncObj__connectedNodes
         self._SyncObj__connectedNodes = {self._members[peer] for peer in peers}
         try:
@@ -332,11 +333,11 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         finally:
             self._SyncObj__connectedNodes = connected
 
-    # -- what the replica does ---------------------------------------------------------------------------
+    # -- commands ----------------------------------------------------------------------------------------
     def set_members(self, voters: Iterable[str], learners: Iterable[str], renewed: Iterable[str]) -> None:
-        """Replace the other members: ``voters`` count in majorities, ``learners`` only receive the log.
+        """Replace the other members: ``voters`` count towards majorities, ``learners`` only receive the log.
 
-        Everything known of the ``renewed`` is forgotten, because another incarnation has taken their place.
+        The replication state of the ``renewed`` members is reset, because they are new incarnations.
         """
         self._SyncObj__otherNodes = {self._member(name) for name in voters if name != self._me}
         self._SyncObj__readonlyNodes = {self._member(name) for name in learners if name != self._me}
@@ -369,14 +370,14 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         self._wire.disconnected(self._member(peer))
 
     def transfer_to(self, peer: str) -> bool:
-        """Ask ``peer`` to campaign now. Return False if it does not hold the whole log yet."""
+        """Ask ``peer`` to start an election now. Return False if its log is not yet up to date."""
         answers: list[int] = []
         self.transferLeadership(self._member(peer), lambda _result, error: answers.append(error))
         return answers == [FAIL_REASON.SUCCESS]
 
     def forget_callbacks(self) -> None:
-        """Drop the callbacks of a deposed leader, which the library would keep for ever.
+        """Drop the callbacks of a former leader, which the library would otherwise keep forever.
 
-        The replica answers the callers.
+        The replica notifies the callers itself.
         """
         self._SyncObj__commandsWaitingCommit.clear()

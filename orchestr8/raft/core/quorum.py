@@ -1,7 +1,7 @@
-"""Define a majority, and explain to an operator why there is no leader.
+"""The definition of a majority, and the error that explains why there is no leader.
 
-The reader of the message stands in front of a broken cluster: it names the masters that do not answer and the commands
-to type.
+The operator who reads that error is dealing with an outage, so it names the unreachable masters and the commands to
+run.
 """
 
 from __future__ import annotations
@@ -18,29 +18,36 @@ def is_majority(count: int, voters: int) -> bool:
 
 
 def recovery_host(me: str, longer_log: str) -> str:
-    """Return where to recover, in words. ``longer_log`` names a survivor whose log is longer than that of ``me``."""
+    """Describe the master to run recovery on. ``longer_log`` is a survivor with a longer log than ``me``, or ""."""
     return f"{longer_log}, which has a longer log than {me}" if longer_log else me
 
 
 def no_leader_error(
-    me: str, voters: Collection[str], hears: Collection[str], consequence: str, longer_log: str = ""
+    me: str, voters: Collection[str], in_contact: Collection[str], consequence: str, longer_log: str = ""
 ) -> Unavailable:
-    """Return the error for a caller whose deadline passed without a leader.
+    """Return the error for a caller whose deadline expired while there was no leader.
 
-    ``hears`` names the masters that ``me`` has heard recently; ``consequence`` says what that means for the caller.
+    ``in_contact`` lists the masters from which ``me`` recently received a message. ``consequence`` describes the effect
+    on the caller's request.
     """
     others = sorted(set(voters) - {me})
-    heard = [name for name in others if name in hears]
-    silent = [name for name in others if name not in hears]
-    if is_majority(len(heard) + (me in voters), len(voters)):
-        return Unavailable(f"no leader: {me} hears {_named(heard)}, but no master of them leads; {consequence}")
-    state = f"hears only {_named(heard)}, not {_named(silent)}" if heard else f"hears none of {_named(silent)}"
+    reachable = [name for name in others if name in in_contact]
+    unreachable = [name for name in others if name not in in_contact]
+    if is_majority(len(reachable) + (me in voters), len(voters)):
+        return Unavailable(
+            f"no leader: {me} can reach {_join_names(reachable)}, but none of them is the leader; {consequence}"
+        )
+    state = (
+        f"can reach {_join_names(reachable)} but not {_join_names(unreachable)}"
+        if reachable
+        else f"cannot reach {_join_names(unreachable)}"
+    )
     return NoQuorum(
-        f"no quorum: {me} {state}; {consequence}; what to do: start them (on their hosts: systemctl start"
-        " orchestr8-master) or repair the network to them; if they are lost for good, on"
-        f" {recovery_host(me, longer_log)}: {RECOVER_COMMAND}"
+        f"no quorum: {me} {state}; {consequence}; what to do: start them (on their hosts: systemctl start "
+        "orchestr8-master) or repair the network to them; if they are permanently lost, on "
+        f"{recovery_host(me, longer_log)}: {RECOVER_COMMAND}"
     )
 
 
-def _named(names: list[str]) -> str:
-    return ", ".join(names) or "no other"
+def _join_names(names: list[str]) -> str:
+    return ", ".join(names) or "no other master"

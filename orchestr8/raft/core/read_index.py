@@ -1,13 +1,13 @@
-"""Serve linearizable reads without a log entry (the read index of the Raft thesis, 6.4).
+"""Linearizable reads without a log entry: the read index algorithm of the Raft thesis, 6.4.
 
-A leader that was cut off from the others does not know that they have elected a new one, and would answer reads from an
-old state. So before a read it notes its commit index and asks the voters whether they still follow its term. If a
-majority says yes, no later leader existed when the question was sent, so nothing newer than that index had been
-acknowledged, and the read may be served once the index is applied.
+A partitioned leader does not know that the other masters have elected a new one, and would serve stale reads. Before a
+read, the leader therefore records its commit index and sends the voters a probe that asks whether they are still in its
+term. If a majority confirms, no newer leader existed when the probe was sent. Nothing beyond the recorded index can
+have been acknowledged by then, so the read can be served once that index is applied.
 
-One round of questions serves every reader that was waiting when it began. While rounds follow each other closely, only
-the voters that made the last majority are asked, and the others when those are late. The leader must have committed an
-entry of its own term before; the replica sees to that. This module does no I/O.
+One round of probes serves all readers that were waiting when it started. Under load, only the voters that formed the
+last majority are probed, and the others only if those are slow. The leader must first have committed an entry of its
+own term, which the replica ensures. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -19,75 +19,75 @@ from orchestr8.raft.core.messages import Message
 from orchestr8.raft.core.pysyncobj_core import ABSENT_VOTER
 from orchestr8.raft.core.quorum import is_majority
 
-ReadCallback = Callable[[int | None], None]  # gets the index to apply before reading; None: this master does not lead
+ReadCallback = Callable[[int | None], None]  # receives the index to apply before reading, or None if not the leader
 
-_REPEAT_SECONDS = 2 * limits.APPEND_PERIOD_SECONDS  # answers can be lost with a connection
-_LATE_SECONDS = 0.01  # then the other voters are asked too
-_ASK_ALL_SECONDS = 1.0  # so often all are asked, since another one may have become the quickest
+_REPEAT_SECONDS = 2 * limits.APPEND_PERIOD_SECONDS  # responses are lost when a connection breaks
+_LATE_SECONDS = 0.01  # after this delay the remaining voters are probed too
+_PROBE_ALL_SECONDS = 1.0  # how often all voters are probed, because another voter may now be the fastest
 
 
 class ReadIndex:
-    """Collect the readers that wait, and the answers of the voters to the current round."""
+    """The waiting readers, and the voters' responses to the current round of probes."""
 
     def __init__(self) -> None:
-        self.voters: Sequence[str] = ()  # the other voters; ABSENT_VOTER stands in where this master has no vote
+        self.voters: Sequence[str] = ()  # the other voters, plus ABSENT_VOTER if this master has no vote
         self._waiting: list[ReadCallback] = []
         self._in_round: list[ReadCallback] = []
         self._round = 0
         self._index = 0
         self._confirmed: set[str] = set()
         self._repeat_at = 0.0
-        self._ask_all_at = 0.0
-        self._spared: Sequence[str] = ()  # voters that have not been asked in this round
+        self._probe_all_at = 0.0
+        self._skipped: Sequence[str] = ()  # voters that have not been probed in this round
         self._late_at = 0.0
 
     def wait(self, reader: ReadCallback) -> None:
         self._waiting.append(reader)
 
     def next_wake(self) -> float:
-        """Return the time by which ``next_probes`` must be called again to repeat an unanswered round."""
+        """Return the time by which ``next_probes`` must be called again to retry an unconfirmed round."""
         if not self._in_round:
             return float("inf")
-        return self._late_at if self._spared else self._repeat_at
+        return self._late_at if self._skipped else self._repeat_at
 
     def next_probes(self, term: int, commit_index: int, now: float) -> list[tuple[str, Message]]:
-        """Return the questions to send now: for a new round if readers wait, or again if the current round is late."""
+        """Return the probes to send now: a new round if readers are waiting, or a retry if the round is overdue."""
         if self._in_round and now < self._repeat_at:
             if now < self._late_at:
                 return []
-            late, self._spared = self._spared, ()
+            late, self._skipped = self._skipped, ()
             return self._probes(term, late)
         if not self._in_round and not self._waiting:
             return []
-        if self._in_round or now >= self._ask_all_at or not self._is_confirmed():
-            asked, self._ask_all_at = self.voters, now + _ASK_ALL_SECONDS
+        if self._in_round or now >= self._probe_all_at or not self._is_confirmed():
+            targets, self._probe_all_at = self.voters, now + _PROBE_ALL_SECONDS
         else:
-            asked = [peer for peer in self.voters if peer in self._confirmed]
+            targets = [peer for peer in self.voters if peer in self._confirmed]
         self._in_round += self._waiting
         self._waiting = []
         self._round += 1
         self._index, self._confirmed = commit_index, set()
-        self._spared = [peer for peer in self.voters if peer not in asked]
+        self._skipped = [peer for peer in self.voters if peer not in targets]
         self._late_at, self._repeat_at = now + _LATE_SECONDS, now + _REPEAT_SECONDS
         self._release_if_confirmed()
-        return self._probes(term, asked) if self._in_round else []
+        return self._probes(term, targets) if self._in_round else []
 
     def _probes(self, term: int, peers: Sequence[str]) -> list[tuple[str, Message]]:
         probe: Message = {"type": "read_probe", "term": term, "number": self._round}
         return [(peer, probe) for peer in peers if peer != ABSENT_VOTER]
 
     def awaits(self, answer: Message) -> bool:
-        """Tell whether readers wait for the round that ``answer`` belongs to."""
+        """Return whether readers are waiting for the round that ``answer`` belongs to."""
         return bool(self._in_round) and answer["number"] == self._round
 
     def receive_answer(self, peer: str, answer: Message) -> None:
-        """Count a voter's answer, and release the readers once a majority has answered."""
+        """Count a voter's response, and release the readers once a majority has responded."""
         if self.awaits(answer):
             self._confirmed.add(peer)
             self._release_if_confirmed()
 
     def leadership_lost(self) -> None:
-        """Tell all readers that this master no longer leads."""
+        """Notify all readers that this master is no longer the leader."""
         readers, self._in_round, self._waiting = self._in_round + self._waiting, [], []
         for reader in readers:
             reader(None)

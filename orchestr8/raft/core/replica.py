@@ -1,14 +1,15 @@
-"""Run one master's share of Raft without any I/O.
+"""One master's Raft replica, without any I/O.
 
-Raft keeps one log on several masters: the leader of a term appends entries, a majority of voters stores them, and only
-then are they committed, applied and acknowledged. So any majority that survives holds every acknowledged write, and a
-new leader is elected only if it has them. What could break that promise here is a vote or an acknowledgement that
-leaves before the disk has what it rests on, a message of an old term, or a defect of the library.
+Raft replicates one log across several masters. The leader of a term appends entries, and an entry is committed, applied
+and acknowledged only after a majority of voters has stored it. Any surviving majority therefore has every acknowledged
+write, and a candidate can win an election only if it has them all. Three things could break that guarantee here: a vote
+or acknowledgement that is sent before the state behind it is durable, a message from an old term, and a defect in the
+library.
 
-The caller (driver.py) hands in messages, ticks and finished disk writes, calls ``tick`` after every batch of inputs,
-and then takes the messages to send. The decisions are pysyncobj's (pysyncobj_core.py). Around it stand the guard
-against its defects (guard.py), pre-vote and leader stickiness (election.py), and the messages that wait until the
-journal is durable (durability.py). Time is an argument.
+The caller (driver.py) passes in messages and completed disk writes, calls ``tick`` after every batch of inputs, and
+then collects the messages to send. pysyncobj implements the core algorithm (pysyncobj_core.py). The replica adds a
+guard against the library's defects (guard.py), pre-vote and leader stickiness (election.py), and the delay of messages
+until the journal is durable (durability.py). The current time is always passed as an argument.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _DIGESTS_KEPT = 8
 
 
 class Replica(ReplicaStatus):
-    """Hold the Raft state of one master: its role, term, log and members."""
+    """The Raft state of one master: its role, term, log and membership."""
 
     def __init__(
         self,
@@ -51,11 +52,10 @@ class Replica(ReplicaStatus):
         id: str = "",
         may_have_lost_data: bool = False,
     ) -> None:
-        """Start as a follower that has applied the log up to ``applied_index``, which made ``state``.
+        """Start as a follower whose ``state`` is the result of applying the log up to ``applied_index``.
 
-        ``journal`` knows the members; ``id`` tells this incarnation of ``me`` from earlier ones that lost their data.
-        With ``may_have_lost_data`` it takes part in nothing until
-        ``confirm_data_complete`` is called.
+        ``journal`` provides the membership. ``id`` distinguishes this incarnation of ``me`` from earlier ones that lost
+        their data. With ``may_have_lost_data``, the replica stays passive until ``confirm_data_complete`` is called.
         """
         pysyncobj_core.set_now(now)
         self.me = me
@@ -93,7 +93,7 @@ class Replica(ReplicaStatus):
         self._update_members()
 
     def restore_commit_index(self, index: int) -> None:
-        """Take over a commit index that was saved before a restart, when there is no leader to tell it."""
+        """Restore the commit index saved before a restart, since there may be no leader to learn it from."""
         self.core.commit_index = max(self.core.commit_index, min(index, self.journal.last_index))
 
     # -- inputs ------------------------------------------------------------------------------------------------
@@ -105,7 +105,7 @@ class Replica(ReplicaStatus):
         self.core.connected(peer)
 
     def disconnect(self, peer: str, now: float) -> None:
-        """Forget everything that waited for ``peer``; after a reconnect replication starts from what both logs hold."""
+        """Drop all pending state for ``peer``. After a reconnect, replication resumes from where the logs match."""
         pysyncobj_core.set_now(now)
         self._record_log_end(peer)
         self.connected.discard(peer)
@@ -117,7 +117,7 @@ class Replica(ReplicaStatus):
         self.core.disconnected(peer)
 
     def receive(self, peer: str, message: Message, now: float) -> None:
-        """Handle ``message`` from ``peer``, which is a member of this cluster; messages.parse has checked its shape."""
+        """Handle a message from the member ``peer``. messages.parse has already validated it."""
         pysyncobj_core.set_now(now)
         self.last_heard_at[peer] = now
         if self.may_have_lost_data or self._is_replaced(peer):
@@ -128,10 +128,10 @@ class Replica(ReplicaStatus):
                 granted = answer["granted"] and self._may_lead(message)
                 self._out.append((peer, {**answer, "granted": granted}))
             case "pre_vote_answer":
-                self._learn_term(peer, message["term"])
+                self._adopt_term(peer, message["term"])
                 self.election.receive_pre_vote(peer, message)
             case "higher_term":
-                self._learn_term(peer, message["term"])
+                self._adopt_term(peer, message["term"])
             case "read_probe":
                 if message["term"] == self.term and not self.core.leads():
                     self._out.append((peer, {**message, "type": "read_probe_answer"}))
@@ -150,10 +150,10 @@ class Replica(ReplicaStatus):
         self._update_role()
 
     def journal_flushed(self, now: float) -> None:
-        """Release what waited for the journal, which is durable further than before."""
+        """Release the messages that were waiting for this journal flush."""
         pysyncobj_core.set_now(now)
-        leaving, acks = self.held_messages.release()
-        self._out += leaving
+        outgoing, acks = self.held_messages.release()
+        self._out += outgoing
         for peer, message in acks:
             self.receive(peer, message, now)
 
@@ -168,10 +168,7 @@ class Replica(ReplicaStatus):
         self._proposals.submit(entry, done)
 
     def read(self, reader: ReadCallback) -> None:
-        """Call ``reader`` once with the index to apply before a linearizable read.
-
-        It gets None if this master does not lead.
-        """
+        """Call ``reader`` once with the index to apply before a linearizable read, or None if not the leader."""
         if not self.core.leads():
             reader(None)
         else:
@@ -182,7 +179,7 @@ class Replica(ReplicaStatus):
         pysyncobj_core.set_now(now)
         if self.may_have_lost_data:
             return
-        # A single voter is its own majority: it must not commit entries that are not durable yet.
+        # A single voter is a majority by itself, so a tick would commit entries that are not yet durable.
         if not (self._is_alone and self.journal.dirty):
             self._advance(now)
         if self.leads_with_full_state:
@@ -192,28 +189,29 @@ class Replica(ReplicaStatus):
         self._transfer_campaign = self.core.transfer_in_progress
         if not self._is_alone and not self.core.leads() and 0.0 < self.core.election_deadline < now:
             requests = self.election.request_pre_votes(now)
-            if self.may_campaign and not self.disk_full:  # a master that cannot write cannot lead
+            if self.may_campaign and not self.disk_full:  # a master that cannot write must not become leader
                 self._out += requests
         self.core.doTick(0.0)
         self._transfer_campaign = False
         if not self._is_alone and self.core.election_deadline == 0.0 and not self.core.leads():
-            # Nobody is connected, so the core did not campaign. A leadership transfer that old is void.
+            # No peer is connected, so the core did not start an election. Cancel any pending leadership transfer, which
+            # would be stale by the time a peer connects.
             self.core.transfer_in_progress = False
             self.core.election_deadline = now + limits.APPEND_PERIOD_SECONDS
         if self.core.leads():
-            # Before the new members count: a removed one learns of it from the entry itself.
+            # Send before the new membership takes effect, so that a removed member receives the entry that removes it.
             self.pacing.send(self.connected, now, to_all=self._members_version != self.journal.members.version)
         self._update_members()
         if self.core.leads() and not self.is_voter and self.core.commit_index >= self.members_index:
-            self.transfer_leadership()  # it led only until its own removal was committed (thesis, 4.2.2)
+            self.transfer_leadership()  # a leader steps down once its own removal is committed (thesis, 4.2.2)
         self._update_role()
         if self.is_idle and self.core.next_append() == now + limits.APPEND_PERIOD_SECONDS:
             self.core.postpone_append(next_idle_heartbeat(now))
 
     def transfer_leadership(self, avoid: Collection[str] = ()) -> str | None:
-        """Ask the peer with the newest log to campaign at once, and return its name.
+        """Ask the most up-to-date peer to start an election immediately, and return its name.
 
-        None means that no connected voter outside ``avoid`` holds the whole log yet.
+        Return None if no connected voter outside ``avoid`` has the whole log yet.
         """
         candidates = sorted(self.connected & set(self.voting_peers) - set(avoid))
         for peer in sorted(candidates, key=self.core.match_index, reverse=True):
@@ -223,9 +221,9 @@ class Replica(ReplicaStatus):
 
     # -- snapshots ---------------------------------------------------------------------------------------------
     def take_snapshot_requests(self) -> list[str]:
-        """Return the peers that need entries which the log no longer holds.
+        """Return the peers that need entries which were compacted away.
 
-        Until ``snapshot_ended`` is called for them they get heartbeats without entries.
+        These peers receive only empty heartbeats until ``snapshot_ended`` is called for them.
         """
         peers = sorted(self.core.snapshot_requests - self._transferring)
         self.core.snapshot_requests.clear()
@@ -233,7 +231,7 @@ class Replica(ReplicaStatus):
         return peers
 
     def snapshot_progress(self, peer: str, now: float) -> None:
-        """Count a chunk that ``peer`` took as a sign that it follows this leader."""
+        """Treat a snapshot chunk that ``peer`` acknowledged as a heartbeat response."""
         pysyncobj_core.set_now(now)
         if self.core.leads():
             end = self.core.match_index(peer) + 1
@@ -243,7 +241,7 @@ class Replica(ReplicaStatus):
     def snapshot_ended(self, peer: str, index: int | None, now: float) -> None:
         """Resume replication to ``peer`` after ``index``.
 
-        None means that the transfer failed, and the peer will ask again.
+        None means that the transfer failed. The peer will then request another snapshot.
         """
         pysyncobj_core.set_now(now)
         self._transferring.discard(peer)
@@ -252,7 +250,7 @@ class Replica(ReplicaStatus):
             self.core.receive(peer, answer)
 
     def install(self, state: State, head: SnapshotHead, now: float) -> bool:
-        """Replace the state with a leader's snapshot that is durable on this disk. Return False if it is not newer."""
+        """Replace the state with a leader's snapshot, which is already durable. Return False if it is not newer."""
         index, term = head.index, head.term
         pysyncobj_core.set_now(now)
         if index <= self.core.applied_index or self.core.leads():
@@ -266,7 +264,7 @@ class Replica(ReplicaStatus):
         return True
 
     def confirm_data_complete(self, now: float) -> None:
-        """Take part from now on: this master has lost no data."""
+        """Start participating in Raft, now that this master is known not to have lost data."""
         self.may_have_lost_data = False
         self.tick(now)
 
@@ -277,7 +275,7 @@ class Replica(ReplicaStatus):
 
     # -- internal ----------------------------------------------------------------------------------------------
     def _record_log_end(self, peer: str) -> None:
-        """Record how far the log of ``peer`` has surely come, before the state that tells it is discarded."""
+        """Record how far the log of ``peer`` is known to reach, before the core discards that information."""
         member = self.members.members.get(peer)
         if member is None:
             return
@@ -287,9 +285,10 @@ class Replica(ReplicaStatus):
             self.log_ends.record(peer, member.id, self.core.commit_index)
 
     def _deliver(self, peer: str, message: Message, now: float) -> None:
-        """Pass a message through the guard to the core, and note that a leader was heard."""
+        """Pass a message through the guard to the core, and record contact with the leader."""
         if message.get("entries") and self.journal.bytes_pending > limits.LOG_BYTES_UNSAFE:
-            # Follow the leader, but keep no entries in memory that the disk cannot take: they will be sent again.
+            # The disk is too far behind. Treat the message as a heartbeat instead of buffering more entries in memory;
+            # the leader will resend them.
             message = {"type": message["type"], "term": message["term"], "commit_index": 0}
         if message["type"] == "append_entries":
             if message["term"] < self.term:
@@ -306,10 +305,10 @@ class Replica(ReplicaStatus):
             self.election.leader_unreachable(now)
 
     def _send(self, peer: str, message: Message) -> None:
-        """Pass a message of the core through the guard, then send it or hold it until the journal is durable."""
+        """Pass an outgoing message through the guard, then send it or hold it until the journal is durable."""
         kind = message["type"]
         if kind == "append_entries" and (
-            peer in self._transferring or "prevLogIdx" not in message or self._need_not_answer(peer, message)
+            peer in self._transferring or "prevLogIdx" not in message or self._can_skip_response(peer, message)
         ):
             self._out.append((peer, {"type": kind, "term": message["term"], "commit_index": 0}))
             return
@@ -321,19 +320,20 @@ class Replica(ReplicaStatus):
         if not self.held_messages.hold(peer, passed):
             self._out.append((peer, passed))
 
-    def _need_not_answer(self, peer: str, message: Message) -> bool:
-        """Tell whether a heartbeat may go without the place in the log, so that ``peer`` does not answer it.
+    def _can_skip_response(self, peer: str, message: Message) -> bool:
+        """Return whether a heartbeat can omit the log position, in which case ``peer`` does not respond.
 
-        An idle leader reads an answer only with its next heartbeat, so this spares every second one.
+        An idle leader reads a response only when it sends its next heartbeat, so this skips every second response.
         """
         if message["entries"] or not self.is_idle or self.core.match_index(peer) != self.journal.last_index:
             return False
         return self.core.seconds_since_response(peer) < limits.APPEND_PERIOD_SECONDS
 
-    def _learn_term(self, peer: str, term: int) -> None:
-        """Take over a higher term that ``peer`` reported."""
+    def _adopt_term(self, peer: str, term: int) -> None:
+        """Adopt a higher term that ``peer`` reported."""
         if term > self.term:
-            # A vote request that cannot win: the core takes over the term, steps down if it leads, votes for nobody.
+            # Simulate a vote request that cannot be granted. The core adopts its term, steps down if it is the leader,
+            # and does not vote.
             losing_request = {"type": "request_vote", "term": term, "last_log_index": 0, "last_log_term": -1}
             self.core.receive(peer, losing_request)
 
@@ -343,10 +343,10 @@ class Replica(ReplicaStatus):
             return self.state.apply(command[1:])
         if command[:1] == AUDIT_ENTRY:
             self.audit_digests.append((index, self.state.digest()))
-        return []  # an entry that does not touch the state, or one of a newer version
+        return []  # the entry does not change the state, or has a type from a newer version
 
     def _update_members(self) -> None:
-        """Update the voters, learners and connections' bookkeeping when the log names other members."""
+        """Update the voters, learners and per-peer state if the membership in the log has changed."""
         if self._members_version == self.journal.members.version:
             return
         self._members_version = self.journal.members.version
@@ -364,7 +364,7 @@ class Replica(ReplicaStatus):
             self.core.election_deadline = 0.0
 
     def _update_role(self) -> None:
-        """Fail everything that waited for this leader when it has lost its term."""
+        """Fail all pending proposals and reads if this master has lost leadership."""
         leading_term = self.term if self.core.leads() else None
         if leading_term == self._leading_term:
             return

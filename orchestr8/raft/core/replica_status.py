@@ -1,8 +1,8 @@
-"""Answer questions about one master's part in Raft: who the members are, what its role is, and what it may do.
+"""Read-only queries on a replica: the membership, its role, and what it is allowed to do.
 
-The roles are those of the Raft paper: a leader appends entries for one term, followers store them, and a candidate asks
-for votes. Learners only receive the log. The answers follow from the log and the library's state, which replica.py
-changes.
+The roles are those of the Raft paper: the leader appends entries during its term, followers store them, and a candidate
+requests votes. Learners only receive the log. Everything here is derived from the log and the library's state, which
+replica.py modifies.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from orchestr8.raft.files.journal import Journal
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.state import State
 
-_EPSILON_SECONDS = 0.001  # the core compares with "later than": a wake exactly on time would find nothing to do
+_EPSILON_SECONDS = 0.001  # The core compares deadlines with ">", so a wakeup exactly on time would find nothing to do.
 
 
 class ReplicaStatus:
-    """Hold what a replica (replica.py) knows, and answer from it without changing anything."""
+    """The read-only half of ``Replica`` (replica.py)."""
 
     me: str
     id: str
@@ -44,7 +44,7 @@ class ReplicaStatus:
 
     @property
     def members(self) -> Members:
-        """Return the members that the newest entry of the local log names, committed or not (Raft thesis, 4.1)."""
+        """Return the latest membership in the local log, whether or not it is committed (Raft thesis, 4.1)."""
         return self._members
 
     @property
@@ -53,14 +53,14 @@ class ReplicaStatus:
 
     @property
     def committed_members(self) -> Members:
-        """Return the members that the newest entry known to be committed names."""
+        """Return the latest membership that is known to be committed."""
         return self.journal.members.at(self.core.commit_index)
 
     @property
     def level(self) -> int:
-        """Return the feature level: the state may hold kinds up to it.
+        """Return the feature level, which determines the kinds that the state may contain.
 
-        A peer that does not know all of them takes no part.
+        A peer that does not support this level is not allowed to participate.
         """
         return self.state.level
 
@@ -70,11 +70,12 @@ class ReplicaStatus:
 
     @property
     def may_campaign(self) -> bool:
-        """Tell whether this master may start an election.
+        """Return whether this master may start an election.
 
-        It may also do so as a voter that an uncommitted entry removes, because nobody else may hold that entry (thesis,
-        4.2.2); it does not count its own vote then, as the voters may have gone on to other members already. It may not
-        while its log lacks entries that it once acknowledged, if any other voter could still have them.
+        A voter whose removal is not yet committed may still do so, because it may be the only master with that entry
+        (thesis, 4.2.2). It does not count its own vote in that case, since the other voters may already have moved on
+        to a later membership. A master whose log is missing entries that it once acknowledged may not start an election
+        if another voter could still have them.
         """
         if self.voting_peers and self.log_ends.has_lost_entries:
             return False
@@ -92,7 +93,7 @@ class ReplicaStatus:
 
     @property
     def _is_alone(self) -> bool:
-        """Tell whether this master is the only voter, so that nobody else could lead."""
+        """Return whether this master is the only voter, and therefore the only possible leader."""
         return not self.voting_peers and self.is_voter
 
     @property
@@ -100,7 +101,7 @@ class ReplicaStatus:
         if self.core.leads():
             return self.me
         if self.election.is_requesting_votes:
-            return None  # the core keeps the name of a dead leader
+            return None  # the core still reports the previous leader
         return self.core.leader_name()
 
     @property
@@ -109,7 +110,7 @@ class ReplicaStatus:
 
     @property
     def follows(self) -> bool:
-        """Tell whether another master leads, and has not asked this one to take over."""
+        """Return whether another master is the leader and is not transferring leadership to this one."""
         return self.leader not in (None, self.me) and not self.core.transfer_in_progress
 
     @property
@@ -122,21 +123,21 @@ class ReplicaStatus:
 
     @property
     def leads_with_full_state(self) -> bool:
-        """Tell whether this master leads and has applied the entry that opened its term.
+        """Return whether this master is the leader and has applied the no-op entry of its term.
 
-        From then on its state holds everything that was acknowledged before that term.
+        From then on, its state includes every write that was acknowledged in earlier terms.
         """
-        opened = self.core.no_op_index()
-        return self.core.leads() and opened is not None and self.core.applied_index >= opened
+        no_op_index = self.core.no_op_index()
+        return self.core.leads() and no_op_index is not None and self.core.applied_index >= no_op_index
 
     @property
     def is_idle(self) -> bool:
-        """Tell whether this master leads and has told every peer that its whole log is committed."""
+        """Return whether this master is the leader and has sent every peer a commit index that covers the whole log."""
         last = self.journal.last_index
         return self.core.leads() and not self._proposals and self.core.commit_index == last == self.core.last_sent[1]
 
     def is_redundant_acknowledgement(self, message: Message) -> bool:
-        """Tell whether ``message`` only acknowledges what this leader knows to be committed or confirmed.
+        """Return whether ``message`` only acknowledges something that is already committed or confirmed.
 
         Such a message can wait for the next round.
         """
@@ -147,7 +148,7 @@ class ReplicaStatus:
 
     @property
     def waits_for_disk(self) -> bool:
-        """Tell whether a message or a commit is waiting for the journal to become durable."""
+        """Return whether a message or a commit is waiting for the journal to become durable."""
         return bool(self.held_messages) or self._is_alone
 
     @property
@@ -159,9 +160,9 @@ class ReplicaStatus:
         return self.core.leads() and len(self._proposals) < limits.COMMANDS_IN_TICK
 
     def next_wake(self) -> float:
-        """Return the time by which ``tick`` must be called even if nothing came in."""
+        """Return the time by which ``tick`` must be called even without input."""
         if self.may_have_lost_data or (self._is_alone and self.journal.dirty):
-            return float("inf")  # ``tick`` would do nothing before the journal is safe
+            return float("inf")  # ``tick`` would do nothing until the journal is durable
         if self.core.applied_index < self.core.commit_index:
             return 0.0
         if not self.peers and self._is_alone:
@@ -174,16 +175,17 @@ class ReplicaStatus:
         return self.log_ends.allows_leader(candidate["last_log_term"], candidate["last_log_index"])
 
     def _is_replaced(self, peer: str) -> bool:
-        """Tell whether ``peer`` was replaced in the members after it connected.
+        """Return whether a new incarnation has replaced ``peer`` since it connected.
 
-        What its former incarnation acknowledged must not count for its successor. The connection is about to end.
+        Acknowledgements from the old incarnation must not be credited to the new one. The connection is about to be
+        closed.
         """
         member = self.members.members.get(peer)
         return member is not None and self._ids_when_connected.get(peer, member.id) != member.id
 
 
 def next_idle_heartbeat(now: float) -> float:
-    """Return when an idle leader's next heartbeat is due, so that it wakes on a multiple of the period (wakeup.py)."""
+    """Return the time of an idle leader's next heartbeat, aligned to a multiple of the period (wakeup.py)."""
     period_seconds = limits.APPEND_PERIOD_IDLE_SECONDS
     return ((now + 2 * _EPSILON_SECONDS) // period_seconds + 1) * period_seconds - _EPSILON_SECONDS
 

@@ -1,8 +1,9 @@
-"""Read and write the checksummed blocks of a journal file, and tell an interrupted write from damage.
+"""The checksummed blocks of a journal file, and how to distinguish a torn write from corruption.
 
-A block is magic, its own offset, the payload's length, a CRC-32 and the payload. The next block is written only after
-the one before is durable. So a bad block at the very end is a write that a power cut interrupted: it was never
-acknowledged and is cut off. A bad block with a good one after it means that durable data is damaged: CorruptState.
+A block consists of a magic number, its own offset, the payload length, a CRC-32 and the payload. A block is written
+only after the previous block is durable. An invalid block at the very end is therefore a write that was torn by a power
+loss: it was never acknowledged, and is truncated. An invalid block that is followed by a valid one means that durable
+data is corrupt, which raises CorruptState.
 """
 
 from __future__ import annotations
@@ -15,18 +16,18 @@ from orchestr8.errors import CorruptState
 BROKEN = "replace this master, or restore a backup"
 _MAGIC = b"\xa8o8J"
 _BLOCK = struct.Struct("<4sQII")  # magic, offset of this block in its file, length of the payload, crc32
-_POSITION = struct.Struct("<QI")  # offset and length are under the checksum, too
-_SECTOR_BYTES = 512  # a disk writes a sector whole or not at all
+_POSITION = struct.Struct("<QI")  # the checksum also covers the offset and length
+_SECTOR_BYTES = 512  # a disk writes a sector atomically
 
 
 def block(offset: int, payload: bytes) -> bytes:
-    """Return the bytes of a block that stands at ``offset`` of its file."""
+    """Return the encoded block for position ``offset`` of its file."""
     checksum = zlib.crc32(payload, zlib.crc32(_POSITION.pack(offset, len(payload))))
     return _BLOCK.pack(_MAGIC, offset, len(payload), checksum) + payload
 
 
 def read(name: str, content: bytes) -> tuple[list[bytes], int]:
-    """Return the payloads of the good blocks and the offset where they end.
+    """Return the payloads of the valid blocks and the offset at which they end.
 
     Raise CorruptState if durable data is damaged.
     """
@@ -37,15 +38,15 @@ def read(name: str, content: bytes) -> tuple[list[bytes], int]:
     later = content.find(_MAGIC, offset + 1)
     while later >= 0:
         if _read_block(content, later) is not None:
-            raise CorruptState(f"{name} is damaged at byte {offset}, before data that was safe at {later}: {BROKEN}")
+            raise CorruptState(f"{name} is damaged at byte {offset}, before valid data at byte {later}: {BROKEN}")
         later = content.find(_MAGIC, later + 1)
     if _was_durable(content, offset):
-        raise CorruptState(f"{name} is damaged at byte {offset}, and more was written after it: {BROKEN}")
+        raise CorruptState(f"{name} is damaged at byte {offset}, and more data was written after it: {BROKEN}")
     return payloads, offset
 
 
 def _read_block(content: bytes, offset: int) -> bytes | None:
-    """Return the payload of the block at ``offset``, or None if there is no whole and undamaged one."""
+    """Return the payload of the block at ``offset``, or None if the block is incomplete or damaged."""
     if offset + _BLOCK.size > len(content):
         return None
     magic, written_offset, length, checksum = _BLOCK.unpack_from(content, offset)
@@ -57,11 +58,11 @@ def _read_block(content: bytes, offset: int) -> bytes | None:
 
 
 def _was_durable(content: bytes, offset: int) -> bool:
-    """Tell whether the bad block at ``offset`` was durable once.
+    """Return whether the invalid block at ``offset`` was once durable.
 
-    It was if its header is whole and something stands behind its end, where only the next write can have put it. A
-    header that lies across two sectors may itself be half written, so it proves nothing. Neither does a header whose
-    length alone is wrong, as then all that follows is its own payload.
+    It was if its header is intact and there is data after its end, which only a later write can have put there. A
+    header that spans two sectors may itself be torn, so it proves nothing. Neither does a header in which only the
+    length is wrong, because the data after the apparent end is then the block's own payload.
     """
     end = offset + _BLOCK.size
     if end > len(content) or offset // _SECTOR_BYTES != (end - 1) // _SECTOR_BYTES:

@@ -1,10 +1,11 @@
-"""Define how the files of the log are touched, and do so on the real disk; tests/simulation has a disk with faults.
+"""The storage interface of the log, and its implementation on a real disk.
 
-The promise of each method is about a power cut. When ``append`` has returned, the bytes are there. ``replace`` leaves
-the old file or the whole new one, never a part. A file whose name ends in ``.new`` is unfinished and may be deleted.
+tests/simulation has a second implementation that injects faults. Each method states what it guarantees across a power
+loss. The data of ``append`` is durable when it returns. ``replace`` leaves either the old file or the complete new one.
+A file whose name ends in ``.new`` is unfinished and may be deleted.
 
-Two threads of our own do the work: ``append`` must not wait behind the writing of a snapshot, and taking a thread from
-a pool for each write would cost a single writer more than its fdatasync.
+Two dedicated threads do the I/O: ``append`` must not wait behind a snapshot that is being written, and for a single
+writer, getting a thread from a pool for each write would cost more than the fdatasync.
 """
 
 from __future__ import annotations
@@ -23,17 +24,17 @@ UNFINISHED = ".new"
 
 
 class DiskSpace(NamedTuple):
-    """Describe the file system as an ordinary user sees it, without the blocks reserved for root."""
+    """The size of the file system as an ordinary user sees it, without the blocks reserved for root."""
 
     total_bytes: int
     free_bytes: int
 
 
 class Disk(Protocol):
-    """Describe one folder. Every method raises OSError as the system does, and SyncFailed when fsync itself failed."""
+    """A directory of files. Every method raises OSError, or SyncFailed if fsync itself failed."""
 
     async def names(self) -> list[str]:
-        """Return the names of the files in the folder, sorted."""
+        """Return the sorted names of the files in the directory."""
         ...
 
     async def read(self, name: str, offset: int = 0, size: int | None = None) -> bytes:
@@ -41,34 +42,34 @@ class Disk(Protocol):
         ...
 
     async def append(self, name: str, offset: int, data: bytes) -> None:
-        """Write at ``offset`` and make it durable.
+        """Write ``data`` at ``offset`` and make it durable.
 
-        After an OSError other than SyncFailed (no space), the same bytes and more may be written at the same offset
-        again.
+        After an OSError other than SyncFailed, such as a full disk, the caller may retry at the same offset with the
+        same or additional bytes.
         """
         ...
 
     def begin_append(self, name: str, offset: int, data: bytes) -> Callable[[], Awaitable[None]]:
-        """Start an ``append`` at once, and return a function that waits for its end; call that once."""
+        """Start an ``append`` immediately. Return a function, to be called once, that waits for it to finish."""
         ...
 
     async def truncate(self, name: str, size: int) -> None:
-        """Cut the file to ``size`` bytes and make that durable."""
+        """Truncate the file to ``size`` bytes, durably."""
         ...
 
     async def replace(self, name: str, chunks: Iterable[bytes]) -> None:
-        """Write a whole file beside the old one, make it durable, then put it in place.
+        """Replace a file atomically: write a temporary file, sync it and rename it.
 
-        ``chunks`` is read in a thread.
+        ``chunks`` is iterated in a thread.
         """
         ...
 
     async def write(self, name: str, offset: int, data: bytes) -> None:
-        """Write a piece of an unfinished file; ``rename`` makes it durable."""
+        """Write part of an unfinished file. It becomes durable with ``rename``."""
         ...
 
     async def rename(self, old: str, new: str) -> None:
-        """Make ``old`` durable and put it in place as ``new``."""
+        """Make ``old`` durable and rename it to ``new``."""
         ...
 
     async def remove(self, name: str) -> None:
@@ -80,48 +81,48 @@ class Disk(Protocol):
         ...
 
     async def allocate(self, name: str, size: int) -> None:
-        """Create a file of ``size`` bytes whose blocks are really taken. After an OSError there is no such file."""
+        """Create a file of ``size`` bytes with its blocks allocated. After an OSError the file does not exist."""
         ...
 
 
 class SyncFailed(OSError):
-    """Report that fsync failed.
+    """An fsync failed.
 
-    The kernel may have dropped the pages, so trying again would lie: the process must end.
+    The kernel may have dropped the dirty pages, so a retry could report success although the data is lost. The error
+    must be treated as fatal.
     """
 
 
 class FolderDisk:
-    """Store the files in ``folder``, which is created with mode 0700; files get 0600.
+    """A ``Disk`` backed by a real directory, which is created with mode 0700. Files have mode 0600.
 
     Use it as an async context manager.
     """
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._open: tuple[str, int] | None = None  # the file that append writes to
         self._threads = {"append": WorkerThread("raft-journal"), "bulk": WorkerThread("raft-files")}
 
     async def __aenter__(self) -> FolderDisk:
         for thread in self._threads.values():
             thread.start()
-        await self._threads["bulk"].run(lambda: self._folder.mkdir(mode=0o700, parents=True, exist_ok=True))
+        await self._threads["bulk"].run(lambda: self._directory.mkdir(mode=0o700, parents=True, exist_ok=True))
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        with trio.CancelScope(
-            shield=True
-        ):  # a write in flight ends in milliseconds; an abandoned thread would never end
+        # A write in flight finishes in milliseconds, whereas an abandoned thread would never exit.
+        with trio.CancelScope(shield=True):
             await self._threads["append"].run(self._close)
             for thread in self._threads.values():
                 thread.stop()
 
     async def names(self) -> list[str]:
-        return await self._threads["bulk"].run(lambda: sorted(path.name for path in self._folder.iterdir()))
+        return await self._threads["bulk"].run(lambda: sorted(path.name for path in self._directory.iterdir()))
 
     async def read(self, name: str, offset: int = 0, size: int | None = None) -> bytes:
         def work() -> bytes:
-            with (self._folder / name).open("rb") as file:
+            with (self._directory / name).open("rb") as file:
                 file.seek(offset)
                 return file.read(-1 if size is None else size)
 
@@ -135,7 +136,7 @@ class FolderDisk:
 
     async def truncate(self, name: str, size: int) -> None:
         def work() -> None:
-            with (self._folder / name).open("r+b") as file:
+            with (self._directory / name).open("r+b") as file:
                 file.truncate(size)
                 _sync(os.fsync, file.fileno())
 
@@ -143,26 +144,26 @@ class FolderDisk:
 
     async def replace(self, name: str, chunks: Iterable[bytes]) -> None:
         def work() -> None:
-            new = self._folder / (name + UNFINISHED)
+            new = self._directory / (name + UNFINISHED)
             descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
             try:
                 with os.fdopen(descriptor, "wb", buffering=0) as file:
                     for chunk in chunks:
-                        _write_on(file.fileno(), chunk)
+                        _write_all(file.fileno(), chunk)
                     _sync(os.fsync, file.fileno())
             except OSError:
-                new.unlink(missing_ok=True)  # an unfinished snapshot would keep a full disk full
+                new.unlink(missing_ok=True)  # an unfinished snapshot would keep the disk full
                 raise
             faultpoints.reach_in_thread("before_rename")
-            new.rename(self._folder / name)
-            self._sync_folder()
+            new.rename(self._directory / name)
+            self._sync_directory()
 
-        # A list is ready at once (a new segment) and must not wait behind the writing of a snapshot.
+        # A list is already in memory (a new segment) and must not wait behind a snapshot that is being written.
         await self._threads["append" if isinstance(chunks, list) else "bulk"].run(work)
 
     async def write(self, name: str, offset: int, data: bytes) -> None:
         def work() -> None:
-            descriptor = os.open(self._folder / name, os.O_WRONLY | os.O_CREAT, 0o600)
+            descriptor = os.open(self._directory / name, os.O_WRONLY | os.O_CREAT, 0o600)
             try:
                 _write(descriptor, offset, data)
             finally:
@@ -172,27 +173,27 @@ class FolderDisk:
 
     async def rename(self, old: str, new: str) -> None:
         def work() -> None:
-            with (self._folder / old).open("rb") as file:
+            with (self._directory / old).open("rb") as file:
                 _sync(os.fsync, file.fileno())
             faultpoints.reach_in_thread("before_rename")
-            (self._folder / old).rename(self._folder / new)
-            self._sync_folder()
+            (self._directory / old).rename(self._directory / new)
+            self._sync_directory()
 
         await self._threads["bulk"].run(work)
 
     async def remove(self, name: str) -> None:
-        await self._threads["bulk"].run(lambda: (self._folder / name).unlink(missing_ok=True))
+        await self._threads["bulk"].run(lambda: (self._directory / name).unlink(missing_ok=True))
 
     async def space(self) -> DiskSpace:
         def work() -> DiskSpace:
-            file_system = os.statvfs(self._folder)
+            file_system = os.statvfs(self._directory)
             return DiskSpace(file_system.f_blocks * file_system.f_frsize, file_system.f_bavail * file_system.f_frsize)
 
         return await self._threads["bulk"].run(work)
 
     async def allocate(self, name: str, size: int) -> None:
         def work() -> None:
-            path = self._folder / name
+            path = self._directory / name
             descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
             try:
                 os.posix_fallocate(descriptor, 0, size)
@@ -208,7 +209,7 @@ class FolderDisk:
     def _append(self, name: str, offset: int, data: bytes) -> None:
         if self._open is None or self._open[0] != name:
             self._close()
-            self._open = (name, os.open(self._folder / name, os.O_WRONLY | os.O_CREAT, 0o600))
+            self._open = (name, os.open(self._directory / name, os.O_WRONLY | os.O_CREAT, 0o600))
         descriptor = self._open[1]
         _write(descriptor, offset, data)
         _sync(os.fdatasync, descriptor)
@@ -218,8 +219,8 @@ class FolderDisk:
             os.close(self._open[1])
             self._open = None
 
-    def _sync_folder(self) -> None:
-        descriptor = os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY)
+    def _sync_directory(self) -> None:
+        descriptor = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
             _sync(os.fsync, descriptor)
         finally:
@@ -233,16 +234,16 @@ def _write(descriptor: int, offset: int, data: bytes) -> None:
         offset, remaining = offset + written, remaining[written:]
 
 
-def _write_on(descriptor: int, data: bytes) -> None:
+def _write_all(descriptor: int, data: bytes) -> None:
     remaining = memoryview(data)
     while remaining:
         remaining = remaining[os.write(descriptor, remaining) :]
 
 
-def _sync(verb: Callable[[int], None], descriptor: int) -> None:
+def _sync(sync_function: Callable[[int], None], descriptor: int) -> None:
     try:
-        verb(descriptor)
+        sync_function(descriptor)
     except OSError as error:
         raise SyncFailed(
-            error.errno, f"{verb.__name__} failed: {error.strerror}; the disk can no longer be trusted"
+            error.errno, f"{sync_function.__name__} failed: {error.strerror}; the disk can no longer be trusted"
         ) from error

@@ -1,7 +1,7 @@
-"""Encrypt the log's files on any other disk.
+"""A ``Disk`` wrapper that encrypts the files of the log.
 
-A file that holds objects begins with a header that names its key; the rest has as many bytes as without encryption.
-Files without such a header, of a master that did not encrypt yet, are read as they are.
+A file that contains objects starts with a header that identifies its key. The ciphertext after it is as long as the
+plaintext. Files without this header were written before encryption was enabled, and are read as plaintext.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from orchestr8.raft.files.disk import UNFINISHED, Disk, DiskSpace
 
 _NOT_ENCRYPTED = ("node-id", "founding", "distrusted", "committed", "reserve", "replaced")  # these hold no objects
 _COPY = f"copy{UNFINISHED}"
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _TRAILING_ZEROS_MAX = 16
 
 
 class DiskKeys(Protocol):
-    """Describe the keys, which pki.encryption_keys.EncryptionKeys holds.
+    """The key operations that pki.encryption_keys.EncryptionKeys implements.
 
     An empty header means that a file is not encrypted.
     """
@@ -40,17 +40,18 @@ class DiskKeys(Protocol):
 
 
 class EncryptedDisk:
-    """Encrypt what is written to ``disk`` and decrypt what is read. Nobody else may write to ``disk`` meanwhile."""
+    """Encrypts writes to ``disk`` and decrypts reads. It must be the only writer of ``disk``."""
 
     def __init__(self, disk: Disk, keys: DiskKeys) -> None:
         self._disk = disk
         self._keys = keys
-        self._headers: dict[str, bytes] = {}  # of all files used so far, also of unfinished ones
+        self._headers: dict[str, bytes] = {}  # headers of all files used so far, including unfinished files
         self._replacing: dict[str, bytes] = {}
-        # Where the last append ended, and its key stream: to begin one costs more than to encrypt a block.
+        # The end of the last append and its key stream. They are reused because setting up a key stream costs more than
+        # encrypting a block.
         self._appended: tuple[bytes, int] | None = None
         self._key_stream: Callable[[bytes], bytes] = bytes
-        self._removing = trio.Lock()  # also held while a copy takes the place of a file that may be removed
+        self._removing = trio.Lock()  # also held while a re-encrypted copy replaces its original
 
     async def names(self) -> list[str]:
         return await self._disk.names()
@@ -62,9 +63,9 @@ class EncryptedDisk:
         await self._disk.allocate(name, size)
 
     async def read(self, name: str, offset: int = 0, size: int | None = None) -> bytes:
-        """Return decrypted bytes, with zeros where a power cut left the file unwritten.
+        """Return decrypted bytes, with zeros where a power loss left the file unwritten.
 
-        An unencrypted file reads as zeros there, and the journal finds the end of writing by them.
+        An unencrypted file has zeros there too, and the journal relies on them to find the end of the written data.
         """
         header = await self._header(name)
         encrypted = await self._disk.read(name, len(header) + offset, size)
@@ -96,9 +97,10 @@ class EncryptedDisk:
         return append
 
     async def truncate(self, name: str, size: int) -> None:
-        """Write the shortened file anew under a new key stream.
+        """Rewrite the truncated file with a new key stream.
 
-        Two texts under the same part of a key stream would reveal each other.
+        Otherwise a later append would encrypt different plaintext with the same part of the key stream, which leaks
+        both plaintexts.
         """
         if await self._header(name):
             await self.replace(name, [await self.read(name, 0, size)])
@@ -125,7 +127,7 @@ class EncryptedDisk:
     async def rename(self, old: str, new: str) -> None:
         header = await self._header(old)
         before = self._headers.get(new)
-        self._headers[new] = header  # before the rename: the disk finishes it before it serves a later read
+        self._headers[new] = header  # set first, because the disk completes the rename before it serves a later read
         try:
             await self._disk.rename(old, new)
         except OSError:
@@ -156,10 +158,10 @@ class EncryptedDisk:
         return outdated
 
     async def reencrypt(self) -> bool:
-        """Encrypt outdated files with the newest key; nobody may append to one of them any more.
+        """Re-encrypt outdated files with the newest key. They must no longer be appended to.
 
-        Return False if a file that is still being written has another key. Raise OSError, for example without space for
-        a second copy: then the remaining files are as they were.
+        Return False if a file that is still being written uses an older key. Raise OSError, for example if there is no
+        space for a second copy; the remaining files are then unchanged.
         """
         for name in await self.outdated():
             await self._copy(name)
@@ -169,16 +171,16 @@ class EncryptedDisk:
     async def _copy(self, name: str) -> None:
         offset = 0
         try:
-            while piece := await self.read(name, offset, _PIECE_BYTES):
-                await self.write(_COPY, offset, piece)
-                offset += len(piece)
+            while chunk := await self.read(name, offset, _CHUNK_BYTES):
+                await self.write(_COPY, offset, chunk)
+                offset += len(chunk)
         except FileNotFoundError:
             self._headers.pop(name, None)
         async with self._removing:
             if offset and name in self._headers:
                 await self.rename(_COPY, name)
                 return
-        await self.remove(_COPY)  # the original was removed meanwhile and must not come back
+        await self.remove(_COPY)  # the original was removed meanwhile and must not be re-created
 
     # -- internal ---------------------------------------------------------------------------------------------
     async def _header(self, name: str) -> bytes:

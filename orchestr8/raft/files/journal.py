@@ -1,11 +1,12 @@
-"""Keep the log on disk: everything that pysyncobj appends becomes records, and records become durable block by block.
+"""The write-ahead log. Changes that pysyncobj makes become records, which are flushed in blocks.
 
-A segment file is a sequence of blocks (blocks.py), and a block holds msgpack records:
+A segment file is a sequence of blocks (blocks.py), and each block contains msgpack records:
 
-    entry | cut from index | term and vote | restart at (index, term) after a snapshot
+    entry | truncate from index | term and vote | restart at (index, term) after a snapshot
 
-Each segment opens with a header that repeats where the log stands, so that whole old segments can be deleted; nothing
-is ever rewritten in place. This module does no I/O: files come in and go out as bytes (``recover``, ``take_block``).
+Each segment starts with a header that repeats the current log position, term and vote, so that old segments can be
+deleted whole. Nothing is ever rewritten in place. This module does no I/O: ``recover`` takes bytes and ``take_block``
+returns bytes.
 """
 
 from __future__ import annotations
@@ -43,9 +44,9 @@ def segment_name(number: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """Hold bytes that must be durable before anything that rests on them leaves.
+    """Bytes that must be durable before any message that depends on them is sent.
 
-    ``position`` counts the records up to its end.
+    ``position`` is the number of records up to the end of the block.
     """
 
     segment: str
@@ -55,34 +56,34 @@ class Block:
 
 
 class Journal(LogEntries):
-    """Implement pysyncobj's journal interface on the log in memory, and prepare the blocks that make it durable."""
+    """Implements pysyncobj's journal interface on the in-memory log, and prepares the blocks that persist it."""
 
     def __init__(self, index: int = 1, term: int = 0) -> None:
-        """Start without files, for a log that continues after (index, term)."""
+        """Start an empty journal, without files, for a log that continues after (index, term)."""
         super().__init__(index, term)
         self.term = term
         self.vote: str | None = None
-        self.position = 0  # counts records; a message that rests on the log may leave when durable_position reaches it
+        self.position = 0  # record count; a held message is sent once durable_position reaches its position
         self.durable_position = 0
         self.durable_index = index
         self.segment = 0  # 0: there is no file yet
         self.offset = 0
-        self._closed: list[tuple[int, int, int]] = []  # older segments: number, log's last index at their end, bytes
+        self._closed: list[tuple[int, int, int]] = []  # older segments: number, last log index, size in bytes
         self._pending: list[bytes] = []
         self._bytes_pending = 0
         self._taken: Block | None = None
         self._taken_end = index
-        self._taken_head = self._durable_head = self._head_now()
+        self._taken_head = self._durable_head = self._current_head()
 
-    # -- what pysyncobj calls ------------------------------------------------------------------------------
+    # -- called by pysyncobj -------------------------------------------------------------------------------
     def add(self, command: bytes, idx: int, term: int) -> None:
         self._append(command, idx, term)
         self._record(RecordType.ENTRY, idx, term, command)
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        """Remove uncommitted entries that a new leader overrules. ``entryFrom`` counts from the base of the log."""
+        """Remove uncommitted entries that conflict with a new leader's. ``entryFrom`` is relative to the base."""
         if entryFrom < 1:
-            raise CorruptState("the log would be cut below its base")
+            raise CorruptState("cannot truncate the log below its base")
         index = min(self.base_index + entryFrom, self.last_index + 1)
         self._cut(index)
         self.durable_index = min(self.durable_index, index - 1)
@@ -108,7 +109,9 @@ class Journal(LogEntries):
         return self.vote
 
     def getRaftCommitIndex(self) -> int:
-        return self.base_index  # a leader tells the rest; a stored index could be ahead of a log that a power cut tore
+        # Only the base is known to be committed; the leader supplies the real commit index. A stored index could be
+        # ahead of a log whose last write was torn.
+        return self.base_index
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
         """Do nothing, see getRaftCommitIndex."""
@@ -117,25 +120,25 @@ class Journal(LogEntries):
         """Do nothing, because nothing waits for a timer."""
 
     def _destroy(self) -> None:
-        """Do nothing, because the files belong to the driver."""
+        """Do nothing, because the driver owns the files."""
 
-    # -- what the replica asks ------------------------------------------------------------------------------
+    # -- called by the replica ------------------------------------------------------------------------------
     @property
     def is_pristine(self) -> bool:
-        """Tell whether nothing was ever promised on this journal."""
-        return self._head_now() == (1, 0, 0, None)
+        """Return whether this journal has never recorded an entry, a term or a vote."""
+        return self._current_head() == (1, 0, 0, None)
 
     def restart_at(self, index: int, term: int) -> None:
-        """Restart the log after a snapshot that ends at (index, term). Entries that continue from there stay."""
+        """Restart the log after a snapshot that ends at (index, term). Keep later entries if the log matches there."""
         if self.term_at(index) == term:
             if not self.base_is_known:
                 self.compact(index)
             return
         self._restart(index, term)
-        self.durable_index = self._taken_end = index  # the snapshot itself was safe first
+        self.durable_index = self._taken_end = index  # the snapshot is already durable
         self._record(RecordType.RESTART, index, term)
 
-    # -- becoming durable -----------------------------------------------------------------------------------
+    # -- flushing -------------------------------------------------------------------------------------------
     @property
     def dirty(self) -> bool:
         return self.position > self.durable_position
@@ -145,18 +148,18 @@ class Journal(LogEntries):
         return self.segment == 0 or self.offset >= limits.JOURNAL_SEGMENT_BYTES
 
     def take_block(self) -> Block:
-        """Return all records that are not durable yet as one block.
+        """Return all records that are not yet durable as one block.
 
-        Take one at a time: the next after ``block_flushed``, or the same records and more at the same offset if writing
-        failed.
+        Only one block may be in flight. After ``block_flushed`` this returns the next block. If the write failed, it
+        returns the same records, plus any new ones, at the same offset.
         """
-        self._taken_end, self._taken_head = self.last_index, self._head_now()
+        self._taken_end, self._taken_head = self.last_index, self._current_head()
         data = blocks.block(self.offset, b"".join(self._pending))
         self._taken = Block(segment_name(self.segment), self.offset, data, self.position)
         return self._taken
 
     def block_flushed(self) -> None:
-        """Count the block taken last as durable."""
+        """Mark the last block from ``take_block`` as durable."""
         block = self._taken
         assert block is not None
         self._taken = None
@@ -171,13 +174,13 @@ class Journal(LogEntries):
     def next_segment(self) -> tuple[str, bytes]:
         """Return the name and the first bytes of the next segment, for Disk.replace.
 
-        Its header says where the durable part of the log stands, because pending records go into the new segment.
+        The header describes only the durable part of the log, because pending records are written to the new segment.
         """
         head = msgpack.packb([RecordType.HEAD, FORMAT, self.segment + 1, *self._durable_head])
         return segment_name(self.segment + 1), blocks.block(0, head)
 
     def segment_created(self, size_bytes: int) -> None:
-        """Write to the next segment from now on, after its first ``size_bytes`` are durable."""
+        """Switch to the next segment, whose first ``size_bytes`` are now durable."""
         if self.segment:
             self._closed.append((self.segment, self._durable_head[0], self.offset))
         self.segment, self.offset = self.segment + 1, size_bytes
@@ -188,18 +191,18 @@ class Journal(LogEntries):
 
     @property
     def bytes_closed(self) -> int:
-        """Return the size of the segments before this one, which a snapshot may make superfluous."""
+        """Return the total size of the closed segments, which a snapshot may make obsolete."""
         return sum(size for _, _, size in self._closed)
 
     @property
     def bytes_pending(self) -> int:
-        """Return the size of the records that wait to be written."""
+        """Return the size of the records that are waiting to be written."""
         return self._bytes_pending
 
     def take_obsolete_segments(self) -> list[str]:
-        """Return segments that hold nothing above the base.
+        """Return the segments that contain no entries above the base.
 
-        Delete the oldest first, so that a crash in between leaves no gap.
+        The caller must delete the oldest first, so that a crash cannot leave a gap.
         """
         names = []
         while self._closed and self._closed[0][1] <= self.base_index:
@@ -212,22 +215,23 @@ class Journal(LogEntries):
         self._bytes_pending += len(self._pending[-1])
         self.position += 1
 
-    def _head_now(self) -> tuple[int, int, int, str | None]:
+    def _current_head(self) -> tuple[int, int, int, str | None]:
         return self.last_index, self._log[-1][2], self.term, self.vote
 
     def _replay_head(self, number: int, head: list[Any]) -> None:
         _, format_version, written_number, index, term, current_term, vote = head
         if format_version != FORMAT:
             raise CorruptState(
-                f"{segment_name(number)} has format {format_version}, this version reads {FORMAT}: use its version"
+                f"{segment_name(number)} has format {format_version}, but this version reads format {FORMAT}: run "
+                "the version that wrote it"
             )
         if number != written_number:
             raise CorruptState(f"{segment_name(number)} was written as {segment_name(written_number)}")
         if self.segment == 0:
             self._restart(index, term)
             self.term, self.vote = current_term, vote
-        elif number != self.segment + 1 or self._head_now() != (index, term, current_term, vote):
-            raise CorruptState(f"{segment_name(number)} does not go on where the segment before it ends: {BROKEN}")
+        elif number != self.segment + 1 or self._current_head() != (index, term, current_term, vote):
+            raise CorruptState(f"{segment_name(number)} does not continue where the previous segment ends: {BROKEN}")
         if self.segment:
             self._closed.append((self.segment, self.last_index, self.offset))
         self.segment = number
@@ -243,20 +247,20 @@ class Journal(LogEntries):
             case [RecordType.RESTART, int(index), int(term)]:
                 self._restart(index, term)
             case _:
-                raise CorruptState(f"{segment_name(self.segment)} holds a record of an unknown sort: {BROKEN}")
+                raise CorruptState(f"{segment_name(self.segment)} contains a record of an unknown type: {BROKEN}")
 
 
-def last_written(folder: Path) -> dt.datetime | None:
-    """Return when the newest file of a log was written, or None if there is none. This blocks."""
-    times = [path.stat().st_mtime for path in folder.glob(f"{PREFIX}*")]
+def last_written(directory: Path) -> dt.datetime | None:
+    """Return the modification time of the newest journal file, or None if there is none. This call blocks."""
+    times = [path.stat().st_mtime for path in directory.glob(f"{PREFIX}*")]
     return dt.datetime.fromtimestamp(max(times), dt.UTC) if times else None
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveredJournal:
-    """Hold a journal read from its files.
+    """A journal that was read from its files.
 
-    ``torn`` names a file and the size to cut it to before anything is appended.
+    If the last write was torn, ``torn`` is the file and the size to truncate it to before appending.
     """
 
     journal: Journal
@@ -264,7 +268,7 @@ class RecoveredJournal:
 
 
 def recover(files: Sequence[tuple[str, bytes]]) -> RecoveredJournal:
-    """Return the journal that ``files`` hold: name and content of all segments, oldest first. Raise CorruptState."""
+    """Replay ``files``, the name and content of each segment from oldest to newest. Raise CorruptState."""
     journal = Journal()
     torn = None
     for position, (name, content) in enumerate(files):
@@ -281,7 +285,7 @@ def recover(files: Sequence[tuple[str, bytes]]) -> RecoveredJournal:
                 journal._replay(record)
         journal.offset = valid_bytes
     journal.durable_index = journal.last_index
-    journal._durable_head = journal._head_now()
+    journal._durable_head = journal._current_head()
     return RecoveredJournal(journal, torn)
 
 
@@ -291,4 +295,4 @@ def _unpack(name: str, payload: bytes) -> list[list[Any]]:
     try:
         return list(unpacker)
     except (ValueError, msgpack.UnpackException) as error:
-        raise CorruptState(f"{name} holds a block that cannot be read ({error}): {BROKEN}") from error
+        raise CorruptState(f"{name} contains a block that cannot be read ({error}): {BROKEN}") from error

@@ -1,6 +1,6 @@
-"""Keep the log in memory, as the records of a journal make it, whether they were just written or are read again.
+"""The in-memory log, built from journal records as they are written or replayed.
 
-The first entry is the base: it has the index and term of the last entry before the log, and no command.
+The first entry is the base. It has no command, and carries the index and term of the last compacted entry.
 """
 
 from __future__ import annotations
@@ -13,18 +13,18 @@ from orchestr8.errors import CorruptState
 from orchestr8.raft.files.blocks import BROKEN
 from orchestr8.raft.membership.members import Members, decode
 
-# The first byte of an entry says what it carries.
+# The first byte of an entry is its type.
 REGULAR_ENTRY = b"\0"  # a batch of transactions
-NO_OP_ENTRY = b"\1"  # nothing: with it a leader opens its term, and the library writes it itself
-MEMBERS_ENTRY = b"\3"  # the members from then on
-AUDIT_ENTRY = b"\4"  # nothing: every master records the digest of its state here; older versions ignore it
+NO_OP_ENTRY = b"\1"  # no payload; the library appends it when a leader starts its term
+MEMBERS_ENTRY = b"\3"  # the new membership
+AUDIT_ENTRY = b"\4"  # no payload; every master records the digest of its state at this index (older versions ignore it)
 
-LogEntry = tuple[bytes, int, int]  # command, index, term: this order is pysyncobj's
-_UNKNOWN_TERM = -1  # of a base until a snapshot replaces it
+LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
+_UNKNOWN_TERM = -1  # the term of the base until a snapshot supplies it
 
 
 class LogEntries:
-    """Hold the entries after the base, and in ``members`` who the members are at each of them."""
+    """The entries after the base. ``members`` has the membership at each index."""
 
     def __init__(self, index: int = 1, term: int = 0) -> None:
         """Start a log that continues after (index, term)."""
@@ -42,9 +42,9 @@ class LogEntries:
 
     @property
     def base_is_known(self) -> bool:
-        """Tell whether the base is known.
+        """Return whether the term of the base is known.
 
-        Otherwise the log is of use only with the snapshot that covers its beginning.
+        If it is not, the log is usable only together with the snapshot that covers its start.
         """
         return self._log[0][2] != _UNKNOWN_TERM
 
@@ -54,9 +54,9 @@ class LogEntries:
         return self._log[position][2] if 0 <= position < len(self._log) else None
 
     def compaction_index(self, index: int, entries: int, size_bytes: int) -> int:
-        """Return where to cut the log, given a snapshot that ends at ``index``.
+        """Return the index up to which to compact the log, given a snapshot that ends at ``index``.
 
-        The last ``entries`` before it stay, or fewer if they are longer than ``size_bytes``.
+        The last ``entries`` entries before ``index`` are kept, or fewer if they exceed ``size_bytes``.
         """
         position = index - self.base_index
         lowest = max(0, position - entries)
@@ -68,32 +68,34 @@ class LogEntries:
     def compact(self, index: int) -> None:
         """Drop the entries up to ``index`` from memory.
 
-        A snapshot covers them, and no peer gets them from the log any more.
+        A snapshot covers them, and a peer that still needs them is sent the snapshot instead.
         """
         position = index - self._log[0][1]
         if position > 0:
             self.bytes_in_memory -= sum(len(entry[0]) for entry in self._log[1 : position + 1])
             self._log = [(NO_OP_ENTRY, index, self._log[position][2]), *self._log[position + 1 :]]
 
-    # -- what records say ------------------------------------------------------------------------------------
+    # -- applying records ------------------------------------------------------------------------------------
     def _append(self, command: bytes, index: int, term: int) -> None:
         if index != self.last_index + 1:
             raise CorruptState(f"entry {index} follows entry {self.last_index} of the log: {BROKEN}")
         try:
             self.members.append(index, command)
         except msgspec.MsgspecError as error:
-            raise CorruptState(f"entry {index} of the log names no members ({error}): {BROKEN}") from error
+            raise CorruptState(
+                f"entry {index} of the log has an invalid list of members ({error}): {BROKEN}"
+            ) from error
         self._log.append((command, index, term))
         self.bytes_in_memory += len(command)
 
     def _cut(self, index: int) -> None:
-        """Remove the entries from ``index`` on, which were overruled."""
+        """Remove the entries from ``index`` on, which conflict with a newer leader's."""
         position = index - self.base_index
         self.members.truncate(index)
         self.bytes_in_memory -= sum(len(entry[0]) for entry in self._log[max(position, 1) :])
         if position < 1:
-            # The segment before this one was deleted because a snapshot covers it. It had ended with entries that were
-            # overruled, so the log continued from an entry that is in no file any more.
+            # The previous segment was deleted because a snapshot covers it. That segment ended with entries that were
+            # later overwritten, so the log continues from an entry that is no longer in any file.
             self._log = [(NO_OP_ENTRY, index - 1, _UNKNOWN_TERM)]
         else:
             del self._log[position:]
@@ -106,7 +108,7 @@ class LogEntries:
 
 
 class MembersHistory:
-    """Know the members at each index of one log: a base, and the entries above it that changed them."""
+    """The membership at each index of a log: a base, and the later entries that changed it."""
 
     def __init__(self, base: Members) -> None:
         self._indexes = [0]
@@ -119,11 +121,11 @@ class MembersHistory:
 
     @property
     def newest_index(self) -> int:
-        """Return the index of the entry with the newest members, or up to which the base is known to hold."""
+        """Return the index of the latest membership entry, or of the base if there is no such entry."""
         return self._indexes[-1]
 
     def append(self, index: int, command: bytes) -> None:
-        """Take over the members if the entry at ``index`` carries any."""
+        """Record the new membership if the entry at ``index`` is a membership entry."""
         if command[:1] == MEMBERS_ENTRY:
             self._indexes.append(index)
             self._values.append(decode(command[1:]))
@@ -140,7 +142,9 @@ class MembersHistory:
         return self._values[max(1, bisect.bisect_right(self._indexes, index)) - 1]
 
     def set_base(self, index: int, members: Members | None) -> None:
-        """Make ``members`` the base up to ``index`` (None: the members known there), and forget older entries."""
+        """Set the base at ``index`` to ``members`` (None keeps the current membership there), and drop older
+        entries.
+        """
         count = max(1, bisect.bisect_right(self._indexes, index))
         base = self.at(index) if members is None else members
         self._indexes[:count] = [index]

@@ -1,9 +1,9 @@
-"""Turn the files of a stopped master into the journal, the state and the index with which it continues.
+"""Recovers the journal, state and applied index of a master from its files at startup.
 
-Everything is checked before Raft sees it, because starting on damaged files would invent or forget history. Unreadable
-snapshots, journals with damage before their end, and journals that begin after the snapshot all raise CorruptState. A
-journal that ends before the snapshot is fine: a power cut came between the two while a leader's snapshot was installed,
-and the journal restarts at the snapshot.
+Everything is validated before Raft sees it, because starting from damaged files could invent or lose history. An
+unreadable snapshot, a journal with damage before its end, and a journal that starts after the snapshot all raise
+CorruptState. A journal that ends before the snapshot is valid: the power failed while a leader's snapshot was being
+installed, and the journal restarts at the snapshot.
 """
 
 from __future__ import annotations
@@ -30,9 +30,10 @@ _log = structlog.get_logger("orchestr8.raft")
 
 @dataclass(frozen=True, slots=True)
 class RecoveredMaster:
-    """Hold what the files said: the newest snapshot if any, the ``state`` in it, and ``applied_index``, where it ends.
+    """The result of recovery. ``state`` and ``applied_index`` come from the newest snapshot, if there is one.
 
-    ``is_blank`` means that this master never promised anything here: it is a first start, or a new disk after a loss.
+    ``is_blank`` means that the disk has no vote or entry: this is either a first start or a replacement for a lost
+    disk.
     """
 
     founding: Founding
@@ -44,9 +45,9 @@ class RecoveredMaster:
 
 
 async def recover(disk: Disk, me: str, members: Members) -> RecoveredMaster:
-    """Read the files of master ``me``; ``members`` are the founders, for a first start.
+    """Read the files of master ``me``. ``members`` is the initial membership, used on a first start.
 
-    Raise CorruptState, or ConfigError when the files belong to another master.
+    Raise CorruptState, or ConfigError if the files belong to another master.
     """
     try:
         return await _recover(disk, me, members)
@@ -56,7 +57,7 @@ async def recover(disk: Disk, me: str, members: Members) -> RecoveredMaster:
         if error.errno != errno.EIO:
             raise
         raise CorruptState(
-            f"the disk does not give back what was written ({error.strerror}): replace this master, or restore a backup"
+            f"the disk cannot read this master's data ({error.strerror}): replace this master, or restore a backup"
         ) from error
 
 
@@ -65,7 +66,7 @@ async def _recover(disk: Disk, me: str, members: Members) -> RecoveredMaster:
     names = await disk.names()
     if DISTRUSTED in names:
         reason = (await disk.read(DISTRUSTED)).decode(errors="replace")
-        raise CorruptState(f"what this master holds is not to be trusted ({reason}): replace it, or restore a backup")
+        raise CorruptState(f"this master's data cannot be trusted ({reason}): replace this master, or restore a backup")
     for name in names:
         if name.endswith(UNFINISHED):
             await disk.remove(name)
@@ -77,7 +78,7 @@ async def _recover(disk: Disk, me: str, members: Members) -> RecoveredMaster:
     await _check_identity(disk, names, me, fresh=blank)
     if recovered.torn is not None:
         name, size_bytes = recovered.torn
-        _log.warning("cut an interrupted write off the journal", file=name, size_bytes=size_bytes)
+        _log.warning("truncated an interrupted write at the end of the journal", file=name, size_bytes=size_bytes)
         await disk.truncate(name, size_bytes)
     if recovered.journal.segment == 0:
         await create_next_segment(disk, recovered.journal, me)
@@ -91,26 +92,26 @@ async def _recover(disk: Disk, me: str, members: Members) -> RecoveredMaster:
 
 
 async def _check_identity(disk: Disk, names: list[str], me: str, *, fresh: bool) -> None:
-    """Check whose files these are.
+    """Check that the files belong to ``me`` and that none is missing.
 
-    The first segment is written before the name. So once the name is here, a missing journal is a loss, not a first
-    start.
+    The first segment is written before the identity file. If the identity file exists, a missing journal therefore
+    means data loss, not a first start.
     """
     has_name = IDENTITY in names
     if has_name:
         owner = (await disk.read(IDENTITY)).decode(errors="replace").strip()
         if owner != me:
             raise ConfigError(
-                f"this data belongs to master {owner!r}, not {me!r}: give each master a folder of its own"
+                f"this data belongs to master {owner!r}, not {me!r}: give each master its own state directory"
             )
     if not any(name.startswith(journals.PREFIX) for name in names) and (has_name or not fresh):
-        raise CorruptState("the journal is missing, and with it this master's votes: replace the master")
+        raise CorruptState("the journal is missing, so this master's votes are lost: replace the master")
     if not has_name and not fresh:
-        raise CorruptState(f"{IDENTITY} is missing beside the journal: restore the folder as a whole")
+        raise CorruptState(f"the journal exists, but {IDENTITY} is missing: restore the whole directory")
 
 
 async def create_next_segment(disk: Disk, journal: Journal, me: str) -> None:
-    """Create the next segment, and on the first start also record whose folder this is."""
+    """Create the next segment. On the first start, also write the identity file."""
     name, data = journal.next_segment()
     await disk.replace(name, [data])
     journal.segment_created(len(data))
@@ -124,7 +125,7 @@ async def _load_snapshot(disk: Disk, names: list[str]) -> tuple[snapshot.Snapsho
         return None, State()
     head, state = await read_snapshot(disk, name)
     if head.name != name:
-        raise CorruptState(f"{name} holds the snapshot of index {head.index}")
+        raise CorruptState(f"{name} contains the snapshot of index {head.index}")
     for older in names:
         if older.startswith(snapshot.PREFIX) and older != name:
             await disk.remove(older)
@@ -132,31 +133,30 @@ async def _load_snapshot(disk: Disk, names: list[str]) -> tuple[snapshot.Snapsho
 
 
 async def read_snapshot(disk: Disk, name: str, base: State | None = None) -> tuple[snapshot.SnapshotHead, State]:
-    """Read a snapshot piece by piece, pausing after each chunk so that a running master keeps serving.
+    """Read a snapshot, yielding to other tasks after each chunk so that a running master keeps serving.
 
-    Raise CorruptState.
-
-    ``base`` is the state that the snapshot is going to replace.
+    ``base`` is the state that the snapshot will replace. Raise CorruptState.
     """
     reader, loader, offset = snapshot.SnapshotReader(name), StateLoader(base), 0
-    while piece := await disk.read(name, offset, limits.SNAPSHOT_CHUNK_BYTES):
-        for chunk in reader.feed(piece):
+    while data := await disk.read(name, offset, limits.SNAPSHOT_CHUNK_BYTES):
+        for chunk in reader.feed(data):
             loader.feed(chunk)
             await trio.lowlevel.checkpoint()
-        offset += len(piece)
+        offset += len(data)
     return reader.finish(), loader.finish()
 
 
 def align_journal(journal: Journal, head: snapshot.SnapshotHead | None, members: Members) -> None:
-    """Make the log continue from the snapshot, or raise CorruptState. ``members`` are those of the founding."""
+    """Make the log continue from the snapshot, or raise CorruptState. ``members`` is the initial membership."""
     snapshot_index = head.index if head is not None else 1
     if journal.base_index > snapshot_index:
         raise CorruptState(
-            f"the journal begins at {journal.base_index}, but the snapshot ends at {snapshot_index}: one is missing"
+            f"the journal starts at index {journal.base_index}, but the snapshot ends at {snapshot_index}: a file is "
+            "missing"
         )
     if head is not None:
         journal.restart_at(head.index, head.term)
         members = head.members or members
     journal.members.set_base(snapshot_index, members)
     if not journal.base_is_known:
-        raise CorruptState("the journal begins with entries that need a snapshot, and there is none")
+        raise CorruptState("the journal starts with entries that need a snapshot, but there is no snapshot")

@@ -1,8 +1,9 @@
-"""Write and read snapshot files: the state that the log made up to an index, so that the log before it can be deleted.
+"""The snapshot file format. A snapshot is the state at an index, which allows the log before it to be deleted.
 
-A file is magic, then blocks of length, CRC-32 and data: the header (format, index, term, members), the chunks of
-State.dump, and an empty block as the end. It is named after its index, written beside and then renamed. So a file under
-its final name is whole, and a bad one is damage (CorruptState), never an interrupted write. This module does no I/O.
+A file starts with a magic number, followed by blocks of length, CRC-32 and data: the header (format, index, term,
+members), the chunks of State.dump, and an empty block that marks the end. The file is named after its index, and is
+written under a temporary name and then renamed. A file with its final name is therefore complete, and an invalid one is
+corrupt (CorruptState), never a torn write. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ FORMAT = 1
 PREFIX = "snapshot-"
 _MAGIC = b"o8snap\r\n"
 _BLOCK = struct.Struct("<II")  # length, crc32
-_BROKEN = "remove this master's data and let it copy from the others, or restore a backup"
+_REMEDY = "delete this master's data so that it copies the state from the other masters, or restore a backup"
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotHead:
-    """Hold the ``index`` and ``term`` of the last entry in the snapshot, and the members then (None in old files)."""
+    """The index and term of the last entry in a snapshot, and the membership at that index (None in old files)."""
 
     index: int
     term: int
@@ -40,7 +41,7 @@ class SnapshotHead:
 
 
 def encode(head: SnapshotHead, chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Return the file in pieces, each made when it is needed."""
+    """Yield the content of the file lazily, one block at a time."""
     yield _MAGIC + _block(msgpack.packb([FORMAT, head.index, head.term, _encode_members(head.members)]))
     for chunk in chunks:
         yield _block(chunk)
@@ -48,18 +49,18 @@ def encode(head: SnapshotHead, chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 class SnapshotReader:
-    """Take a snapshot file piece by piece and return the checked chunks of the state."""
+    """Incremental parser that verifies a snapshot file and yields the chunks of the state."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._head: SnapshotHead | None = None
-        self._rest = bytearray()
-        self._offset = 0  # where the rest begins in the file
-        self._begun = self._ended = False
+        self._buffer = bytearray()
+        self._offset = 0  # file offset of the buffered data
+        self._has_magic = self._ended = False
 
     def feed(self, piece: bytes) -> Iterator[bytes]:
-        """Return the chunks that ``piece`` completes; read them all before the next piece. Raise CorruptState."""
-        self._rest += piece
+        """Yield the chunks that ``piece`` completes. Consume them all before the next call. Raise CorruptState."""
+        self._buffer += piece
         for block in self._blocks():
             if self._head is None:
                 self._head = _read_head(self._name, block)
@@ -67,48 +68,51 @@ class SnapshotReader:
                 yield block
 
     def finish(self) -> SnapshotHead:
-        """Return the header, or raise CorruptState unless the last block came."""
+        """Return the header, or raise CorruptState if the final block is missing."""
         if not self._ended or self._head is None:
-            raise CorruptState(f"{self._name} ends at byte {self._offset} without its last block: {_BROKEN}")
+            raise CorruptState(f"{self._name} ends at byte {self._offset} without its last block: {_REMEDY}")
         return self._head
 
     def _blocks(self) -> Iterator[bytes]:
-        if not self._begun:
-            if not _MAGIC.startswith(self._rest[: len(_MAGIC)]):
-                raise CorruptState(f"{self._name} is no snapshot: {_BROKEN}")
-            if len(self._rest) < len(_MAGIC):
+        if not self._has_magic:
+            if not _MAGIC.startswith(self._buffer[: len(_MAGIC)]):
+                raise CorruptState(f"{self._name} is not a snapshot: {_REMEDY}")
+            if len(self._buffer) < len(_MAGIC):
                 return
-            self._begun = True
+            self._has_magic = True
             self._drop(len(_MAGIC))
-        while len(self._rest) >= _BLOCK.size and not self._ended:
-            length, checksum = _BLOCK.unpack_from(self._rest)
-            if len(self._rest) < _BLOCK.size + length:
+        while len(self._buffer) >= _BLOCK.size and not self._ended:
+            length, checksum = _BLOCK.unpack_from(self._buffer)
+            if len(self._buffer) < _BLOCK.size + length:
                 return
-            data = bytes(self._rest[_BLOCK.size : _BLOCK.size + length])
+            data = bytes(self._buffer[_BLOCK.size : _BLOCK.size + length])
             if zlib.crc32(data) != checksum:
-                raise CorruptState(f"{self._name} is damaged at byte {self._offset}: {_BROKEN}")
+                raise CorruptState(f"{self._name} is damaged at byte {self._offset}: {_REMEDY}")
             self._drop(_BLOCK.size + length)
             if length:
                 yield data
             else:
                 self._ended = True
-        if self._ended and self._rest:
-            raise CorruptState(f"{self._name} has data after its end: {_BROKEN}")
+        if self._ended and self._buffer:
+            raise CorruptState(f"{self._name} has data after its end: {_REMEDY}")
 
     def _drop(self, count: int) -> None:
-        del self._rest[:count]
+        del self._buffer[:count]
         self._offset += count
 
 
 def decode(name: str, content: bytes) -> tuple[SnapshotHead, Iterator[bytes]]:
-    """Return the header and the checked chunks for State.load. Raise CorruptState."""
+    """Return the header and the verified chunks for State.load. Raise CorruptState."""
     reader = SnapshotReader(name)
     chunks = list(reader.feed(content))
     return reader.finish(), iter(chunks)
 
 
 def _encode_members(members: Members | None) -> dict[str, Any]:
-    """Return the members as a map by name, because older versions read only its keys; no master is called ""."""
+    """Encode the members as a map by name, because older versions read only its keys.
+
+    The epoch and cluster id are stored under "", which is not a valid master name.
+    """
     assert members is not None
     return {"": [members.epoch, members.cluster], **msgspec.to_builtins(members.members)}
 
@@ -133,7 +137,9 @@ def _read_head(name: str, block: bytes) -> SnapshotHead:
         format_version, index, term, members = msgpack.unpackb(block)
         head = SnapshotHead(int(index), int(term), _decode_members(members))
     except (msgspec.ValidationError, ValueError, TypeError, KeyError, OverflowError, msgpack.UnpackException) as error:
-        raise CorruptState(f"the head of {name} cannot be read: {_BROKEN}") from error
+        raise CorruptState(f"the header of {name} cannot be read: {_REMEDY}") from error
     if format_version != FORMAT:
-        raise CorruptState(f"{name} has format {format_version}, this version reads {FORMAT}: use its version")
+        raise CorruptState(
+            f"{name} has format {format_version}, but this version reads format {FORMAT}: run the version that wrote it"
+        )
     return head

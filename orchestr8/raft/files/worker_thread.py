@@ -1,7 +1,7 @@
-"""Run blocking work in a thread that stays, and tell the task that waits for it through a pipe.
+"""A long-lived thread for blocking work, which wakes the waiting task through a pipe.
 
-Trio's own way back from a thread goes through a task in between, which costs a write of the journal a turn of the event
-loop on each master.
+Trio's own mechanism returns from a thread through an intermediate task. That would add one iteration of the event loop
+to every journal write on every master.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ T = TypeVar("T")
 
 
 class WorkerThread:
-    """Run one piece of work after another. Work that has begun is never cut short by a cancel."""
+    """Runs jobs one at a time. Cancellation never interrupts a job that has started."""
 
     def __init__(self, name: str) -> None:
         self._queue: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._loop, name=name, daemon=True)
-        self._jobs: list[_Job] = []  # as many as were ever under way at once
+        self._jobs: list[_Job] = []  # pool; grows to the peak number of concurrent jobs
         self._free: list[_Job] = []
 
     def start(self) -> None:
@@ -39,7 +39,7 @@ class WorkerThread:
         return await self.begin(work)()
 
     def begin(self, work: Callable[[], T]) -> Callable[[], Awaitable[T]]:
-        """Start ``work``, and return a function that waits for its result; call that once."""
+        """Start ``work``. Return a function, to be called once, that waits for its result."""
         if not self._free:
             self._jobs.append(_Job(self._free))
             self._free.append(self._jobs[-1])
@@ -54,33 +54,33 @@ class WorkerThread:
 
 
 class _Job:
-    """Carry one piece of work to the thread and its result back; then return to ``free`` to be used again."""
+    """A reusable slot that passes a function to the thread and its result back, then returns to ``free``."""
 
     work: Callable[[], Any]
 
     def __init__(self, free: list[_Job]) -> None:
         self._free = free
         self._readable, self._writable = os.pipe()
-        self._ended: tuple[Any, BaseException | None] | None = None
+        self._outcome: tuple[Any, BaseException | None] | None = None
 
     def run(self) -> None:
         try:
-            self._ended = self.work(), None
+            self._outcome = self.work(), None
         except BaseException as error:  # noqa: BLE001 - raised by ``wait``
-            self._ended = None, error
+            self._outcome = None, error
         del self.work
         os.write(self._writable, b"\0")
 
     async def wait(self) -> Any:
-        if self._ended is None:
+        if self._outcome is None:
             try:
                 await trio.lowlevel.wait_readable(self._readable)
-            except trio.Cancelled:  # it comes again at the caller's next checkpoint; a shield for each wait costs more
+            except trio.Cancelled:  # raised again at the caller's next checkpoint; shielding every wait costs more
                 with trio.CancelScope(shield=True):
                     await trio.lowlevel.wait_readable(self._readable)
         os.read(self._readable, 1)
-        assert self._ended is not None
-        (result, error), self._ended = self._ended, None
+        assert self._outcome is not None
+        (result, error), self._outcome = self._outcome, None
         self._free.append(self)
         if error is not None:
             raise error

@@ -1,15 +1,15 @@
-"""Compare the masters' states while they run, so that a difference is found in minutes and not at a restore.
+"""Compares the state of running masters, so that divergence is detected in minutes rather than at a restore.
 
-Every limits.AUDIT_SECONDS, and soon after it came to lead, the leader appends a log entry that makes every master
-record the digest of its state at that index. The leader collects the digests, compares them and tells everybody the
-result.
+Shortly after its election, and then every limits.AUDIT_SECONDS, the leader appends a log entry that makes every master
+record the digest of its state at that index. The leader collects the digests, compares them and sends the result to all
+masters.
 
-If a majority agrees, a master that differs is wrong, even if it is the leader: its store ends with Diverged, and it
-starts again with a fresh copy. Without a majority nobody can know who is right. Then writes are refused until a
-majority agrees again, because each further write would be made on a state that may be wrong.
+If a majority agrees, any master that differs is wrong, even if it is the leader. Its store fails with Diverged, and it
+restarts with a fresh copy. Without a majority there is no way to know which state is correct. Writes are then rejected
+until a majority agrees again, because they would build on a state that may be wrong.
 
-Only masters of the same version are compared, as two versions may encode the same object differently. While nothing is
-written there is nothing to compare either.
+Only masters of the same version are compared, because two versions may encode the same object differently. No new audit
+entry is appended while there are no writes.
 """
 
 from __future__ import annotations
@@ -35,30 +35,32 @@ from orchestr8.rpc.service import RpcPeer
 
 DIGEST = "raft.digest"
 RESULT = "raft.verdict"
-REMEDY = "its data is put aside and it takes a fresh copy; if it does not: orchestr8 master remove, then add it again"
-_ANSWER_SECONDS = 10.0
+REMEDY = (
+    "its data is moved aside and it fetches a fresh copy; if that fails, run orchestr8 master remove and add it again"
+)
+_RESPONSE_TIMEOUT_SECONDS = 10.0
 
 _log = structlog.get_logger("orchestr8.raft")
 
 
 class DigestRequest(msgspec.Struct, frozen=True):
-    """Ask for the digest of the state at ``index``."""
+    """Request for the digest of the state at ``index``."""
 
     index: int
 
 
 class MasterDigest(msgspec.Struct, frozen=True):
-    """Hold a master's digest at that index, or "" if it took a snapshot instead of applying the entry."""
+    """A master's digest at the requested index, or "" if it installed a snapshot instead of applying that entry."""
 
     digest: str
     version: str
 
 
 class AuditResult(msgspec.Struct, frozen=True):
-    """Hold the result of one comparison.
+    """The result of one comparison.
 
-    ``odd`` names the masters that differ from a majority, whose digest is ``digest``; ``undecided`` names masters that
-    differ where there is no majority; ``silent`` names voters without a digest.
+    ``digest`` is the majority's digest, and ``odd`` lists the masters that differ from it. ``undecided`` lists the
+    masters that differ when there is no majority. ``silent`` lists the voters that reported no digest.
     """
 
     index: int
@@ -73,11 +75,11 @@ class AuditResult(msgspec.Struct, frozen=True):
 
 
 def compare_digests(index: int, answers: Mapping[str, MasterDigest], voters: Collection[str]) -> AuditResult:
-    """Compare the digests of the masters that answered; ``voters`` are all that make up a majority."""
+    """Compare the digests of the masters that responded. A majority is counted among all ``voters``."""
     recorded = {name: answer for name, answer in answers.items() if answer.digest}
     silent = tuple(sorted(set(voters) - recorded.keys()))
     holders: dict[str, set[str]] = defaultdict(set)
-    digests: dict[str, set[str]] = defaultdict(set)  # of each version
+    digests: dict[str, set[str]] = defaultdict(set)  # by version
     for name, answer in recorded.items():
         holders[answer.digest].add(name)
         digests[answer.version].add(answer.digest)
@@ -91,9 +93,9 @@ def compare_digests(index: int, answers: Mapping[str, MasterDigest], voters: Col
 
 
 class StateAuditor:
-    """Run the comparisons on the leader and keep the last result on every master.
+    """Runs the comparisons on the leader, and stores the last result on every master.
 
-    ``at`` is when it came, on trio's clock; ``completed`` fires with each result.
+    ``at`` is the time of that result on trio's clock. ``completed`` fires for each result.
     """
 
     def __init__(self, me: str, driver: Driver, transport: PeerTransport) -> None:
@@ -113,7 +115,7 @@ class StateAuditor:
 
     @property
     def refusal_reason(self) -> str:
-        """Return why this leader must not accept writes, or "" if it may."""
+        """Return the reason why this leader must reject writes, or "" if it may accept them."""
         result = self.result
         if result is None or not result.undecided or not self._driver.replica.leads:
             return ""
@@ -144,20 +146,20 @@ class StateAuditor:
         def record(peer: str, answer: Any) -> None:
             answers[peer] = msgspec.convert(answer, MasterDigest)
 
-        await self._transport.call_all(DIGEST, DigestRequest(index), _ANSWER_SECONDS, record)
+        await self._transport.call_all(DIGEST, DigestRequest(index), _RESPONSE_TIMEOUT_SECONDS, record)
         result = compare_digests(index, answers, self._driver.replica.members.voters)
         if not self._driver.replica.leads:
             return limits.AUDIT_SOON_SECONDS
-        await self._transport.call_all(RESULT, result, _ANSWER_SECONDS)
-        self._use(result)
+        await self._transport.call_all(RESULT, result, _RESPONSE_TIMEOUT_SECONDS)
+        self._record_result(result)
         return limits.AUDIT_SECONDS if result.clean else limits.AUDIT_SOON_SECONDS
 
     async def _index_to_compare(self) -> int | None:
-        """Return an index whose digest is recorded here: the last one if nothing was written since, else a new one."""
+        """Return an index with a local digest: the last audited one if nothing was written since, else a new one."""
         replica = self._driver.replica
         if self.result is not None and self.result.index == replica.applied_index:
             return replica.applied_index
-        with trio.move_on_after(_ANSWER_SECONDS):
+        with trio.move_on_after(_RESPONSE_TIMEOUT_SECONDS):
             outcome = await self._driver.append_entry(AUDIT_ENTRY)
             return outcome.index if isinstance(outcome, AppliedEntry) else None
         return None
@@ -173,14 +175,14 @@ class StateAuditor:
         self._transport.check_is_member(peer)
         result = msgspec.convert(params, AuditResult)
         if self._driver.replica.leader != peer.short_name:
-            raise Unavailable(f"{peer.short_name} is not the leader here")
-        self._use(result)
+            raise Unavailable(f"this master does not recognise {peer.short_name} as the leader")
+        self._record_result(result)
         return {}
 
     def _local_digest(self, index: int) -> MasterDigest:
         return MasterDigest(dict(self._driver.replica.audit_digests).get(index, ""), __version__)
 
-    def _use(self, result: AuditResult) -> None:
+    def _record_result(self, result: AuditResult) -> None:
         self.result, self.at = result, trio.current_time()
         if result.odd:
             _log.error("the state of a master differs from the majority's", masters=result.odd, index=result.index)

@@ -1,15 +1,15 @@
-"""Keep a reserve on the disk, and give it up when the disk runs full.
+"""Reserves disk space in advance, and releases it when the disk fills up.
 
-A database that meets a full disk without a reserve cannot even delete: each delete is a log entry that needs space. So
-while there is space, a file holds limits.DISK_RESERVE_BYTES (a twentieth of a small file system). When the disk is
-nearly full or a write has failed for lack of space, the file is removed and the master is *short of space*: a leader
-hands over to a master that is not, the log is compacted to its last entry, and the journal continues in the space that
-the reserve left.
+A database on a full disk cannot even delete objects, because each delete is a log entry that needs space. While there
+is enough space, a file therefore occupies limits.DISK_RESERVE_BYTES (or a twentieth of a small file system). When the
+disk is nearly full, or a write fails for lack of space, the file is deleted and the master is *low on space*. A leader
+in that state transfers leadership to a master that has space, the log is compacted as far as possible, and the journal
+continues in the released space.
 
-When a majority of the masters is short of space, the leader refuses everything that grows and accepts deletes: the
-reserve is for these, the snapshot and the journal. Once there is space again the reserve is created anew. Masters tell
-each other when they are short of space. Only when even the reserve is used up are writes no longer acknowledged
-(driver.py).
+Masters report to each other when they are low on space. If no majority has space, the leader rejects every write that
+could grow the state but still accepts deletes, so that the reserve is left for deletes, the snapshot and the journal.
+The reserve is re-created once there is enough space. Writes stop being acknowledged only when the reserve is used up
+too (driver.py).
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from orchestr8.raft.transport import PeerTransport
 from orchestr8.rpc.service import RpcPeer
 from orchestr8.wakeup import next_tick
 
-TELL = "raft.room"
+REPORT = "raft.room"
 RESERVE = "reserve"
-_REPORT_SECONDS = 5.0  # how often a master that is short of space says so; after three times of silence it is not
+_REPORT_SECONDS = 5.0  # how often a master repeats that it is low on space; a report expires after three intervals
 _CHECK_SECONDS = 5.0
 _BLOCK_BYTES = 4_096
 
@@ -41,14 +41,14 @@ _log = structlog.get_logger("orchestr8.raft")
 
 
 class DiskReport(msgspec.Struct, frozen=True):
-    """Tell another master whether this one is short of space."""
+    """A master's report of whether it is low on space."""
 
     short: bool
 
 
 @dataclass(frozen=True, slots=True)
 class ReserveDecision:
-    """Say whether the master is low on space from now on, and whether to create or remove the reserve."""
+    """Whether the master is now low on space, and whether to create or remove the reserve."""
 
     low_on_space: bool
     make_reserve: bool = False
@@ -60,9 +60,9 @@ def reserve_bytes(total_bytes: int) -> int:
 
 
 def decide(space: DiskSpace, *, reserved: bool, short: bool, refused: bool) -> ReserveDecision:
-    """Decide what to do about the reserve. ``refused`` means that a write has failed for lack of space.
+    """Decide whether to create or remove the reserve. ``refused`` means that a write failed for lack of space.
 
-    The bounds lie apart, so that a disk near one of them does not alternate between the two.
+    The two thresholds are far apart, so that a disk near one of them does not flap between the two states.
     """
     reserve = reserve_bytes(space.total_bytes)
     if not refused and space.free_bytes >= reserve + reserve // 2 and not reserved:
@@ -73,7 +73,7 @@ def decide(space: DiskSpace, *, reserved: bool, short: bool, refused: bool) -> R
 
 
 class DiskReserve:
-    """Watch the disk of this master, and know which other masters are short of space."""
+    """Monitors this master's disk, and tracks which other masters are low on space."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ class DiskReserve:
         transport: PeerTransport,
         hand_over: Callable[[Collection[str]], Awaitable[object]],
     ) -> None:
-        """Start without a reserve. ``hand_over`` transfers leadership to a master that is not among the given ones."""
+        """Start without a reserve. ``hand_over(avoid)`` transfers leadership to a master outside ``avoid``."""
         self.low_on_space = False
         self.has_reserve = False
         self.space = DiskSpace(0, 0)
@@ -91,21 +91,21 @@ class DiskReserve:
         self._disk: Disk = driver.disk
         self._transport = transport
         self._hand_over = hand_over
-        self._short_since: dict[str, float] = {}  # when each master last said that it is short of space
+        self._low_space_reported_at: dict[str, float] = {}  # when each master last reported that it is low on space
         self._changed = trio.Event()
 
     @property
     def refusal_reason(self) -> str:
-        """Return why a leader must accept nothing that grows, or "" if it may."""
-        if not self.low_on_space and not self._short_since:
-            return ""  # the usual case first, as this is asked for every write
-        voters, short_ones = self._driver.replica.members.voters, self.masters_low_on_space()
-        short = [name for name in voters if name in short_ones]
+        """Return the reason why a leader must reject writes that grow the state, or "" if it may accept them."""
+        if not self.low_on_space and not self._low_space_reported_at:
+            return ""  # fast path, because this runs for every write
+        voters, low_on_space = self._driver.replica.members.voters, self.masters_low_on_space()
+        short = [name for name in voters if name in low_on_space]
         if not short or is_majority(len(voters) - len(short), len(voters)):
             return ""
         return (
-            f"no space left on the disks of {', '.join(short)}: only deletes are taken; what to do: free space in the"
-            " masters' state directories (/var/lib/orchestr8), or delete objects"
+            f"no space left on the disks of {', '.join(short)}: only deletes are accepted; what to do: free space in "
+            "the masters' state directories (/var/lib/orchestr8), or delete objects"
         )
 
     async def run(self) -> None:
@@ -129,17 +129,17 @@ class DiskReserve:
             self._changed = trio.Event()
 
     async def free_space(self) -> bool:
-        """Free space for a write that failed for lack of it. Return True if the write may be tried again."""
+        """Release the reserve after a write failed for lack of space. Return whether the write is worth retrying."""
         had_reserve = self.has_reserve
-        await self._follow(decide(self.space, reserved=self.has_reserve, short=self.low_on_space, refused=True))
+        await self._apply_decision(decide(self.space, reserved=self.has_reserve, short=self.low_on_space, refused=True))
         return had_reserve
 
     async def _check_space(self) -> None:
         self.space = await self._disk.space()
         decision = decide(self.space, reserved=self.has_reserve, short=self.low_on_space, refused=False)
-        await self._follow(decision)
+        await self._apply_decision(decision)
 
-    async def _follow(self, decision: ReserveDecision) -> None:
+    async def _apply_decision(self, decision: ReserveDecision) -> None:
         if decision.remove_reserve:
             self.has_reserve = False
             for name in await self._disk.names():
@@ -156,24 +156,24 @@ class DiskReserve:
             self._changed.set()
             self._driver.wake()
             if decision.low_on_space:
-                _log.error("no space left on the disk: the reserve is given up", free_bytes=self.space.free_bytes)
+                _log.error("no space left on the disk: released the reserved space", free_bytes=self.space.free_bytes)
             else:
-                _log.info("there is space on the disk again", free_bytes=self.space.free_bytes)
+                _log.info("the disk has free space again", free_bytes=self.space.free_bytes)
                 await self._report()
 
     # -- between masters ---------------------------------------------------------------------------------------
     def masters_low_on_space(self) -> set[str]:
         since = trio.current_time() - 3 * _REPORT_SECONDS
-        return {name for name, at in self._short_since.items() if at >= since} | (
+        return {name for name, at in self._low_space_reported_at.items() if at >= since} | (
             {self._me} if self.low_on_space else set()
         )
 
     async def serve_report(self, peer: RpcPeer, params: Any) -> Any:
         self._transport.check_is_member(peer)
-        self._short_since.pop(peer.short_name, None)
+        self._low_space_reported_at.pop(peer.short_name, None)
         if msgspec.convert(params, DiskReport).short:
-            self._short_since[peer.short_name] = trio.current_time()
+            self._low_space_reported_at[peer.short_name] = trio.current_time()
         return {}
 
     async def _report(self) -> None:
-        await self._transport.call_all(TELL, DiskReport(self.low_on_space), limits.ELECTION_SECONDS_MIN)
+        await self._transport.call_all(REPORT, DiskReport(self.low_on_space), limits.ELECTION_SECONDS_MIN)

@@ -1,13 +1,13 @@
-"""Raise the feature level: which kinds of objects the state may hold, namely those that every master knows.
+"""Raises the feature level, which limits the state to the kinds of objects that every master supports.
 
-A master that meets an unknown kind refuses the write, and one that knows it applies it: their states would differ for
-ever. So each kind belongs to a level (api/kinds.py), the state carries the level it has reached, and nothing above it
-enters the log.
+A master rejects a write of a kind that it does not know, while a newer master applies it, so their states would diverge
+permanently. Each kind therefore belongs to a level (api/kinds.py), the state records the current level, and no kind
+above that level enters the log.
 
-When all masters know the next level, the leader raises it with a log entry: at once in a cluster that is being founded,
-else after limits.LEVEL_SETTLE_SECONDS, during which a disappointing upgrade can be taken back, or as soon as somebody
-needs a kind of it. From then on the others refuse a master that was put back to an older version, and say so
-(orchestr8/raft/transport.py). The idea is etcd's cluster version.
+Once all masters support the next level, the leader raises the level with a log entry. A new cluster does so
+immediately. An existing cluster waits for limits.LEVEL_SETTLE_SECONDS, during which the upgrade can still be rolled
+back, or until a user writes a kind that needs the new level. From then on, a master that is downgraded is rejected with
+an explanation (orchestr8/raft/transport.py). The design follows etcd's cluster version.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.transport import LEVEL, PeerTransport
 from orchestr8.store.command import RaiseLevel
 
-_ANSWER_SECONDS = 3.0
+_RESPONSE_TIMEOUT_SECONDS = 3.0
 _CHECK_SECONDS = 5.0
 
 _log = structlog.get_logger("orchestr8.raft")
 
 
 class FeatureLevel:
-    """Ask the other masters which level they know, and raise the state's level when all know the newest."""
+    """Polls the masters for the level that they support, and raises the level once all support the newest."""
 
     def __init__(
         self, me: str, driver: Driver, transport: PeerTransport, commit: Callable[[RaiseLevel], Awaitable[object]]
@@ -50,13 +50,16 @@ class FeatureLevel:
 
     @property
     def blocked_by(self) -> str:
-        """Return, for people, which masters kept the level from being raised when this leader last looked."""
+        """Return a message that names the masters that blocked the new level at this leader's last check."""
         if self._unready:
-            return f"{', '.join(sorted(self._unready))} of an older version, or away: upgrade and start them first"
-        return "not yet known to be of this version: try again in some seconds"
+            return (
+                f"an older version is running on {', '.join(sorted(self._unready))}, or they are unreachable: "
+                "upgrade and start them first"
+            )
+        return "the masters' versions are not confirmed yet: try again in a few seconds"
 
     def request_raise(self) -> None:
-        """Raise the level soon: somebody needs a kind of it."""
+        """Raise the level as soon as possible, because a user needs one of its kinds."""
         self._is_needed = True
         self._requested.set()
 
@@ -64,21 +67,21 @@ class FeatureLevel:
         while True:
             replica = self._driver.replica
             while replica.leads_with_full_state and replica.state.level < kinds.LEVEL:
-                self._requested = trio.Event()  # before the check, so that a request during it is not lost
-                await self._raise_if_known()
+                self._requested = trio.Event()  # reset before the check, so that a request during it is not lost
+                await self._raise_if_supported()
                 with trio.move_on_after(_CHECK_SECONDS):
                     await self._requested.wait()
             self._all_ready_since, self._is_needed = None, False
             await self._driver.changed.wait()
 
-    async def _raise_if_known(self) -> None:
+    async def _raise_if_supported(self) -> None:
         ready = {self._me}
 
         def answered(peer: str, answer: Any) -> None:
             if msgspec.convert(answer, int) >= kinds.LEVEL:
                 ready.add(peer)
 
-        await self._transport.call_all(LEVEL, {}, _ANSWER_SECONDS, answered)
+        await self._transport.call_all(LEVEL, {}, _RESPONSE_TIMEOUT_SECONDS, answered)
         replica, now = self._driver.replica, trio.current_time()
         self._unready = set(replica.members.members) - ready
         if self._unready:
@@ -91,4 +94,4 @@ class FeatureLevel:
         if replica.leads_with_full_state and settled and not self._unready:
             with contextlib.suppress(NotLeader, OutcomeUnknown):  # the next leader checks again
                 await self._commit(RaiseLevel(f"level-{kinds.LEVEL}", kinds.LEVEL))
-                _log.info("all masters know the kinds of this version now", level=kinds.LEVEL)
+                _log.info("all masters support the kinds of this version; raised the feature level", level=kinds.LEVEL)

@@ -1,4 +1,4 @@
-"""Track the files of a log that was kept because it holds acknowledged writes that the other masters have lost."""
+"""Tracks a log that was preserved because it contains acknowledged writes that the other masters have lost."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _POLL_SECONDS = 5.0
 
 
 class KeptLogs:
-    """Know whether ``kept-*`` files exist. They appear only before the store opens, and an operator removes them."""
+    """Whether ``kept-*`` files exist. They are created only before the store opens, and an operator deletes them."""
 
     def __init__(self, disk: Disk) -> None:
         self.exist = False
@@ -22,7 +22,7 @@ class KeptLogs:
         self.exist = any(name.startswith(KEPT) for name in await self._disk.names())
 
     async def run(self) -> None:
-        """Return when the files are gone."""
+        """Poll until the files have been deleted."""
         while self.exist:
             await trio.sleep_until(next_tick(_POLL_SECONDS))
             await self.refresh()

@@ -1,6 +1,6 @@
-"""Find the connected master with the longest log while there is no leader.
+"""Finds the connected master with the longest log while there is no leader.
 
-`orchestr8 master recover` keeps only the log of the master that it runs on, so the advice to recover must name the
+`orchestr8 master recover` keeps only the log of the master that it runs on, so the recovery advice must name the
 survivor that loses the fewest writes. Pre-votes carry the same information, but learners neither send nor receive them.
 """
 
@@ -27,7 +27,7 @@ class _LogPosition(msgspec.Struct, frozen=True):
 
 
 class LongerLogFinder:
-    """Poll the other masters for the ends of their logs while this master knows no leader."""
+    """Polls the other masters for their last log position while this master has no leader."""
 
     def __init__(self, driver: Driver, transport: PeerTransport) -> None:
         self._driver = driver

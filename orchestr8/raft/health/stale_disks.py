@@ -1,6 +1,6 @@
-"""Tell all masters which of them started with an old copy of its disk, for `orchestr8 status`.
+"""Reports to all masters that a master started from an old copy of its disk, for `orchestr8 status`.
 
-Why that is dangerous, and how a master notices it, is in raft/core/durability.py.
+raft/core/durability.py explains why that is dangerous and how a master detects it.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from orchestr8.raft.transport import PeerTransport
 from orchestr8.raft.watch import Signal
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
-TELL = "raft.old_copy"
+REPORT = "raft.old_copy"
 _REPORT_SECONDS = 5.0
-_REPORTED_SECONDS = 600.0  # reported this long although it catches up soon, so that an operator notices
+_REPORTED_SECONDS = 600.0  # the master catches up quickly, but keeps reporting so that an operator notices
 
 _log = structlog.get_logger("orchestr8.raft")
 
@@ -33,19 +33,19 @@ class _Report(msgspec.Struct, frozen=True):
 
 
 class StaleDisks:
-    """Keep the reports of such masters; ``changed`` fires when one is new."""
+    """The reports from masters with a stale disk. ``changed`` fires for each new report."""
 
     def __init__(self, me: str, driver: Driver, transport: PeerTransport) -> None:
         self.changed = Signal()
         self._me = me
         self._driver = driver
         self._transport = transport
-        self._reports: dict[str, tuple[_Report, float]] = {}  # with the time until which each counts
+        self._reports: dict[str, tuple[_Report, float]] = {}  # each report with its expiry time
         self._is_stale = trio.Event()
         transport.on_log_end_reported = self.log_end_reported
 
     def service(self) -> RpcService:
-        return RpcService({TELL: self._serve}, roles=(MASTERS,))
+        return RpcService({REPORT: self._serve}, roles=(MASTERS,))
 
     def status(self) -> tuple[StaleDisk, ...]:
         now = trio.current_time()
@@ -56,9 +56,9 @@ class StaleDisks:
         )
 
     def log_end_reported(self, peer: str, end: LogEnd) -> None:
-        """Handle what ``peer`` says when it connects: the local log once reached ``end``.
+        """Handle a connecting peer's report that the local log once reached ``end``.
 
-        Older versions say nothing.
+        Older versions do not send this report.
         """
         replica = self._driver.replica
         if replica.may_have_lost_data or end <= replica.log_ends.acknowledged_end:
@@ -67,7 +67,8 @@ class StaleDisks:
         if replica.log_ends.has_lost_entries:
             last_index, acknowledged = replica.journal.last_index, end[1]
             _log.error(
-                "this disk is an old copy without writes that this master has acknowledged: no vote until it has them",
+                "this disk is an old copy that lacks writes which this master acknowledged; voting is restricted "
+                "until it has caught up",
                 last_index=last_index,
                 acknowledged_index=acknowledged,
                 reminded_by=peer,
@@ -85,7 +86,7 @@ class StaleDisks:
                     self._reports[self._me][0], behind=self._driver.replica.log_ends.has_lost_entries
                 )
                 self._record(self._me, report, seconds_left)
-                await self._transport.call_all(TELL, report, limits.ELECTION_SECONDS_MIN)
+                await self._transport.call_all(REPORT, report, limits.ELECTION_SECONDS_MIN)
                 await trio.sleep(_REPORT_SECONDS)
 
     async def _serve(self, peer: RpcPeer, params: Any) -> None:

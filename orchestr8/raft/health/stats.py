@@ -1,4 +1,4 @@
-"""Collect what a master's store holds in memory and on disk, for `orchestr8 status` and for metrics."""
+"""Status and statistics of a master's store, for `orchestr8 status` and for metrics."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.raft.transport import PeerTransport
 
 @dataclass(frozen=True, slots=True)
 class AuditStatus:
-    """Summarise the last comparison of the masters' states: where, how long ago, and who differs (see audit.py)."""
+    """Summary of the last comparison of the masters' states (see audit.py)."""
 
     index: int
     seconds_ago: float
@@ -28,10 +28,10 @@ class AuditStatus:
 
 @dataclass(frozen=True, slots=True)
 class StaleDisk:
-    """Describe a master that started with an old copy of its disk.
+    """A master that started from an old copy of its disk.
 
-    Its log ended at ``last_index`` although it had acknowledged entries up to ``acknowledged_index``; ``is_behind``
-    tells whether it still does.
+    Its log ended at ``last_index`` although it had acknowledged entries up to ``acknowledged_index``. ``is_behind`` is
+    true until it has caught up.
     """
 
     name: str
@@ -42,15 +42,17 @@ class StaleDisk:
 
 @dataclass(frozen=True, slots=True)
 class RaftStatus:
-    """Hold what `orchestr8 status` shows of one master. ``disk_error`` is "" while the journal can be written.
+    """The Raft status of one master, as `orchestr8 status` shows it.
 
-    ``last_contact_seconds`` is the time since a leader was heard or a majority followed this master; whatever was
-    acknowledged since then may be missing here. It is None if that never happened since the start. ``role`` is leader,
-    candidate, follower, learner or removed. ``members`` maps names to addresses, ``refusal_reasons`` says why a peer
-    does not let this master take part, and ``versions`` has the masters' program versions as far as known.
-
-    ``has_kept_log``: this master's disk holds acknowledged writes that the cluster has lost. ``longer_log`` names a
-    connected master with a longer log while there is no leader. ``replacement`` is set if this master was replaced.
+    - ``role`` is leader, candidate, follower, learner or removed.
+    - ``members`` maps names to addresses, and ``versions`` maps names to program versions where known.
+    - ``refusal_reasons`` says why each peer that rejects this master does so.
+    - ``last_contact_seconds`` is the time since the last contact with a leader or, on the leader, with a majority.
+      Writes acknowledged since then may be missing here. It is None if there was no contact since startup.
+    - ``disk_error`` is "" while the journal is writable.
+    - ``has_kept_log`` means that this master's disk has acknowledged writes that the cluster has lost.
+    - ``longer_log`` names a connected master with a longer log while there is no leader.
+    - ``replacement`` is set if the cluster was recovered or restored without this master.
     """
 
     node_id: str
@@ -82,12 +84,12 @@ class RaftStatus:
 
 @dataclass(frozen=True, slots=True)
 class StoreStats:
-    """Hold the sizes and timings of one master's store.
+    """The sizes and latencies of one master's store.
 
-    ``store_bytes`` is the objects' JSON, as limits.STORE_BYTES counts it. ``masters_low_on_space`` names the masters
-    whose disk is nearly full, this one included. ``snapshot_seconds_ago`` is None if none was made since the start.
-    ``sync_*`` tell how long it took to make blocks of the journal durable; ``sync_p99_seconds`` is of the last minute,
-    None with too few blocks.
+    ``store_bytes`` is the size of the objects' JSON, which limits.STORE_BYTES limits. ``masters_low_on_space`` lists
+    the masters whose disk is nearly full, including this one. ``snapshot_seconds_ago`` is None if there was no snapshot
+    since startup. The ``sync_*`` fields describe the latency of journal flushes; ``sync_p99_seconds`` covers the last
+    minute, and is None if there are too few samples.
     """
 
     objects: int
@@ -125,11 +127,11 @@ def collect(driver: Driver, reserve: DiskReserve, sync_latency: SyncLatency, now
 BOUNDS_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 _RECENT_SAMPLES = 512
 _RECENT_SECONDS = 60.0
-_SAMPLES_MIN = 20  # fewer make no 99th percentile that is worth a warning
+_SAMPLES_MIN = 20  # with fewer samples, the 99th percentile is too noisy to warn about
 
 
 class SyncLatency:
-    """Count durations by bound; the last count is of those above every bound."""
+    """Histogram of journal flush latencies. The last bucket counts samples above the highest bound."""
 
     def __init__(self) -> None:
         self.counts = [0] * (len(BOUNDS_SECONDS) + 1)
@@ -142,9 +144,9 @@ class SyncLatency:
         self._recent.append((now, seconds))
 
     def recent_p99_seconds(self, now: float) -> float | None:
-        """Return the 99th percentile of the last minute, or None with too few samples.
+        """Return the 99th percentile of the last minute, or None if there are too few samples.
 
-        A single slow one does not count.
+        A single outlier is ignored.
         """
         durations = sorted(seconds for at, seconds in self._recent if at >= now - _RECENT_SECONDS)
         return (
@@ -153,7 +155,7 @@ class SyncLatency:
 
 
 def last_contact_seconds(driver: Driver, now: float) -> float | None:
-    """Return ``RaftStatus.last_contact_seconds`` alone, for every read that is answered from this master's memory."""
+    """Return only ``RaftStatus.last_contact_seconds``, which every read from local memory needs."""
     seconds = max(0.0, now - driver.replica.election.last_contact)
     return seconds if seconds < float("inf") else None
 
@@ -169,7 +171,6 @@ def raft_status(
     longer_log: str,
     now: float,
 ) -> RaftStatus:
-    """Return what this master reports of itself."""
     replica, newest = driver.replica, driver.snapshots.newest
     return RaftStatus(
         node_id=replica.me,

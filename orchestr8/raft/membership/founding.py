@@ -1,12 +1,12 @@
-"""Record how a master's folder begins: who it is, who the others are, and after which entry its log continues.
+"""The founding record of a master's directory: its id, the initial members, and where its log starts.
 
-The record is written once, before the first vote. A folder may have to begin again: its journal was damaged, its disk
-was replaced, or a cluster is founded again from what is left of it. A power cut must not leave half of the old and half
-of the new. So everything is prepared beside the old files, then one small file decides, and the steps that follow from
-it are repeated until all are done.
+The record is written once, before the first vote. A directory must be reinitialised if its journal is damaged, its disk
+was replaced, or the cluster is recovered from a surviving master. A power loss must not leave a mix of old and new
+files. The new files are therefore prepared alongside the old ones, writing one small file commits the switch, and the
+remaining steps are repeated at each start until all are complete.
 
-The old files are set aside under names that nobody reads until the next such start. They are kept for ever if they hold
-acknowledged writes that the other masters have lost.
+The old files are renamed with a prefix and ignored, and the next reinitialisation deletes them. They are kept
+permanently if they contain acknowledged writes that the other masters have lost.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _log = structlog.get_logger("orchestr8.raft")
 IDENTITY = "node-id"
 FOUNDING = "founding"
 DISTRUSTED = "distrusted"
-_RECORDS = (IDENTITY, FOUNDING, DISTRUSTED, REPLACED)  # these are set aside together with the log
+_RECORDS = (IDENTITY, FOUNDING, DISTRUSTED, REPLACED)  # moved aside together with the log
 _NEXT = "founding.next"
 _NEXT_SNAPSHOT = "next-snapshot"
 ASIDE = "aside-"
@@ -39,13 +39,13 @@ KEPT = "kept-"
 
 
 class ReopenStore(Exception):
-    """Ask the caller to leave the store and open it again with a new Disk, because the folder begins again."""
+    """The directory is being reinitialised, so the caller must close the store and reopen it with a new Disk."""
 
 
 class Founding(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold this master's ``id`` and the first members.
+    """This master's incarnation ``id`` and the initial members.
 
-    ``index`` and ``term`` are of the last entry that its log need not hold.
+    The log starts after the entry with ``index`` and ``term``.
     """
 
     id: str
@@ -57,9 +57,9 @@ class Founding(msgspec.Struct, frozen=True, kw_only=True):
 def new_history(
     me: str, address: str, invited: Mapping[str, Member], *, epoch: int, index: int, term: int, random: Random
 ) -> Founding:
-    """Return the founding of a new history in which ``me`` is the only voter.
+    """Return the founding record of a new history in which ``me`` is the only voter.
 
-    The ``invited`` members join it by themselves.
+    The ``invited`` members join automatically.
     """
     id = new_id(random)
     members = dict(sorted({**invited, me: Member(id, address)}.items()))
@@ -67,12 +67,12 @@ def new_history(
 
 
 def new_id(random: Random) -> str:
-    """Return an id for an incarnation or a history that nobody had before."""
+    """Return a new random id for an incarnation or a history."""
     return f"{random.getrandbits(64):016x}"
 
 
 async def read(disk: Disk) -> Founding | None:
-    """Return the founding, or None in a new folder or one of a version that did not write it. Raise CorruptState."""
+    """Return the founding record, or None if the directory is new or predates the record. Raise CorruptState."""
     if FOUNDING not in await disk.names():
         return None
     return await _read(disk, FOUNDING)
@@ -83,17 +83,18 @@ async def write(disk: Disk, founding: Founding) -> None:
 
 
 async def mark_untrusted(disk: Disk, reason: str) -> None:
-    """Mark the files as unreliable, so that the next start begins without them.
+    """Mark the files as untrusted, so that the next start discards them. Raise OSError.
 
-    They may lack what they once promised. Raise OSError.
+    They may be missing votes or entries that this master has acknowledged.
     """
     await disk.replace(DISTRUSTED, [reason.encode()])
 
 
 async def prepare(disk: Disk, founding: Founding, state: State | None = None) -> None:
-    """Prepare the folder to hold ``state`` after the next ``complete``, or to wait for a leader's state without one.
+    """Prepare the reinitialisation that the next ``complete`` performs.
 
-    Raise OSError: then the folder holds what it held before.
+    The directory will then contain ``state``, or wait for the leader's state if ``state`` is None. Raise OSError, in
+    which case the current data is unchanged.
     """
     for name in await disk.names():
         if name.startswith(ASIDE) or name in (_NEXT, _NEXT_SNAPSHOT):
@@ -105,7 +106,7 @@ async def prepare(disk: Disk, founding: Founding, state: State | None = None) ->
 
 
 async def complete(disk: Disk, me: str) -> None:
-    """Do what ``prepare`` has decided, if anything. Nothing may have been appended to this ``disk`` before."""
+    """Perform the reinitialisation that ``prepare`` set up, if any. ``disk`` must not have been appended to."""
     names = await disk.names()
     if _NEXT not in names:
         return
@@ -114,8 +115,9 @@ async def complete(disk: Disk, me: str) -> None:
         aside = ASIDE
         if DISTRUSTED in names and (await disk.read(DISTRUSTED)).startswith(OVERRULED.encode()):
             aside = f"{KEPT}{founding.id}-"
-            _log.error("the log with writes that the other masters have lost is kept", files=f"{aside}*")
-        for name in sorted(names, key=DISTRUSTED.__eq__):  # the reason goes last, as a power cut may come in between
+            _log.error("preserved a log that contains writes which the other masters have lost", files=f"{aside}*")
+        # Move the DISTRUSTED file last: after a power loss, the next attempt needs it to choose the same prefix.
+        for name in sorted(names, key=DISTRUSTED.__eq__):
             if name in _RECORDS or name.startswith((journals.PREFIX, snapshot.PREFIX)):
                 await disk.rename(name, aside + name)
         name, data = journals.Journal(founding.index, founding.term).next_segment()

@@ -1,9 +1,9 @@
-"""Decide whether a connecting master may take part, from what it says about itself.
+"""The handshake that decides whether a connecting master may participate. Pure.
 
-It names its history, its incarnation and its address. A removed master, one with a disk from before its loss, and a
-member of a cluster that was founded again elsewhere are refused here, so they can neither vote nor campaign nor raise
-anybody's term. Safety does not rest on this check: a master that is wrongly let in only makes noise. Versions that say
-nothing are founders. Everything here is pure.
+A master states its history, its incarnation and its address. The handshake rejects a removed master, an old incarnation
+of a master, and a member of a cluster that was recovered separately. They can therefore neither vote, nor start
+elections, nor raise another master's term. Safety does not depend on this check: a master that is wrongly admitted can
+only cause disruption. Older versions send no handshake and are treated as founding members.
 """
 
 from __future__ import annotations
@@ -17,11 +17,12 @@ from orchestr8.raft.membership.members import INVITED, Members
 
 
 class Hello(msgspec.Struct, frozen=True):
-    """Introduce a master to another one.
+    """The handshake that one master sends to another.
 
-    ``address`` is that of its rpc server; ``members_index`` is the log index of ``members``; ``level`` is the feature
-    level that it knows (api/kinds.py); ``version`` is that of its program, for people, "" from an older one; ``yours``
-    is the end of the greeted master's log as the sender remembers it (raft/core/durability.py).
+    ``address`` is the sender's RPC address. ``members_index`` is the log index of ``members``. ``level`` is the feature
+    level that the sender supports (api/kinds.py). ``version`` is its program version, for display only, and is "" from
+    older versions. ``yours`` is the last position of the receiver's log that the sender remembers
+    (raft/core/durability.py).
     """
 
     id: str = ""
@@ -34,17 +35,18 @@ class Hello(msgspec.Struct, frozen=True):
 
 
 def check_feature_level(me: str, level: int, peer: str, known: int) -> None:
-    """Raise Forbidden if ``peer`` knows fewer kinds (``known``) than the state here may hold (``level``)."""
+    """Raise Forbidden if the level that ``peer`` supports (``known``) is below the state's ``level``."""
     if known < level:
         raise Forbidden(
-            f"{peer} runs an older version, which does not know every kind of object that {me} holds: upgrade {peer}"
+            f"{peer} runs an older version that does not support every kind of object stored on {me}: upgrade {peer}"
         )
 
 
 def refusing_epoch(refusal: Superseded) -> int:
-    """Return the epoch of the peer that refused this master, or 0 if the refusal is not about epochs.
+    """Return the epoch of the peer that rejected this master, or 0 if the rejection is not about epochs.
 
-    Released masters state their epoch only in the text, so ``check_membership`` must keep its wording.
+    Released masters state their epoch only in the text, so the message in ``check_membership`` must keep its opening
+    words.
     """
     match = re.match(r"\S+ is of epoch (\d+),", refusal.message)
     return int(match[1]) if match else 0
@@ -60,33 +62,36 @@ def check_membership(
     *,
     leads: bool = False,
 ) -> None:
-    """Return if ``peer`` may take part, else raise Superseded or Forbidden with what its operator can do.
+    """Raise Superseded or Forbidden, with advice for the operator, unless ``peer`` may participate.
 
-    ``committed`` are the last committed members here. Whoever is among them takes part, although a newer entry that may
-    yet be overruled says otherwise. Only a master that ``leads`` tells an invited one to set its data aside: any other
-    may not have heard yet that this very incarnation has taken the invitation.
+    ``committed`` is the last committed membership. Its members may participate even if a newer entry removes them,
+    because that entry may still be overwritten. Only the leader (``leads``) instructs an invited master to discard its
+    data, because a follower may not know yet that this incarnation has already accepted the invitation.
     """
     theirs = hello.members
     if theirs.epoch < mine.epoch:
         raise Superseded(
-            f"{me} is of epoch {mine.epoch}, founded anew after {peer} was lost: what {peer} holds is of epoch"
-            f" {theirs.epoch}; remove its data and let it join again"
+            f"{me} is of epoch {mine.epoch}, because the cluster was recovered or restored after {peer} was lost. "
+            f"The data of {peer} is from epoch {theirs.epoch}: delete it and let {peer} join again"
         )
     if theirs.epoch > mine.epoch:
-        raise Forbidden(f"{me} is still of epoch {mine.epoch}, before that of {peer}")
+        raise Forbidden(f"{me} is still in epoch {mine.epoch}, which is older than the epoch of {peer}")
     if theirs.cluster != mine.cluster:
-        raise Forbidden(f"{peer} belongs to another history than {me}: both were founded anew in epoch {mine.epoch}")
+        raise Forbidden(
+            f"{peer} and {me} have different histories: they were recovered or restored separately in epoch "
+            f"{mine.epoch}"
+        )
     if mine.is_member(peer, hello.id) or (committed is not None and committed.is_member(peer, hello.id)):
         return
     if me not in mine.members:
-        return  # the members known here are old: a leader knows better
+        return  # the local membership is outdated, and a leader will update it
     if hello.members_index > mine_index and theirs.is_member(peer, hello.id):
         return
     if mine.is_member(peer, INVITED):
         if not leads:
-            raise Forbidden(f"{me} has not heard yet that {peer} has joined")
-        raise Superseded(f"{peer} was added again: its old data is not used, it takes a fresh copy")
+            raise Forbidden(f"{me} does not know yet that {peer} has joined")
+        raise Superseded(f"{peer} was added again: it discards its old data and fetches a fresh copy")
     raise Forbidden(
-        f"{peer} is no member of this cluster (any more): it was removed, or came back without its data;"
-        f" let it join again with a token"
+        f"{peer} is not a member of this cluster: it was removed, or restarted without its data; let it join again "
+        "with a token"
     )

@@ -1,9 +1,9 @@
-"""Continue from one surviving master when most masters are lost for good.
+"""Recovers a cluster from one surviving master after a majority of masters is permanently lost.
 
-The whole log of its disk counts, including entries that nobody can say were committed. So an acknowledged write that
-reached this disk is kept, at the price of a few that nobody was told of. What the others acknowledged without this
-master is lost. The new epoch keeps the old members out with the data they have (hello.py); those that are invited come
-back by themselves with a fresh copy.
+The survivor's whole log is applied, including entries that are not known to be committed. Every acknowledged write that
+reached this disk is therefore kept, at the cost of also keeping a few writes that were never acknowledged. Writes that
+the other masters acknowledged without this master are lost. The new epoch prevents the old members from returning with
+their old data (hello.py). Invited members rejoin automatically with a fresh copy.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from orchestr8.store.state import State
 
 @dataclass(frozen=True, slots=True)
 class SurvivingCopy:
-    """Hold a stopped master's state with its whole log applied, up to entry ``index``, and the members at its end."""
+    """A stopped master's state and membership after applying its whole log, which ends at ``index``."""
 
     me: str
     members: Members
@@ -35,21 +35,21 @@ class SurvivingCopy:
 
 
 async def read_surviving_copy(disk: Disk, me: str, addresses: Mapping[str, str]) -> SurvivingCopy:
-    """Read the copy of master ``me``; ``addresses`` are those of all masters in the settings.
+    """Read the data of master ``me`` without discarding any. ``addresses`` lists the masters in the settings.
 
-    Nothing of value is changed.
-
-    Raise CorruptState for unreliable files, ConfigError for an empty folder or that of another master, and Conflict if
-    this master was replaced.
+    Raise CorruptState for damaged files, ConfigError if the directory is empty or belongs to another master, and
+    Conflict if this master was replaced.
     """
     recovered = await recover(disk, me, founding_members(addresses))
     if recovered.is_blank:
-        raise ConfigError("this host holds no copy of the store: run it on a master that does, or restore a backup")
+        raise ConfigError(
+            "this host has no copy of the store: run this command on a master that has one, or restore a backup"
+        )
     if replacement := await load_replacement(disk, recovered.journal.members.newest.epoch):
         raise Conflict(
-            f"{replacement.message(me)}. Nothing was changed, because a second recovery would create a second cluster."
-            f" If the newer cluster is lost for good and has no backup, delete raft/{REPLACED} in this master's state"
-            " directory and try again"
+            f"{replacement.message(me)}. Nothing was changed, because a second recovery would create a second "
+            f"cluster. If the newer cluster is permanently lost and has no backup, delete raft/{REPLACED} in this "
+            "master's state directory and try again"
         )
     for command, index, _ in recovered.journal[:]:
         if index > recovered.applied_index and command[:1] == REGULAR_ENTRY:
@@ -60,29 +60,28 @@ async def read_surviving_copy(disk: Disk, me: str, addresses: Mapping[str, str])
 
 
 def check_lost(copy: SurvivingCopy, lost: Collection[str]) -> None:
-    """Check that the cluster cannot continue without the ``lost`` members.
+    """Check that the cluster really has no quorum without the ``lost`` members.
 
-    Raise NotFound for one that is no member, and Conflict if the other voters are a majority.
+    Raise NotFound for a name that is not a member, and Conflict if the remaining voters are a majority.
     """
     unknown = sorted(set(lost) - (copy.members.members.keys() - {copy.me}))
     if unknown:
         others = ", ".join(sorted(copy.members.members.keys() - {copy.me})) or "none"
-        raise NotFound(f"there is no other master {', '.join(unknown)}; there are: {others}")
+        raise NotFound(f"there is no other master {', '.join(unknown)}; the other masters are: {others}")
     remaining = [name for name in copy.members.voters if name not in lost]
     if is_majority(len(remaining), len(copy.members.voters)):
         raise Conflict(
-            f"{', '.join(remaining)} are a majority of the voters {', '.join(copy.members.voters)}: start them, and"
-            " remove what is lost with `orchestr8 master remove NAME`"
+            f"{', '.join(remaining)} are a majority of the voters {', '.join(copy.members.voters)}: start them, and "
+            "remove the lost masters with `orchestr8 master remove NAME`"
         )
 
 
 async def continue_as_only_voter(
     disk: Disk, copy: SurvivingCopy, address: str, lost: Collection[str], random: Random
 ) -> Members:
-    """Make this master the only voter and invite the members that are not ``lost``, all or nothing.
+    """Atomically make this master the only voter and invite the members that are not ``lost``.
 
-    ``disk`` must be another object than the one that ``copy`` was read with. Raise OSError, and what ``check_lost``
-    raises.
+    ``disk`` must not be the object that ``copy`` was read with. Raise OSError and the errors of ``check_lost``.
     """
     check_lost(copy, lost)
     invited = {
@@ -91,7 +90,7 @@ async def continue_as_only_voter(
         if name != copy.me and name not in lost
     }
     copy.state.begin_new_history()
-    # One entry beyond every log that this cluster had here: an empty folder must not believe that it has everything.
+    # Start one entry past the end of the old log, so that a master with an empty log never appears up to date.
     index, epoch = copy.index + 1, copy.members.epoch + 1
     founding = foundings.new_history(copy.me, address, invited, epoch=epoch, index=index, term=copy.term, random=random)
     await foundings.prepare(disk, founding, copy.state)

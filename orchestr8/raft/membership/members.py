@@ -1,13 +1,14 @@
-"""Define who the masters are, as a value that the log itself carries, and the rules for changing it.
+"""The cluster membership, which is stored in the log, and the rules for changing it. Pure.
 
-Voters elect the leader and count in majorities; learners only receive the log. One change adds or removes at most one
-voter, and the next is made only when the last is committed, so two majorities always share a voter (single-server
-changes: Raft thesis, 4.1 and 4.2). A change takes effect as soon as it is in a log, and is undone if it is cut off it.
+Voters elect the leader and count towards majorities; learners only receive the log. A change adds or removes at most
+one voter, and the next change starts only after the previous one is committed, so any two majorities overlap
+(single-server changes: Raft thesis, 4.1 and 4.2). A change takes effect on a master as soon as it is appended to that
+master's log, and is reverted if the entry is truncated.
 
-A master is known by its name and by an incarnation ``id`` that no other disk ever had. So one that comes back without
-its data, or after it was removed, is somebody else and cannot vote twice. ``epoch`` and ``cluster`` name the history:
-they change when a cluster is founded again from what was left of it, and masters of different histories do not talk.
-Everything here is pure.
+A master is identified by its name and by an incarnation ``id`` that is unique to its disk. A master that returns
+without its data, or after its removal, is therefore a different member and cannot vote twice in a term. ``epoch`` and
+``cluster`` identify the history. They change when a cluster is recovered or restored, and masters with different
+histories reject each other.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ from orchestr8 import limits
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, NotFound
 from orchestr8.raft.core.quorum import is_majority
 
-INVITED = "?"  # id of a member that may come with an empty disk, and has not come yet
+INVITED = "?"  # id of a member that may join with an empty disk but has not joined yet
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True):
-    """Describe one master. ``id`` is "" for the founders; a ``held`` learner stays one until somebody promotes it."""
+    """One master. ``id`` is "" for founding members. A ``held`` learner is not promoted automatically."""
 
     id: str
     address: str
@@ -34,7 +35,7 @@ class Member(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True):
-    """Hold the members by name, each with the ``host:port`` of its rpc server, and the history that they belong to."""
+    """The members by name, each with the ``host:port`` of its RPC server, and the history that they belong to."""
 
     members: dict[str, Member] = {}
     epoch: int = 0
@@ -57,12 +58,12 @@ class Members(msgspec.Struct, frozen=True, array_like=True):
 
 
 def founding_members(addresses: Mapping[str, str]) -> Members:
-    """Return the members of a cluster that starts for the first time: all of them vote."""
+    """Return the initial membership of a new cluster, in which every master is a voter."""
     return Members({name: Member("", address) for name, address in sorted(addresses.items())})
 
 
 def members_to_contact(newest: Members, committed: Members) -> Members:
-    """Return whom to talk to, including members that only an uncommitted entry has removed."""
+    """Return the members to connect to, including those whose removal is not yet committed."""
     return msgspec.structs.replace(newest, members={**committed.members, **newest.members})
 
 
@@ -78,7 +79,7 @@ class AddMember(msgspec.Struct, frozen=True, tag="add"):
 
 
 class RemoveMember(msgspec.Struct, frozen=True, tag="remove"):
-    """Remove a master; with ``force`` also when too few of the remaining voters are connected."""
+    """Remove a master. With ``force``, do so even if too few of the remaining voters are connected."""
 
     name: str
     force: bool = False
@@ -91,7 +92,7 @@ class PromoteMember(msgspec.Struct, frozen=True, tag="promote"):
 
 
 class DemoteMember(msgspec.Struct, frozen=True, tag="demote"):
-    """Make a voter a learner; with ``force`` also when too few of the remaining voters are connected."""
+    """Make a voter a learner. With ``force``, do so even if too few of the remaining voters are connected."""
 
     name: str
     force: bool = False
@@ -117,9 +118,9 @@ MemberChange = AddMember | RemoveMember | PromoteMember | DemoteMember | MoveMem
 
 @dataclass(frozen=True, slots=True)
 class ReplicationState:
-    """Hold what the leader ``me`` knows of replication: who is connected, and how many entries each peer lacks.
+    """The view of the leader ``me``: which peers are connected, and how many entries each is behind.
 
-    ``lag`` has only peers that have acknowledged an entry.
+    ``lag`` contains only peers that have acknowledged an entry.
     """
 
     me: str
@@ -127,49 +128,62 @@ class ReplicationState:
     lag: Mapping[str, int]
 
 
-def apply_change(now: Members, change: MemberChange, facts: ReplicationState) -> Members:
-    """Return the members after the change, or ``now`` itself if nothing is to be done.
+def apply_change(current: Members, change: MemberChange, replication: ReplicationState) -> Members:
+    """Return the membership after the change, or ``current`` itself if there is nothing to change.
 
-    Raise NotFound, AlreadyExists, BadRequest, or Conflict if the change would cost the quorum or comes too early.
+    Raise NotFound, AlreadyExists or BadRequest, or Conflict if the change would lose the quorum or is premature.
     """
     match change:
         case AddMember(name, address, held):
-            return _add(now, name, address, held)
+            return _add(current, name, address, held)
         case ReplaceMember(name, id, address):
-            old = _find(now, name)
+            old = _find(current, name)
             if old.id == id:
-                return now
+                return current
             held = old.held if not old.voter else False
-            after = _with(now, name, Member(id, address, voter=False, held=held))
-            return _keeping_quorum(now, after, facts, force=True) if name != facts.me else _not_the_leader(name)
+            after = _with_member(current, name, Member(id, address, voter=False, held=held))
+            return (
+                _require_quorum(current, after, replication, force=True)
+                if name != replication.me
+                else _reject_leader_replacement(name)
+            )
         case RemoveMember(name, force):
-            _find(now, name)
-            after = _with(now, name, None)
-            return _keeping_quorum(now, after, facts, force=force)
+            _find(current, name)
+            after = _with_member(current, name, None)
+            return _require_quorum(current, after, replication, force=force)
         case PromoteMember(name):
-            member = _find(now, name)
-            _check_caught_up(name, member, facts)
-            after = _with(now, name, msgspec.structs.replace(member, voter=True, held=False))
-            return _keeping_quorum(now, after, facts, force=False)
+            member = _find(current, name)
+            _check_caught_up(name, member, replication)
+            after = _with_member(current, name, msgspec.structs.replace(member, voter=True, held=False))
+            return _require_quorum(current, after, replication, force=False)
         case DemoteMember(name, force):
-            member = _find(now, name)
-            after = _with(now, name, msgspec.structs.replace(member, voter=False, held=True))
-            return _keeping_quorum(now, after, facts, force=force)
+            member = _find(current, name)
+            after = _with_member(current, name, msgspec.structs.replace(member, voter=False, held=True))
+            return _require_quorum(current, after, replication, force=force)
         case MoveMember(name, address):
-            return _with(now, name, msgspec.structs.replace(_find(now, name), address=checked_address(address)))
+            return _with_member(
+                current, name, msgspec.structs.replace(_find(current, name), address=checked_address(address))
+            )
 
 
-def automatic_change(now: Members, facts: ReplicationState, announced: Mapping[str, str]) -> MemberChange | None:
-    """Return the change that the leader makes by itself.
+def automatic_change(
+    current: Members, replication: ReplicationState, announced: Mapping[str, str]
+) -> MemberChange | None:
+    """Return the next change that the leader makes automatically, if any.
 
-    It promotes a learner that has caught up, and records the new address of a member that has moved.
+    The leader promotes a learner that has caught up, and records the new address of a member that has moved.
     """
-    for name in now.learners:
-        member = now.members[name]
-        if not member.held and member.id != INVITED and name in facts.connected and _is_near(name, facts):
+    for name in current.learners:
+        member = current.members[name]
+        if (
+            not member.held
+            and member.id != INVITED
+            and name in replication.connected
+            and _has_caught_up(name, replication)
+        ):
             return PromoteMember(name)
     for name, address in sorted(announced.items()):
-        if name in now.members and now.members[name].address != address:
+        if name in current.members and current.members[name].address != address:
             return MoveMember(name, address)
     return None
 
@@ -177,93 +191,94 @@ def automatic_change(now: Members, facts: ReplicationState, announced: Mapping[s
 def checked_address(address: str) -> str:
     host, _, port = address.rpartition(":")
     if not host or not port.isdigit() or not 0 < int(port) < 65536 or len(address) > 255:
-        raise BadRequest(f"address is {address!r}: write host:port, for example 10.0.0.14:7443")
+        raise BadRequest(f"invalid address {address!r}: write host:port, for example 10.0.0.14:7443")
     return address
 
 
-def _add(now: Members, name: str, address: str, held: bool) -> Members:
-    if name in now.members:
-        if now.members[name] == Member(INVITED, address, voter=False, held=held):
-            return now
-        raise AlreadyExists(f"there is a master {name} already: remove it first, or choose another name")
+def _add(current: Members, name: str, address: str, held: bool) -> Members:
+    if name in current.members:
+        if current.members[name] == Member(INVITED, address, voter=False, held=held):
+            return current
+        raise AlreadyExists(f"master {name} already exists: remove it first, or choose another name")
     if not 0 < len(name) <= 63:
-        raise BadRequest(f"name is {name!r}: use the name of the new master's certificate")
-    if len(now.members) >= limits.MASTERS:
-        raise Conflict(f"there are {limits.MASTERS} masters, which is as many as a cluster may have: remove one first")
-    taken = [other for other, member in now.members.items() if member.address == address]
+        raise BadRequest(f"invalid name {name!r}: use the name in the new master's certificate")
+    if len(current.members) >= limits.MASTERS:
+        raise Conflict(f"the cluster already has the maximum of {limits.MASTERS} masters: remove one first")
+    taken = [other for other, member in current.members.items() if member.address == address]
     if taken:
-        raise Conflict(f"{address} is the address of master {taken[0]}: give the address of the new one")
-    return _with(now, name, Member(INVITED, checked_address(address), voter=False, held=held))
+        raise Conflict(f"{address} is the address of master {taken[0]}: specify the address of the new master")
+    return _with_member(current, name, Member(INVITED, checked_address(address), voter=False, held=held))
 
 
-def _keeping_quorum(now: Members, after: Members, facts: ReplicationState, *, force: bool) -> Members:
+def _require_quorum(current: Members, after: Members, replication: ReplicationState, *, force: bool) -> Members:
     """Return ``after``, or raise Conflict if its voters would have no connected majority."""
-    if facts.me not in after.voters:
-        raise Conflict(f"{facts.me} leads and would be the last voter to go: promote or add another master first")
-    if after.voters == now.voters or force:
+    if replication.me not in after.voters:
+        raise Conflict(f"{replication.me} is the leader and the last voter: promote or add another master first")
+    if after.voters == current.voters or force:
         return after
-    connected = [name for name in after.voters if name == facts.me or name in facts.connected]
+    connected = [name for name in after.voters if name == replication.me or name in replication.connected]
     if not is_majority(len(connected), len(after.voters)):
         missing = ", ".join(sorted(set(after.voters) - set(connected)))
         raise Conflict(
-            f"then {len(after.voters)} masters would vote and only {len(connected)} of them would be there, which is no"
-            f" majority: start {missing} first, or remove what is lost for good"
+            f"this change would leave {len(after.voters)} voters with only {len(connected)} connected, which is not "
+            f"a majority: start {missing} first, or remove the masters that are permanently lost"
         )
     return after
 
 
-def _not_the_leader(name: str) -> Members:
-    raise Conflict(f"{name} leads this cluster: it has not lost its data")
+def _reject_leader_replacement(name: str) -> Members:
+    raise Conflict(f"{name} is the leader of this cluster, so it cannot have lost its data")
 
 
-def _check_caught_up(name: str, member: Member, facts: ReplicationState) -> None:
+def _check_caught_up(name: str, member: Member, replication: ReplicationState) -> None:
     if member.voter:
         return
-    if name not in facts.connected or member.id == INVITED:
+    if name not in replication.connected or member.id == INVITED:
         raise Conflict(f"{name} is not connected: start it first")
-    if not _is_near(name, facts):
-        missing = f"{facts.lag[name]} entries of the log" if name in facts.lag else "the whole log"
-        raise Conflict(f"{name} still misses {missing}: try again when it has caught up")
+    if not _has_caught_up(name, replication):
+        missing = f"{replication.lag[name]} entries of the log" if name in replication.lag else "the whole log"
+        raise Conflict(f"{name} is still missing {missing}: try again when it has caught up")
 
 
-def _is_near(name: str, facts: ReplicationState) -> bool:
-    return facts.lag.get(name, limits.MEMBER_LAG_ENTRIES + 1) <= limits.MEMBER_LAG_ENTRIES
+def _has_caught_up(name: str, replication: ReplicationState) -> bool:
+    return replication.lag.get(name, limits.MEMBER_LAG_ENTRIES + 1) <= limits.MEMBER_LAG_ENTRIES
 
 
-def _find(now: Members, name: str) -> Member:
-    if name not in now.members:
-        raise NotFound(f"there is no master {name!r}; there are {', '.join(sorted(now.members))}")
-    return now.members[name]
+def _find(current: Members, name: str) -> Member:
+    if name not in current.members:
+        raise NotFound(f"there is no master {name!r}; the masters are {', '.join(sorted(current.members))}")
+    return current.members[name]
 
 
-def _with(now: Members, name: str, member: Member | None) -> Members:
-    members = {other: each for other, each in now.members.items() if other != name}
+def _with_member(current: Members, name: str, member: Member | None) -> Members:
+    members = {other: each for other, each in current.members.items() if other != name}
     if member is not None:
         members[name] = member
-    return msgspec.structs.replace(now, members=dict(sorted(members.items())))
+    return msgspec.structs.replace(current, members=dict(sorted(members.items())))
 
 
-# -- in the log ---------------------------------------------------------------------------------------------------
+# -- encoding -----------------------------------------------------------------------------------------------------
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Members)
 
 
 def encode(members: Members) -> bytes:
-    """Return the members as a log entry carries them."""
+    """Encode the membership for a log entry."""
     return _encoder.encode(members)
 
 
 def decode(data: bytes) -> Members:
-    """Return the members that ``encode`` has written, or raise msgspec.MsgspecError."""
+    """Decode the output of ``encode``, or raise msgspec.MsgspecError."""
     return _decoder.decode(data)
 
 
 @dataclass(frozen=True, slots=True)
 class RaftSettings:
-    """Name this master and all ``members``, this one included, each with the ``host:port`` of its rpc server.
+    """The name of this master, and the RPC ``host:port`` of all ``members``, including this one.
 
-    They found the cluster. Afterwards the log says who the members are, and these are addresses to look for them.
+    These members found the cluster. Afterwards the log defines the membership, and these addresses are only hints for
+    finding the peers.
     """
 
     node_id: str

@@ -1,7 +1,7 @@
-"""Record that the cluster was recovered or restored without this master, so that its state is obsolete.
+"""Records that the cluster was recovered or restored without this master, which makes its state obsolete.
 
-A master learns this from a peer of a newer epoch. The record is a file, because `orchestr8 master recover` runs while
-the master is stopped and must refuse to create a second cluster from the obsolete state.
+A master learns this from a peer with a newer epoch. The record is a file because `orchestr8 master recover` runs while
+the master is stopped, and must not create a second cluster from the obsolete state.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ REPLACED = "replaced"
 
 
 class Replacement(msgspec.Struct, frozen=True):
-    """Name a master of the newer cluster, and that cluster's epoch."""
+    """The name of a master in the newer cluster, and that cluster's epoch."""
 
     peer: str
     epoch: int
@@ -33,7 +33,7 @@ class Replacement(msgspec.Struct, frozen=True):
 
 
 async def save_replacement(disk: Disk, replacement: Replacement) -> None:
-    """Raise OSError."""
+    """Write the record durably. Raise OSError."""
     await disk.replace(REPLACED, [msgspec.json.encode(replacement)])
 
 

@@ -73,10 +73,13 @@ async def test_a_follower_returns_the_refusal_of_the_leader(autojump_clock: Mock
         await cluster.converge()
         cluster.disks[target].full = True  # it stays connected, but cannot catch up
         await cluster.propose(leader, put("missed"))
-        with trio.fail_after(60), pytest.raises(Unavailable, match=f"{target} did not take over.*{leader} still leads"):
+        with (
+            trio.fail_after(60),
+            pytest.raises(Unavailable, match=f"{target} did not take over.*{leader} is still the leader"),
+        ):
             await cluster.stores[asked].admin.transfer_leadership(target)
         await cluster.kill(target)
-        with trio.fail_after(60), pytest.raises(Conflict, match=f"{target} is not connected to {leader}"):
+        with trio.fail_after(60), pytest.raises(Conflict, match=f"{target} is not connected to the leader, {leader}"):
             await cluster.stores[asked].admin.transfer_leadership(target)
 
 
@@ -85,5 +88,5 @@ async def test_a_transfer_without_a_quorum_says_so(autojump_clock: MockClock) ->
         await cluster.converge()
         await cluster.kill("m2", "m3")
         await trio.sleep(10)
-        with trio.fail_after(5), pytest.raises(NoQuorum, match="m1 hears none of m2, m3; leadership was not"):
+        with trio.fail_after(5), pytest.raises(NoQuorum, match="m1 cannot reach m2, m3; leadership was not"):
             await cluster.stores["m1"].admin.transfer_leadership("m2")

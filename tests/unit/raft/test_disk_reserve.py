@@ -113,7 +113,9 @@ async def test_with_all_disks_full_deletes_pass_and_what_grows_is_refused(autoju
         )
         leader = await cluster.wait_leader()
         for name in cluster.members:  # from every master
-            with pytest.raises(StorageFull, match="no space left on the disks of m1, m2, m3: only deletes are taken"):
+            with pytest.raises(
+                StorageFull, match="no space left on the disks of m1, m2, m3: only deletes are accepted"
+            ):
                 await cluster.propose(name, put("more"))
             with pytest.raises(StorageFull):
                 await cluster.propose(name, put("n1", "changed"))

@@ -53,7 +53,7 @@ async def test_while_a_master_is_older_its_kinds_are_all_there_is(autojump_clock
         make_older(cluster, "m3")
         await cluster.wait_leader()
         await cluster.propose("m1", put("known"))
-        with pytest.raises(OlderMasters, match=r"kind StatefulSet .* m3 of an older version"):
+        with pytest.raises(OlderMasters, match=r"kind StatefulSet .* an older version is running on m3"):
             await cluster.propose("m2", new_kind("1"), seconds=10)
         assert levels(cluster) == {0}
         assert all(store.view().stored(*NEW) is None for store in cluster.stores.values())

@@ -29,13 +29,13 @@ def test_an_old_folder_of_who_was_added_anew_is_told_to_take_a_fresh_copy_by_the
     hello = Hello("old", "c:1", founding_members({**BEFORE.addresses, "m3": "c:1"}), 0)
     with pytest.raises(Superseded, match="fresh copy"):
         check_membership("m1", INVITING, 10, "m3", hello, leads=True)
-    with pytest.raises(Forbidden, match="not heard yet") as refused:
+    with pytest.raises(Forbidden, match="does not know yet") as refused:
         check_membership("m1", INVITING, 10, "m3", hello)
     assert not isinstance(refused.value, Superseded)
 
 
 def test_who_was_removed_is_refused() -> None:
-    with pytest.raises(Forbidden, match="no member"):
+    with pytest.raises(Forbidden, match="not a member"):
         check_membership(
             "m1", BEFORE, 10, "m3", Hello("", "c:1", founding_members({**BEFORE.addresses, "m3": "c:1"}), 0)
         )
@@ -45,9 +45,9 @@ def test_an_older_epoch_is_superseded_and_a_newer_one_is_not_joined_in_passing()
     newer = Members(BEFORE.members, epoch=1, cluster="x")
     with pytest.raises(Superseded, match="epoch 1"):
         check_membership("m1", newer, 10, "m2", Hello("", "b:1", BEFORE, 3))
-    with pytest.raises(Forbidden, match="still of epoch 0"):
+    with pytest.raises(Forbidden, match="still in epoch 0"):
         check_membership("m1", BEFORE, 10, "m2", Hello("", "b:1", newer, 3))
-    with pytest.raises(Forbidden, match="another history"):
+    with pytest.raises(Forbidden, match="different histories"):
         check_membership("m1", newer, 10, "m2", Hello("", "b:1", Members(BEFORE.members, epoch=1, cluster="y"), 3))
 
 

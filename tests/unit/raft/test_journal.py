@@ -159,7 +159,7 @@ def test_a_missing_segment_is_noticed() -> None:
     files.next_segment()
     names = sorted(files.files)
     del files.files[names[1]]
-    with pytest.raises(CorruptState, match="does not go on"):
+    with pytest.raises(CorruptState, match="does not continue"):
         files.recover()
 
 

@@ -164,7 +164,7 @@ async def test_an_empty_folder_is_no_copy(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.kill("m1")
         cluster.disks["m1"].files.clear()
-        with pytest.raises(ConfigError, match="holds no copy"):
+        with pytest.raises(ConfigError, match="has no copy"):
             await read_surviving_copy(cluster.decrypted("m1"), "m1", cluster.members)
 
 
@@ -179,7 +179,7 @@ async def test_only_who_is_a_member_can_be_lost_and_only_the_loss_of_a_majority_
             with pytest.raises(Conflict, match=r"are a majority.*orchestr8 master remove"):
                 check_lost(copy, lost)
         for lost in (["m2", "m9"], ["m1", "m2", "m3"]):
-            with pytest.raises(NotFound, match="there are: m2, m3"):
+            with pytest.raises(NotFound, match="the other masters are: m2, m3"):
                 check_lost(copy, lost)
 
 

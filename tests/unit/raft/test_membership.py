@@ -124,7 +124,7 @@ async def test_a_change_that_would_cost_the_quorum_is_refused(autojump_clock: Mo
         await cluster.kill(gone)
         await until(lambda: gone not in cluster.stores[leader].status().connected)
         for change in (RemoveMember(other), DemoteMember(other)):
-            with pytest.raises(Conflict, match="no majority"):
+            with pytest.raises(Conflict, match="not a majority"):
                 await cluster.stores[leader].change_members(change)
         with pytest.raises(NotFound, match="m7"):
             await cluster.stores[other].change_members(RemoveMember("m7"))
@@ -237,7 +237,7 @@ def fail_once(disk: SimDisk) -> None:
 
 async def test_after_a_failed_fsync_the_only_master_ends_and_says_why(autojump_clock: MockClock) -> None:
     with pytest.RaisesGroup(
-        pytest.RaisesExc(CorruptState, match=r"not to be trusted .*fdatasync failed"),
+        pytest.RaisesExc(CorruptState, match=r"cannot be trusted .*fdatasync failed"),
         flatten_subgroups=True,
         allow_unwrapped=True,
     ):

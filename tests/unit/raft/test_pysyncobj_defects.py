@@ -429,7 +429,7 @@ def test_a_leader_that_overrules_a_committed_entry_stops_this_master() -> None:
 
 
 def test_an_upgraded_library_is_refused_on_import() -> None:
-    with pytest.raises(RuntimeError, match=r"0\.3\.18 is not the 0\.3\.17"):
+    with pytest.raises(RuntimeError, match=r"0\.3\.18 is installed, but .* 0\.3\.17"):
         pysyncobj_core.check_private_names("0.3.18", pysyncobj_core.SyncObj, pysyncobj_core.pysyncobj.syncobj)
 
     class SyncObj:

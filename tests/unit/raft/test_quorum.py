@@ -13,10 +13,10 @@ FIVE = ("m1", "m2", "m3", "m4", "m5")
 @pytest.mark.parametrize(
     ("voters", "hears", "said"),
     [
-        (("m1", "m2", "m3"), (), "no quorum: m1 hears none of m2, m3; nothing was done; what to do: start them"),
-        (("m1", "m2"), (), "no quorum: m1 hears none of m2;"),
-        (FIVE, ("m4",), "no quorum: m1 hears only m4, not m2, m3, m5;"),
-        (FIVE, ("m4", "m9"), "no quorum: m1 hears only m4, not m2, m3, m5;"),
+        (("m1", "m2", "m3"), (), "no quorum: m1 cannot reach m2, m3; nothing was done; what to do: start them"),
+        (("m1", "m2"), (), "no quorum: m1 cannot reach m2;"),
+        (FIVE, ("m4",), "no quorum: m1 can reach m4 but not m2, m3, m5;"),
+        (FIVE, ("m4", "m9"), "no quorum: m1 can reach m4 but not m2, m3, m5;"),
     ],
 )
 def test_without_a_quorum_it_names_whom_it_misses(voters, hears, said) -> None:
@@ -29,4 +29,4 @@ def test_without_a_quorum_it_names_whom_it_misses(voters, hears, said) -> None:
 def test_a_majority_that_has_elected_nobody_is_no_reason_to_recover(hears) -> None:
     error = no_leader_error("m1", ("m1", "m2", "m3"), hears, "nothing was done")
     assert not isinstance(error, NoQuorum)
-    assert error.message.startswith("no leader: m1 hears m2") and "recover" not in error.message
+    assert error.message.startswith("no leader: m1 can reach m2") and "recover" not in error.message

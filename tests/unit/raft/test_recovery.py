@@ -137,7 +137,7 @@ async def test_a_missing_snapshot_is_refused_when_the_journal_needs_it(autojump_
     journal.segment_created(len(data))
     block = journal.take_block()
     disk.files[block_name] = data + block.data
-    with pytest.raises(CorruptState, match="begins at 50"):
+    with pytest.raises(CorruptState, match="starts at index 50"):
         await recover(disk, "a", FOUNDERS)
 
 

@@ -99,7 +99,7 @@ async def test_without_a_majority_a_write_ends_with_the_callers_deadline_and_say
             await cluster.propose(leader, put("in vain"), seconds=1.0)
         await cluster.kill(others[0])
         await trio.sleep(5.0)
-        with pytest.raises(NoQuorum, match=f"{others[1]} hears none of .*{others[0]}.* orchestr8 master recover"):
+        with pytest.raises(NoQuorum, match=f"{others[1]} cannot reach .*{others[0]}.* orchestr8 master recover"):
             await cluster.propose(others[1], put("nobody leads"), seconds=2.0)
 
 
@@ -208,7 +208,7 @@ async def test_users_writes_wait_for_a_restore_and_its_swap_only_counts_meanwhil
         await restoring.write_pauses.end(id)
         await trio.sleep(1)
         assert has(cluster, writing, "late")
-        with pytest.raises(Conflict, match="others have written"), trio.fail_after(3):
+        with pytest.raises(Conflict, match="other clients have written"), trio.fail_after(3):
             await restoring.propose(SwapState("2", id, 1, ""))
 
 

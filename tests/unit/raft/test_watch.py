@@ -114,7 +114,7 @@ def test_who_comes_while_others_give_up_is_woken() -> None:
     newer = held.topics.subscribe(MINE)
     held.topics.unsubscribe(MINE, bell)
     held.write(MINE)
-    assert newer.rung.is_set()
+    assert newer.fired.is_set()
 
 
 async def test_watches_of_one_topic_may_end_in_one_moment() -> None:
