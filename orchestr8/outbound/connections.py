@@ -1,4 +1,4 @@
-"""Connect to servers outside the cluster, through the HTTP proxy that this process's environment names.
+"""Connections to servers outside the cluster, through the HTTP proxy set in this process's environment.
 
 Connections between the cluster's own hosts and to its pods never use this module.
 """
@@ -21,7 +21,7 @@ from orchestr8.names import host_port
 from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, ProxyError, select_proxy
 
 _RESPONSE_HEAD_BYTES = 16 * limits.KIB
-_NEXT_ADDRESS_SECONDS = 5.0  # how long a tunnel may take while the server has further addresses to try
+_NEXT_ADDRESS_SECONDS = 5.0  # timeout for a tunnel if the server has more addresses to try
 
 
 def proxy_for(scheme: str, host: str, port: int) -> HttpProxy | None:
@@ -34,7 +34,7 @@ def proxy_for_url(url: SplitResult) -> HttpProxy | None:
 
 
 async def connect_to_proxy(proxy: HttpProxy) -> trio.SocketStream:
-    """Raise ProxyError."""
+    """Open a TCP connection to the proxy. Raise ProxyError."""
     try:
         return await trio.open_tcp_stream(proxy.host, proxy.port)
     except (OSError, UnicodeError) as error:
@@ -122,7 +122,7 @@ def send_request(
 
 
 class UrllibProxyHandler(urllib.request.ProxyHandler):
-    """Replace urllib's own choice of a proxy, which ignores CIDR ranges in NO_PROXY and proxies loopback addresses."""
+    """Replaces urllib's proxy selection, which ignores CIDR ranges in NO_PROXY and proxies loopback addresses."""
 
     def __init__(self) -> None:
         super().__init__({})

@@ -1,4 +1,4 @@
-"""Choose the HTTP proxy for a request that leaves the cluster, by the rules of Go programs. Pure.
+"""Chooses the HTTP proxy for a request that leaves the cluster, with the same rules as Go programs. Pure.
 
 Source: Go, golang.org/x/net/http/httpproxy.
 """
@@ -19,12 +19,12 @@ DEFAULT_PORTS = {"http": 80, "https": 443}
 
 
 class ProxyError(OSError):
-    """Raised when the proxy cannot be used. Users see the message, so it contains no address and no password."""
+    """The proxy cannot be used. Users see the message, so it must not contain an address or a password."""
 
 
 @dataclass(frozen=True, slots=True)
 class HttpProxy:
-    """Describe a proxy. ``login`` is ``user:password`` with percent-encoding, or ""."""
+    """An HTTP proxy. ``login`` is the percent-encoded ``user:password``, or ""."""
 
     host: str
     port: int

@@ -1,7 +1,6 @@
-"""Do the cryptography of an ACME client: its account key, signed requests and certificate requests.
+"""Cryptography for the ACME client: the account key, signed requests and certificate signing requests.
 
-Everything is pure except for the creation of keys. Source: RFC 8555 (ACME), RFC 7515 (JWS, ES256), RFC 7638
-(thumbprints).
+Pure, except for key generation. Source: RFC 8555 (ACME), RFC 7515 (JWS, ES256), RFC 7638 (thumbprints).
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ def new_key_pem() -> bytes:
 
 
 class AccountKey:
-    """Hold the key by which a certificate authority knows us. Raise CorruptState for a PEM without such a key."""
+    """The key that identifies our account at a certificate authority. An invalid PEM raises CorruptState."""
 
     def __init__(self, pem: bytes) -> None:
         self._key = _load(pem)
@@ -51,7 +50,7 @@ class AccountKey:
         return json.dumps({"protected": protected, "payload": body, "signature": signature}).encode()
 
     def external_binding(self, url: str, key_id: str, mac_key: bytes) -> dict[str, str]:
-        """Return the proof that this key belongs to a customer's account, for the request to ``url``."""
+        """Return the external account binding that links this key to a customer account, for a request to ``url``."""
         protected = base64url(json.dumps({"alg": "HS256", "kid": key_id, "url": url}).encode())
         payload = base64url(json.dumps(self.jwk).encode())
         signature = base64url(hmac.digest(mac_key, f"{protected}.{payload}".encode(), "sha256"))
@@ -69,7 +68,7 @@ def certificate_request(key_pem: bytes, hosts: Sequence[str]) -> bytes:
 
 
 def validity(chain_pem: bytes) -> tuple[dt.datetime, dt.datetime]:
-    """Return from when until when the first certificate of a chain is valid. Raise CorruptState."""
+    """Return the validity period of the first certificate in a chain. Raise CorruptState."""
     try:
         leaf = x509.load_pem_x509_certificates(chain_pem)[0]
     except (ValueError, IndexError) as error:
@@ -78,7 +77,7 @@ def validity(chain_pem: bytes) -> tuple[dt.datetime, dt.datetime]:
 
 
 def certificate_id(chain_pem: bytes) -> str:
-    """Return the name of a chain's first certificate in RFC 9773, or "" if it names no key of its authority."""
+    """Return the RFC 9773 id of a chain's first certificate, or "" if it has no authority key identifier."""
     try:
         leaf = x509.load_pem_x509_certificates(chain_pem)[0]
         key_id = leaf.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
@@ -92,7 +91,7 @@ def _load(pem: bytes) -> ec.EllipticCurvePrivateKey:
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except (ValueError, TypeError) as error:
-        raise CorruptState(f"this is no private key: {error}") from error
+        raise CorruptState(f"this is not a private key: {error}") from error
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise CorruptState("this is no key on an elliptic curve")
+        raise CorruptState("this is not an elliptic curve key")
     return key

@@ -1,5 +1,4 @@
-"""Hold a master's certificate authorities: one as a rule, two while the CA is rotated
-(docs/development/design/ca-rotation.md).
+"""A master's certificate authorities: normally one, and two during a CA rotation.
 
     step    trusted     signs clients and tokens    signs servers
     TRUST   old, new    old                         old
@@ -7,7 +6,8 @@
     SERVE   old, new    new                         new
     DROP    new         new                         new
 
-Servers change last, so that whoever knows only the old CA still recognises them and can be given the new one.
+Server certificates change last, so that a client that trusts only the old CA can still connect and receive the new one.
+See docs/development/design/ca-rotation.md.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ class Step(enum.IntEnum):
 
 @dataclass(frozen=True)
 class Authorities:
-    """Hold the ``current`` CA and, during rotation number ``generation``, the ``incoming`` one.
+    """The ``current`` CA and, during rotation number ``generation``, the ``incoming`` CA.
 
-    ``retired`` are the certificates (PEM) of the cluster's earlier CAs, the first one first.
+    ``retired`` has the certificates (PEM) of the cluster's earlier CAs, oldest first.
     """
 
     current: Authority
@@ -47,7 +47,7 @@ class Authorities:
 
     @property
     def version(self) -> tuple[int, Step]:
-        """Return what only ever grows in a cluster, also when a backup is restored in it."""
+        """Return a version that never decreases within a cluster, even when a backup is restored."""
         return self.generation, self.step
 
     @property
@@ -56,17 +56,17 @@ class Authorities:
 
     @property
     def signer(self) -> Authority:
-        """Return the CA for certificates of clients, and for tokens."""
+        """Return the CA that signs client certificates and tokens."""
         return self.newest if self.step >= Step.SIGN else self.current
 
     @property
     def server(self) -> Authority:
-        """Return the CA for certificates of servers."""
+        """Return the CA that signs server certificates."""
         return self.newest if self.step >= Step.SERVE else self.current
 
     @cached_property
     def trusted(self) -> tuple[Authority, ...]:
-        """Return all that are trusted. That of the servers comes first: a join token pins the first one."""
+        """Return the trusted CAs. The server CA comes first, because a join token pins the first CA."""
         others = (each for each in (self.current, self.incoming) if each is not None and each is not self.server)
         return (self.server, *others)
 
@@ -84,7 +84,7 @@ class Authorities:
 
     @property
     def lineage(self) -> tuple[bytes, ...]:
-        """Return the certificates of all CAs by which this cluster is or was known, the first one first."""
+        """Return the certificates of all past and present CAs of this cluster, oldest first."""
         return (*self.retired, *(each.certificate_pem for each in (self.current, self.incoming) if each is not None))
 
     def begun(self, incoming: Authority, generation: int) -> Authorities:
@@ -104,7 +104,7 @@ class _Encoded(msgspec.Struct, frozen=True):
 
 
 def encode(authorities: Authorities) -> bytes:
-    """Return everything, keys included: only for a master's key folder, another master, and backups."""
+    """Encode the CAs with their private keys. Use this only for the pki directory, other masters and backups."""
     held = (each for each in (authorities.current, authorities.incoming) if each is not None)
     pairs = tuple((each.certificate_pem.decode(), each.key_pem.decode()) for each in held)
     retired = tuple(each.decode() for each in authorities.retired)
@@ -112,7 +112,7 @@ def encode(authorities: Authorities) -> bytes:
 
 
 def decode(data: bytes) -> Authorities:
-    """Return what ``encode`` was given. Raise CorruptState."""
+    """Decode the output of ``encode``. Raise CorruptState."""
     try:
         encoded = msgspec.json.decode(data, type=_Encoded)
         current, *incoming = (ca.load(certificate.encode(), key.encode()) for certificate, key in encoded.pairs)
@@ -123,7 +123,7 @@ def decode(data: bytes) -> Authorities:
 
 
 def load(directory: Path) -> Authorities | None:
-    """Return this host's authorities, or None if it is no master. Raise CorruptState. This blocks."""
+    """Return this host's authorities, or None if it is not a master. Raise CorruptState. This call blocks."""
     if (directory / files.AUTHORITIES).exists():
         return decode((directory / files.AUTHORITIES).read_bytes())
     first = files.load_authority(directory)
@@ -131,9 +131,10 @@ def load(directory: Path) -> Authorities | None:
 
 
 def save(directory: Path, authorities: Authorities) -> None:
-    """Write the authorities. This blocks.
+    """Write the authorities. This call blocks.
 
-    Once the CA was rotated one file decides, because a power cut could come between two. ca.key and ca.crt follow it.
+    After the first rotation, a single file is authoritative, because a power loss could come between the writes of two
+    files. ca.key and ca.crt are derived from it.
     """
     if authorities.generation:
         files.write_private(directory / files.AUTHORITIES, encode(authorities))

@@ -1,12 +1,13 @@
-"""Issue and check bearer tokens of people and ServiceAccounts: JSON Web Tokens (RFC 7519), signed with the CA's key.
+"""Issues and verifies bearer tokens for users and ServiceAccounts: JWTs (RFC 7519) signed with the CA's key.
 
-A person's token names a user and groups. A ServiceAccount's token names the account, its audiences, and perhaps the
-object that it ends with, in the form of Kubernetes ("Managing Service Accounts", bound tokens). Whoever accepts one
-must also check that these objects still exist (master/service_accounts.py). Every token ends at its ``exp``.
+A user's token contains a user name and groups. A ServiceAccount's token contains the account, its audiences and
+optionally the object that it is bound to, in Kubernetes' format ("Managing Service Accounts", bound tokens). Code that
+accepts such a token must also check that these objects still exist (master/service_accounts.py). Every token expires at
+its ``exp``.
 
-The signature is ES256 with the key that every master holds. Only tokens of exactly this form are accepted: one
-algorithm, the cluster's keys and a bounded length, so that nothing in a token chooses how it is checked. Others
-check tokens with ``key_set`` (RFC 7517).
+The signature is ES256, with the key that every master has. Only one algorithm, only the cluster's keys and only a
+bounded length are accepted, so nothing in a token can influence how it is verified. Third parties verify tokens with
+``key_set`` (RFC 7517).
 """
 
 from __future__ import annotations
@@ -29,13 +30,13 @@ from orchestr8.pki.ca import P256_BYTES, Authority, PublicKey, base64url, public
 
 MOST_CHARS = 4_096
 ALGORITHM = "ES256"
-NOT_OURS = "the bearer token is not one of this cluster"
+NOT_OURS = "the bearer token was not issued by this cluster"
 
 Claims = TypeVar("Claims")
 
 
 class _Header(msgspec.Struct, frozen=True):
-    """Hold a token's header. ``kid`` is for readers who have several keys to choose from; older tokens have none."""
+    """A token's header. ``kid`` lets a verifier choose among several keys; older tokens do not have it."""
 
     alg: str
     kid: str = ""
@@ -69,7 +70,7 @@ def read_claims(ca: Certificate, text: str, shape: type[Claims]) -> Claims:
 
 
 def read_signed(cas: tuple[Certificate, ...], text: str, shape: type[Claims]) -> tuple[Claims, Certificate]:
-    """Return the claims of a token, and the one of ``cas`` that signed it. Raise Unauthenticated if none did."""
+    """Return the claims of a token and the CA in ``cas`` that signed it. Raise Unauthenticated if none did."""
     for ca in cas:
         with suppress(Unauthenticated):
             return read_claims(ca, text, shape), ca
@@ -90,7 +91,7 @@ def _web_key(ca: Certificate) -> dict[str, str]:
 
 
 def named_key_id(token: bytes) -> str:
-    """Return the id of the key that a token says it was signed with, or "". Nothing is verified."""
+    """Return the key id in a token's header, or "". The token is not verified."""
     try:
         return msgspec.json.decode(_decode(token.partition(b".")[0].decode()), type=_Header).kid
     except ValueError:
@@ -106,10 +107,10 @@ def _decode(text: str) -> bytes:
     return base64.b64decode(text + "=" * (-len(text) % 4), altchars="-_", validate=True)
 
 
-_PEOPLE = "orchestr8"
-ISSUER = "https://kubernetes.default.svc.cluster.local"  # of ServiceAccounts' tokens, and who they are for by default
-_CLOCKS_DIFFER_SECONDS = 60
-MOST_REMEMBERED = 2_048  # tokens, each with about a kilobyte
+_USER_ISSUER = "orchestr8"
+ISSUER = "https://kubernetes.default.svc.cluster.local"  # also the default audience of ServiceAccount tokens
+_CLOCK_SKEW_SECONDS = 60
+MOST_REMEMBERED = 2_048  # cached tokens, about a kilobyte each
 
 
 class TokenObject(msgspec.Struct, frozen=True):
@@ -118,7 +119,7 @@ class TokenObject(msgspec.Struct, frozen=True):
 
 
 class ServiceAccountToken(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Name a token's ServiceAccount and the pod or Secret that it ends with; ``node`` is the pod's."""
+    """A token's ServiceAccount and the pod or Secret that it is bound to. ``node`` is the pod's node."""
 
     namespace: str
     serviceaccount: TokenObject
@@ -128,9 +129,9 @@ class ServiceAccountToken(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class BearerToken(msgspec.Struct, frozen=True, cache_hash=True):
-    """Hold what a token says.
+    """The identity in a token.
 
-    Only a ServiceAccount's token has ``audiences`` and a ``token_id``; a person's is for the API.
+    Only a ServiceAccount's token has its own ``audiences`` and a ``token_id``. A user's token is for the API only.
     """
 
     user: str
@@ -168,7 +169,7 @@ def account_user(namespace: str, name: str) -> str:
 
 
 def account_named(user: str) -> tuple[str, str] | None:
-    """Return namespace and name of the service account that a user's name stands for, if it does."""
+    """Return the namespace and name of the ServiceAccount with this user name, or None for other users."""
     rest = user.removeprefix("system:serviceaccount:")
     return rest.partition(":")[::2] if rest != user else None
 
@@ -181,7 +182,7 @@ def sign(authority: Authority, bearer: BearerToken, now: dt.datetime, lifetime: 
     issued = int(now.timestamp())
     expires = issued + int(lifetime.total_seconds())
     if bearer.account is None:
-        return sign_claims(authority, _Claims(_PEOPLE, bearer.user, expires, issued, groups=bearer.groups))
+        return sign_claims(authority, _Claims(_USER_ISSUER, bearer.user, expires, issued, groups=bearer.groups))
     claims = _Claims(
         ISSUER,
         bearer.user,
@@ -196,37 +197,39 @@ def sign(authority: Authority, bearer: BearerToken, now: dt.datetime, lifetime: 
 
 
 def verify(cas: tuple[Certificate, ...], text: str, now: dt.datetime) -> BearerToken:
-    """Return what a token says. Raise Unauthenticated unless one of ``cas`` signed it and it has not expired."""
+    """Return the identity in a token. Raise Unauthenticated unless one of ``cas`` signed it and it is valid now."""
     signed = _remembered.get(text)
-    if signed is None or signed[0] is not cas:  # to hash or compare a certificate would cost more than all the rest
-        signed = (cas, *_signed(cas, text))
+    # compare by identity: hashing or comparing certificates would cost more than everything else here
+    if signed is None or signed[0] is not cas:
+        signed = (cas, *_verify_signature(cas, text))
         if len(_remembered) >= MOST_REMEMBERED:
             _remembered.clear()
         _remembered[text] = signed
-    _, bearer, expires, begins = signed
+    _, bearer, expires, not_before = signed
     now_seconds = now.timestamp()
     if now_seconds >= expires:
-        raise Unauthenticated("the bearer token has expired: ask for a new one")
-    if now_seconds + _CLOCKS_DIFFER_SECONDS < begins:
-        raise Unauthenticated("the bearer token is not valid yet: are the clocks right?")
+        raise Unauthenticated("the bearer token has expired: request a new one")
+    if now_seconds + _CLOCK_SKEW_SECONDS < not_before:
+        raise Unauthenticated("the bearer token is not valid yet: check that the clocks are synchronised")
     return bearer
 
 
-# A client sends its token with every request, and to check the signature costs more than to answer most of them. What
-# a token says never changes, so it is remembered. Refusals are not, because anybody can cause any number of them.
+# A client sends its token with every request, and verifying the signature costs more than serving most requests. The
+# content of a token never changes, so it is cached. Failures are not cached, because any client could flood the cache
+# with them.
 _remembered: dict[str, tuple[tuple[Certificate, ...], BearerToken, int, int]] = {}
 
 
 def pods_seen() -> set[str]:
-    """Return the uids of the pods whose tokens this process has verified lately."""
+    """Return the uids of the pods whose tokens this process has verified recently."""
     accounts = (bearer.account for _, bearer, _, _ in _remembered.values())
     return {account.pod.uid for account in accounts if account is not None and account.pod is not None}
 
 
-def _signed(cas: tuple[Certificate, ...], text: str) -> tuple[BearerToken, int, int]:
-    """Return what a token of this cluster says, and the seconds at which it ends and begins."""
+def _verify_signature(cas: tuple[Certificate, ...], text: str) -> tuple[BearerToken, int, int]:
+    """Verify a token's signature, and return its identity, expiry time and not-before time."""
     claims = read_signed(cas, text, _Claims)[0]
-    if claims.iss == _PEOPLE and claims.account is None:
+    if claims.iss == _USER_ISSUER and claims.account is None:
         return BearerToken(claims.sub, claims.groups), claims.exp, claims.nbf
     if claims.iss == ISSUER and claims.account is not None:
         return service_account(claims.account, claims.aud, claims.jti), claims.exp, claims.nbf

@@ -1,4 +1,4 @@
-"""Check the certificates and keys that users bring, and write them anew with nothing but what a server needs."""
+"""Validates user-supplied certificates and keys, and re-encodes them with only the parts that a server needs."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from orchestr8.limits import KIB
 from orchestr8.pki.certificates import key_pair_problem
 
-_CACHED = 2048  # more than fit into a proxy's configuration, which is made anew for each change
+_CACHE_SIZE = 2048  # more than fit into a proxy's configuration, which is regenerated on every change
 _RSA_BITS_MIN, _CURVE_BITS_MIN = 2048, 256
-# All sites share the room in a proxy's configuration: no single Secret may take it.
+# All sites share the size limit of a proxy's configuration, so a single Secret must not use it up.
 _PAIR_BYTES_MAX, AUTHORITIES_BYTES_MAX = 64 * KIB, 256 * KIB
 _PEM = serialization.Encoding.PEM
 _UNREADABLE = (
@@ -26,15 +26,15 @@ _UNREADABLE = (
 )
 
 
-@lru_cache(maxsize=_CACHED)
+@lru_cache(maxsize=_CACHE_SIZE)
 def key_pair(chain_pem: bytes, key_pem: bytes) -> tuple[str, str] | str:
-    """Return chain and key in PEM, or what is wrong with them.
+    """Return the chain and key in PEM, or a description of the problem.
 
-    Authorities in the chain that OpenSSL refuses as weak are left out: no client would follow them either.
+    Issuer certificates that OpenSSL rejects as weak are omitted, because no client would accept them either.
     """
     try:
-        if wrong := key_pair_problem(chain_pem, key_pem):
-            return wrong
+        if problem := key_pair_problem(chain_pem, key_pem):
+            return problem
     except _UNREADABLE:
         return "holds no certificate that can be read"
     leaf, *issuers = x509.load_pem_x509_certificates(chain_pem)
@@ -44,13 +44,13 @@ def key_pair(chain_pem: bytes, key_pem: bytes) -> tuple[str, str] | str:
     key = serialization.load_pem_private_key(key_pem, password=None, unsafe_skip_rsa_key_validation=True)
     plain = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     if len(chain) + len(plain) > _PAIR_BYTES_MAX:
-        return f"holds more than {_PAIR_BYTES_MAX // KIB} KiB: leave only the certificate and those that have issued it"
+        return f"holds more than {_PAIR_BYTES_MAX // KIB} KiB: keep only the certificate and its issuers"
     return chain.decode(), plain.decode()
 
 
-@lru_cache(maxsize=_CACHED)
+@lru_cache(maxsize=_CACHE_SIZE)
 def authorities(pem: str) -> str:
-    """Return the certificates in ``pem``, each once; "" if there is none or one cannot be read."""
+    """Return the certificates in ``pem`` without duplicates, or "" if there are none or any is unreadable."""
     try:
         found = x509.load_pem_x509_certificates(pem.encode(errors="replace"))
         for each in found:
@@ -60,9 +60,9 @@ def authorities(pem: str) -> str:
     return "".join(dict.fromkeys(each.public_bytes(_PEM).decode() for each in found))
 
 
-@lru_cache(maxsize=_CACHED)
+@lru_cache(maxsize=_CACHE_SIZE)
 def host_names(chain_pem: str) -> tuple[str, ...]:
-    """Return the DNS names, in lower case, of a chain that ``key_pair`` has passed."""
+    """Return the lower-case DNS names of a chain that ``key_pair`` has accepted."""
     for extension in x509.load_pem_x509_certificate(chain_pem.encode()).extensions:
         if isinstance(extension.value, x509.SubjectAlternativeName):
             return tuple(name.lower() for name in extension.value.get_values_for_type(x509.DNSName))
@@ -76,7 +76,7 @@ def _weakness(certificate: x509.Certificate) -> str:
     except _UNREADABLE:
         return "with parts that cannot be read"
     if isinstance(digest, hashes.MD5 | hashes.SHA1):
-        return f"that is signed with {digest.name.upper()}, which browsers do not take: use SHA-256"
+        return f"that is signed with {digest.name.upper()}, which browsers do not accept: use SHA-256"
     if isinstance(key, rsa.RSAPublicKey):
         return "" if key.key_size >= _RSA_BITS_MIN else f"for RSA with {key.key_size} bits: use {_RSA_BITS_MIN} or more"
     is_strong_curve = isinstance(key, ec.EllipticCurvePublicKey) and key.key_size >= _CURVE_BITS_MIN

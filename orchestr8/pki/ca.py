@@ -1,7 +1,8 @@
-"""Create and use the cluster's certificate authority: one EC P-256 key that every master holds, valid for ten years.
+"""The cluster's certificate authority: one EC P-256 key that every master has, valid for ten years.
 
-Whoever has this key can impersonate anybody in the cluster. It is in the memory of the masters and, with mode 0600, in
-their state directory (files.py). Time is an argument, so nothing here reads a clock. Certificate profile: RFC 5280.
+This key is enough to impersonate any identity in the cluster. It is kept in the masters' memory and, with mode 0600, in
+their state directories (files.py). The time is passed as an argument, so nothing here reads a clock. Certificate
+profile: RFC 5280.
 """
 
 from __future__ import annotations
@@ -23,16 +24,16 @@ from orchestr8.errors import ConfigError, CorruptState
 PrivateKey = ec.EllipticCurvePrivateKey
 PublicKey = ec.EllipticCurvePublicKey
 
-P256_BYTES = 32  # the size of a number of the curve
+P256_BYTES = 32  # the size of a scalar or coordinate
 CA_LIFE = dt.timedelta(days=3652)
-# The clocks of hosts differ, so a certificate is valid from a little before it was made.
+# Certificates are backdated to tolerate clock skew between hosts.
 BACKDATED = dt.timedelta(hours=1)
 MARK = " #"
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Authority:
-    """Hold the CA certificate with its key. ``str()`` and ``repr()`` do not show the key."""
+    """The CA certificate and its key. ``str()`` and ``repr()`` do not show the key."""
 
     certificate: x509.Certificate
     key: PrivateKey
@@ -59,7 +60,7 @@ class Authority:
 
 
 def create(now: dt.datetime, *, is_successor: bool = False) -> Authority:
-    """Return a new CA. A successor's name has a mark of its own, because TLS finds an issuer by its name."""
+    """Return a new CA. A successor's name gets a unique suffix, because TLS looks up issuers by name."""
     key, serial = ec.generate_private_key(ec.SECP256R1()), x509.random_serial_number()
     mark = f"{MARK}{serial % 2**32:08x}" if is_successor else ""
     name = x509.Name(
@@ -85,41 +86,42 @@ def create(now: dt.datetime, *, is_successor: bool = False) -> Authority:
 
 
 def load(certificate_pem: bytes, key_pem: bytes) -> Authority:
-    """Return the authority, or raise CorruptState if certificate and key do not belong together."""
+    """Return the authority, or raise CorruptState if the certificate and key do not match."""
     certificate = certificate_from_pem(certificate_pem)
     key = key_from_pem(key_pem)
     if certificate.public_key() != key.public_key():
-        raise CorruptState("the CA's key does not belong to its certificate: restore both from the same master")
+        raise CorruptState("the CA's key does not match its certificate: restore both from the same master")
     return Authority(certificate, key)
 
 
 def check_dates(authority: Authority, now: dt.datetime) -> None:
-    """Raise ConfigError with both times while this host's clock is outside the CA's validity."""
-    begins, ends = authority.certificate.not_valid_before_utc, authority.certificate.not_valid_after_utc
-    if begins <= now < ends:
+    """Raise ConfigError, with both times, if this host's clock is outside the CA's validity period."""
+    not_before, not_after = authority.certificate.not_valid_before_utc, authority.certificate.not_valid_after_utc
+    if not_before <= now < not_after:
         return
-    dates = f"from {begins:%Y-%m-%d %H:%M} on" if now < begins else f"until {ends:%Y-%m-%d %H:%M}"
+    dates = f"from {not_before:%Y-%m-%d %H:%M}" if now < not_before else f"until {not_after:%Y-%m-%d %H:%M}"
     raise ConfigError(
-        f"this host's clock says {now:%Y-%m-%d %H:%M} UTC, and the cluster's CA is good {dates} UTC: set the clock"
-        " (`timedatectl`). If it was wrong when the cluster was made, wait for that time or create the cluster again"
+        f"this host's clock says {now:%Y-%m-%d %H:%M} UTC, but the cluster's CA is only valid {dates} UTC: set the "
+        "clock (`timedatectl`). If the clock was wrong when the cluster was created, wait until the CA is valid or "
+        "re-create the cluster"
     )
 
 
 def spki_sha256(certificate_pem: bytes) -> str:
     """Return the hex SHA-256 of the certificate's public key, which join tokens pin.
 
-    It stays equal if the CA is re-issued.
+    The hash stays the same if the certificate is reissued for the same key.
     """
     try:
         public_key = certificate_from_pem(certificate_pem).public_key()
     except (UnsupportedAlgorithm, ValueError) as error:
-        raise CorruptState(f"this certificate carries no key that can be read: {error}") from error
+        raise CorruptState(f"this certificate has no readable public key: {error}") from error
     der = public_key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return hashlib.sha256(der).hexdigest()
 
 
 def is_issued_by(ca: x509.Certificate, certificate: x509.Certificate) -> bool:
-    """Tell whether ``ca`` signed ``certificate``. Its dates are not checked."""
+    """Return whether ``ca`` signed ``certificate``. The validity period is not checked."""
     try:
         certificate.verify_directly_issued_by(ca)
     except (InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError):
@@ -132,7 +134,7 @@ def common_name(name: x509.Name) -> str:
 
 
 def split_bundle(bundle_pem: bytes) -> list[bytes]:
-    """Return each certificate of a bundle as ``certificate_pem`` writes it; none if it cannot be read."""
+    """Return each certificate of a bundle in canonical PEM, or an empty list if the bundle is unreadable."""
     try:
         return [each.public_bytes(serialization.Encoding.PEM) for each in x509.load_pem_x509_certificates(bundle_pem)]
     except (ValueError, x509.InvalidVersion):
@@ -155,17 +157,17 @@ def key_from_pem(pem: bytes) -> PrivateKey:
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise CorruptState(f"this is not a private key in PEM: {error}") from error
     if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise CorruptState("keys of this cluster are EC P-256; this one is another kind")
+        raise CorruptState("this key is not EC P-256, which the cluster requires")
     return key
 
 
 def base64url(data: bytes) -> str:
-    """Return base64url without padding, as JSON Web Signatures and ACME write everything (RFC 7515)."""
+    """Return base64url without padding, the encoding of JSON Web Signatures and ACME (RFC 7515)."""
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def sign_es256(key: PrivateKey, text: str) -> str:
-    """Return the ES256 signature of ``text`` in base64url: two numbers one after the other (RFC 7518, 3.4)."""
+    """Return the ES256 signature of ``text`` in base64url: r and s, concatenated (RFC 7518, 3.4)."""
     r, s = decode_dss_signature(key.sign(text.encode(), ec.ECDSA(hashes.SHA256())))
     return base64url(r.to_bytes(P256_BYTES, "big") + s.to_bytes(P256_BYTES, "big"))
 

@@ -1,16 +1,16 @@
-"""Issue certificates to hosts that join or renew.
+"""The RPC service that issues certificates to hosts that join or renew.
 
     pki.ca      {}                                             -> {ca_pem}
     node.join   {token_id, secret, name, role, csr_pem, ...}   -> {certificate_pem, ca_pem, masters}
     pki.renew   {certificate_pem, csr_pem}                     -> {certificate_pem, ca_pem}
 
-A master that joins also sends ``address`` and ``held``, and gets ``ca_key_pem``, ``members`` and, if there is one
-already, ``recovery_key``. An unknown master is first added as a learner, because the others must know whom to talk to.
+A joining master also sends ``address`` and ``held``, and receives ``ca_key_pem``, ``members`` and, if it exists yet,
+``recovery_key``. An unknown master is first added as a learner, so that the other masters know its address.
 
-One use of a token is spent in one transaction on the replicated state, together with the check that no node of that
-name exists. So two masters cannot both accept the last use, and a token cannot take over a node. A master that joins
-before the first quorum spends a token of ``BootstrapTokens``. The callers have no certificate yet, so every try counts
-(``JoinAttempts``).
+One transaction on the replicated state both consumes a use of the token and checks that no node of that name exists.
+Two masters therefore cannot both accept the last use, and a token cannot be used to take over a node. A master that
+joins before the first quorum uses a token from ``BootstrapTokens``. Callers are not authenticated yet, so their
+attempts are rate-limited (``JoinAttempts``).
 """
 
 from __future__ import annotations
@@ -47,13 +47,13 @@ from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Result, Txn
 from orchestr8.store.view import View
 
-EXPIRED_STILL_RENEWED = dt.timedelta(days=365)  # a node that was off for less comes back without an operator
-_TRIES_TO_SPEND = 5
+EXPIRED_STILL_RENEWED = dt.timedelta(days=365)  # a node that was off for less than this recovers automatically
+_SPEND_ATTEMPTS = 5
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,61}[a-z0-9])?")
 
 
 class TokenStore(Protocol):
-    """Describe what this service needs of raft.store.ReplicatedStore."""
+    """The part of raft.store.ReplicatedStore that this service uses."""
 
     def view(self) -> View: ...
     async def propose(self, txn: Txn) -> Result: ...
@@ -61,24 +61,24 @@ class TokenStore(Protocol):
 
 
 class MasterDirectory(Protocol):
-    """Describe who the masters are; master/masters.py knows."""
+    """The list of masters. master/masters.py implements it."""
 
     def addresses(self) -> Mapping[str, str]:
-        """Return each master's name and the ``host:port`` of its rpc server."""
+        """Return the ``host:port`` of each master's RPC server, by name."""
         ...
 
     async def admit(self, name: str, address: str, *, held: bool) -> Mapping[str, str]:
-        """Add master ``name`` if it is unknown, and return the addresses with its own.
+        """Add master ``name`` if it is unknown, and return all addresses including the new one.
 
-        Raise Conflict, BadRequest, Unavailable.
+        Raise Conflict, BadRequest or Unavailable.
         """
         ...
 
 
 class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Ask for a certificate.
+    """Request to join the cluster and receive a certificate.
 
-    ``address`` is where a joining master will listen, "" from an older one; with ``held`` it shall stay a learner.
+    ``address`` is where a joining master will listen, or "" from an older version. With ``held``, it stays a learner.
     """
 
     token_id: str
@@ -96,7 +96,7 @@ class RenewRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CertificateService:
-    """Answer joining and renewing hosts. ``bootstrap`` None means that this master keeps no tokens of its own."""
+    """Serves joining and renewing hosts. ``bootstrap`` is None if this master has no local tokens."""
 
     def __init__(
         self,
@@ -130,14 +130,14 @@ class CertificateService:
         self._attempts.begin(host, self._clock.monotonic_seconds())
         request = msgspec.convert(params, JoinRequest)
         try:
-            subject, key = self._read(request)
+            subject, key = self._validate_request(request)
             members = await self._spend(request)
         except (Unauthenticated, BadRequest, Conflict) as error:
             self._log.warning("join refused", address=host, name=request.name, role=request.role, reason=error.message)
             raise
         self._attempts.forgive(host)
         own = self._trust.authorities
-        # A master gets the servers' CA, and what else a rotation needs from the others when it starts.
+        # A master gets the server CA. During a rotation, it fetches the other CA from its peers at startup.
         issuer = own.server if request.role == "master" else own.signer
         certificate_pem = certificates.issue(
             issuer, key, subject, self._trust.issue_time(subject.name, self._clock.now())
@@ -155,7 +155,7 @@ class CertificateService:
         return answer
 
     async def renew(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        """Renew a node's certificate; a master renews its own.
+        """Renew a node's certificate. Masters renew their own certificates locally.
 
         The certificate may have expired, but the node must still exist.
         """
@@ -178,26 +178,28 @@ class CertificateService:
         if old_info.organisation != NODES or not old_info.for_clients:
             raise Unauthenticated("only nodes renew here: a master renews its own certificate")
         if now >= old_info.not_after + EXPIRED_STILL_RENEWED:
-            raise Unauthenticated("this certificate ended more than a year ago: join again with a new token")
+            raise Unauthenticated("this certificate expired more than a year ago: join again with a new token")
         name = old_info.name.rpartition(":")[2]
         await self._store.read_barrier()
         if self._store.view().get(Node, "", name) is None:
-            raise Unauthenticated(f"there is no node {name} any more: join again with a new token")
+            raise Unauthenticated(f"node {name} no longer exists: join again with a new token")
         self._attempts.forgive(host)
         own, issued_at = self._trust.authorities, self._trust.issue_time(old_info.name, now)
         certificate_pem = certificates.issue(own.signer, csr.public_key, certificates.node(name), issued_at)
         return {"certificate_pem": certificate_pem, "ca_pem": own.bundle_pem}
 
-    def _read(self, request: JoinRequest) -> tuple[certificates.CertificateSubject, ca.PublicKey]:
+    def _validate_request(self, request: JoinRequest) -> tuple[certificates.CertificateSubject, ca.PublicKey]:
         if request.role not in join_tokens.ROLES:
-            raise BadRequest(f"role is {request.role!r}: use one of {', '.join(join_tokens.ROLES)}")
+            raise BadRequest(f"invalid role {request.role!r}: use one of {', '.join(join_tokens.ROLES)}")
         if not _NAME.fullmatch(request.name):
-            raise BadRequest(f"name is {request.name!r}: use lower-case letters, digits and '-', as in a host name")
+            raise BadRequest(
+                f"invalid name {request.name!r}: use lower-case letters, digits and '-', as in a host name"
+            )
         if request.role == "master" and not request.address and request.name not in self._roster.addresses():
             known = ", ".join(sorted(self._roster.addresses()))
             raise BadRequest(
-                f"there is no master {request.name!r} yet (there are {known}), and its host runs a version that does"
-                f" not say where it will listen: orchestr8 master add {request.name} ADDRESS first"
+                f"there is no master {request.name!r} yet (the masters are {known}), and its host runs a version "
+                f"that does not report its address: run orchestr8 master add {request.name} ADDRESS first"
             )
         csr = certificates.read_request(request.csr_pem)
         if request.role == "worker":
@@ -205,35 +207,35 @@ class CertificateService:
         return certificates.master(request.name, csr.addresses), csr.public_key
 
     async def _spend(self, request: JoinRequest) -> Mapping[str, str]:
-        """Spend one use of the token, and return the masters' addresses from then on."""
+        """Consume one use of the token, and return the masters' addresses after the join."""
         local = self._bootstrap if request.role == "master" else None
         if local is not None and await trio.to_thread.run_sync(local.knows, request.token_id):
             now = self._clock.now()
             await trio.to_thread.run_sync(local.spend, request.token_id, request.secret, request.name, now)
             return self._roster.addresses()
         key = Key("Secret", join_tokens.NAMESPACE, join_tokens.object_name(request.token_id))
-        for _ in range(_TRIES_TO_SPEND):
+        for _ in range(_SPEND_ATTEMPTS):
             await self._store.read_barrier()
             if request.role == "worker" and self._store.view().get(Node, "", request.name) is not None:
                 raise Conflict(
-                    f"there is a node {request.name} already: choose another name,"
-                    f" or remove the old one first with `orchestr8 delete node {request.name}`"
+                    f"node {request.name} already exists: choose another name, or remove the old node first with "
+                    f"`orchestr8 delete node {request.name}`"
                 )
             transaction = self._spend_transaction(key, request)
             members = self._roster.addresses()
-            if request.role == "master":  # before the token is spent, so that a refusal here does not cost it
+            if request.role == "master":  # admit first, so that a rejection does not use up the token
                 members = await self._roster.admit(request.name, request.address, held=request.held)
             try:
                 await self._propose(transaction)
             except (Conflict, NotFound):
-                continue  # another joining host was faster: check again
+                continue  # another host used the token concurrently: check again
             return members
-        raise Unavailable("too many are joining with this token at once: try again")
+        raise Unavailable("too many hosts are joining with this token at once: try again")
 
     def _spend_transaction(self, key: Key, request: JoinRequest) -> Txn:
-        """Return the transaction that takes one use of the token.
+        """Return the transaction that consumes one use of the token.
 
-        For a worker it also checks that no node has this name.
+        For a worker, it also checks that no node has this name.
         """
         stored = self._store.view().stored(*key)
         secret = stored.obj if stored is not None and isinstance(stored.obj, Secret) else None
@@ -249,33 +251,37 @@ class CertificateService:
         try:
             await self._store.propose(txn)
         except OutcomeUnknown:
-            await self._store.propose(txn)  # the same request id: applied once, answered with its first result
+            await self._store.propose(txn)  # the request id is the same, so it is applied at most once
 
 
 TRIES = 5
 _WINDOW_SECONDS = 60.0
-_ADDRESSES_REMEMBERED = 4_096
+_TRACKED_ADDRESSES_MAX = 4_096
 
 
 class JoinAttempts:
-    """Count tries from their beginning and forgive them when they succeed, so that parallel guesses count, too."""
+    """Rate limit for failed attempts, by address.
+
+    An attempt is counted when it starts and refunded if it succeeds, so that concurrent guesses count too.
+    """
 
     def __init__(self) -> None:
         self._tries: dict[str, deque[float]] = {}
 
     def begin(self, address: str, monotonic_seconds: float) -> None:
-        """Count a try, or raise TooManyRequests, which does not count as one."""
+        """Count an attempt, or raise TooManyRequests without counting it."""
         tries = self._tries.pop(address, None) or deque()
-        self._tries[address] = tries  # newest last: the oldest is forgotten first
+        self._tries[address] = tries  # reinsert at the end, so that the least recent address is evicted first
         while tries and monotonic_seconds - tries[0] >= _WINDOW_SECONDS:
             tries.popleft()
         if len(tries) >= TRIES:
             wait_seconds = int(_WINDOW_SECONDS - (monotonic_seconds - tries[0])) + 1
             raise TooManyRequests(
-                f"{TRIES} failed tries a minute from {address}: wait {wait_seconds} s", retry_after_seconds=wait_seconds
+                f"{TRIES} failed attempts in a minute from {address}: wait {wait_seconds} s",
+                retry_after_seconds=wait_seconds,
             )
         tries.append(monotonic_seconds)
-        while len(self._tries) > _ADDRESSES_REMEMBERED:
+        while len(self._tries) > _TRACKED_ADDRESSES_MAX:
             del self._tries[next(iter(self._tries))]
 
     def forgive(self, address: str) -> None:

@@ -1,15 +1,15 @@
-"""Issue certificates: who gets which name, groups and uses, and for how long.
+"""Issues certificates, and defines the name, groups, usages and lifetime of each type of subject.
 
-    who        CN                    O                          used as
+    subject    CN                    O                          used as
     master     system:master:NAME    system:masters-internal    server and client, with its addresses
-    node       system:node:NAME      system:nodes               client only: it can never pose as a master
-    kubelet    system:node:NAME      system:nodes               server only, with what master/kubelet_access.py allows
+    node       system:node:NAME      system:nodes               client only, so it cannot impersonate a master
+    kubelet    system:node:NAME      system:nodes               server only, as master/kubelet_access.py allows
     admin      kubernetes-admin      system:masters             client
     viewer     NAME                  orchestr8:viewers          client
-    person     NAME                  GROUP, any number          client: rights come from roles that are bound to them
+    person     NAME                  any number of groups       client, with permissions from role bindings
 
-CN and O are user and groups for the API server, as in Kubernetes (Authentication, X509 client certificates), and name
-and roles of a ``rpc.service.RpcPeer``. Time is an argument.
+The API server reads CN and O as the user and groups, as in Kubernetes (Authentication, X509 client certificates). The
+RPC layer reads them as the name and roles of a ``rpc.service.RpcPeer``. The time is passed as an argument.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ LEAF_LIFE = dt.timedelta(days=90)
 PERSON_LIFE = dt.timedelta(days=365)
 
 ADMINS = "system:masters"
-ADMIN_BINDING_PREFIX = "orchestr8:admin:"  # and the name of whom `orchestr8 kubeconfig --admin` has made one
+ADMIN_BINDING_PREFIX = "orchestr8:admin:"  # followed by the user name from `orchestr8 kubeconfig --admin`
 VIEWERS = "orchestr8:viewers"
 _NAME_CHARS = 64  # of a common name: RFC 5280, appendix A
 
 
 @dataclass(frozen=True, slots=True)
 class CertificateSubject:
-    """Describe whom a certificate is for.
+    """The identity that a certificate is issued for.
 
-    With ``serves`` a server may use it for ``addresses`` (IP addresses and DNS names), with ``connects`` a client.
-    ``organisation`` "" means none; ``groups`` are further ones, of a person.
+    ``serves`` allows use as a server for ``addresses`` (IP addresses and DNS names), and ``connects`` allows use as a
+    client. ``organisation`` may be "". ``groups`` are a user's additional organisations.
     """
 
     name: str
@@ -58,7 +58,7 @@ class CertificateSubject:
 
 
 def master(name: str, addresses: Iterable[str]) -> CertificateSubject:
-    """Return the subject of a master; ``addresses`` is everything clients may call it by, and localhost is added."""
+    """Return the subject of a master. ``addresses`` are all names that clients may use; localhost is added."""
     all_addresses = dict.fromkeys([*addresses, "127.0.0.1", "::1", "localhost"])
     return CertificateSubject(f"system:master:{name}", MASTERS, serves=True, addresses=tuple(all_addresses))
 
@@ -80,14 +80,14 @@ def viewer(name: str) -> CertificateSubject:
 
 
 def person(name: str, groups: Iterable[str] = ()) -> CertificateSubject:
-    """Return the subject of a user, or raise BadRequest for a name that no certificate can carry."""
+    """Return the subject of a user, or raise BadRequest if the name does not fit in a certificate."""
     if not 0 < len(name) <= _NAME_CHARS:
-        raise BadRequest(f"a user's name has 1 to {_NAME_CHARS} characters in a certificate, not {len(name)}")
+        raise BadRequest(f"a user name in a certificate must have 1 to {_NAME_CHARS} characters, not {len(name)}")
     return CertificateSubject(name, "", life=PERSON_LIFE, groups=tuple(dict.fromkeys(groups)))
 
 
 def issue(authority: Authority, public_key: PublicKey, subject: CertificateSubject, now: dt.datetime) -> bytes:
-    """Return a certificate in PEM for ``public_key``, valid from an hour ago and never longer than its CA."""
+    """Return a PEM certificate for ``public_key``. It is backdated by an hour and never outlives its CA."""
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH] if subject.connects else []
     if subject.serves:
         usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
@@ -117,7 +117,7 @@ def issue(authority: Authority, public_key: PublicKey, subject: CertificateSubje
 def signing_request(key: PrivateKey, subject: CertificateSubject) -> bytes:
     """Return a CSR in PEM, whose signature proves that the sender has the key.
 
-    Only key and addresses are taken from it.
+    The issuer uses only the key and the addresses from it.
     """
     builder = x509.CertificateSigningRequestBuilder().subject_name(_name(subject))
     if subject.addresses:
@@ -128,14 +128,14 @@ def signing_request(key: PrivateKey, subject: CertificateSubject) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class SigningRequest:
-    """Hold what is accepted from a CSR: the proven key, and the addresses that a master asks for."""
+    """The parts of a CSR that are used: the verified key, and the addresses that a master requests."""
 
     public_key: PublicKey
     addresses: tuple[str, ...]
 
 
 def read_request(csr_pem: bytes) -> SigningRequest:
-    """Read a CSR, or raise BadRequest unless it is of an EC P-256 key and has a good signature."""
+    """Parse a CSR. Raise BadRequest unless it has an EC P-256 key and a valid signature."""
     try:
         request = x509.load_pem_x509_csr(csr_pem)
         valid = request.is_signature_valid
@@ -143,7 +143,7 @@ def read_request(csr_pem: bytes) -> SigningRequest:
     except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
         raise BadRequest(f"csr_pem is not a certificate request in PEM: {error}") from error
     if not valid or not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise BadRequest("csr_pem must be signed by the EC P-256 key that it carries")
+        raise BadRequest("csr_pem must be signed by the EC P-256 key that it contains")
     try:
         names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -157,7 +157,7 @@ def read_request(csr_pem: bytes) -> SigningRequest:
 
 @dataclass(frozen=True, slots=True)
 class CertificateInfo:
-    """Hold what a certificate says. ``serial`` is hex; with ``for_clients`` its owner may open connections with it."""
+    """The fields of a certificate. ``serial`` is hex. ``for_clients`` means that it allows client authentication."""
 
     name: str
     organisation: str
@@ -169,7 +169,7 @@ class CertificateInfo:
 
     @property
     def renew_at(self) -> dt.datetime:
-        """Return when two thirds of its life are over. The rest is for a cluster that is switched off or cut off."""
+        """Return the time at two thirds of the lifetime. The last third is a margin for downtime or partitions."""
         return self.not_before + (self.not_after - self.not_before) * 2 / 3
 
 
@@ -193,7 +193,7 @@ def read(certificate_pem: bytes) -> CertificateInfo:
 
 
 def as_peer(certificate_pem: bytes) -> PeerCertificate:
-    """Return a certificate as the other end of a connection sees it. Raise CorruptState."""
+    """Return a certificate's fields as the other end of a connection sees them. Raise CorruptState."""
     certificate = certificate_from_pem(certificate_pem)
     return PeerCertificate(
         common_name(certificate.subject),
@@ -245,10 +245,9 @@ _PAIRS_CACHED = 1_024
 
 @lru_cache(maxsize=_PAIRS_CACHED)
 def key_pair_problem(chain_pem: bytes, key_pem: bytes) -> str:
-    """Return what is wrong with a certificate and a key that a user brings, in words, or "".
+    """Return a description of the problem with a user-supplied certificate and key, or "" if they are valid.
 
-    A server with many certificates would refuse all of them for one that cannot be read, so each pair is checked
-    before.
+    A server with many certificates would reject all of them if one were unreadable, so each pair is checked first.
     """
     try:
         chain = x509.load_pem_x509_certificates(chain_pem)
@@ -256,16 +255,16 @@ def key_pair_problem(chain_pem: bytes, key_pem: bytes) -> str:
     except (ValueError, IndexError, UnsupportedAlgorithm):
         return "holds no certificate that can be read"
     try:
-        # Nothing is computed with it here, and testing the primes of 200 keys would hold a master up for seconds.
+        # The key is not used here, and testing the primes of 200 keys would block a master for seconds.
         key = serialization.load_pem_private_key(key_pem, password=None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         return "holds no private key that can be read without a password"
     if isinstance(key, ec.EllipticCurvePrivateKey) and not isinstance(key.curve, _CURVES):
-        return f"holds a key of the curve {key.curve.name}, which browsers do not take: use P-256, P-384 or P-521"
+        return f"holds a key on the curve {key.curve.name}, which browsers do not accept: use P-256, P-384 or P-521"
     if not isinstance(key, ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | rsa.RSAPrivateKey):
         return "holds a key that is neither EC, Ed25519 nor RSA"
     if chain[0].public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
-        return "holds a certificate for RSASSA-PSS alone, which few programs read: use one for RSA"
+        return "holds a certificate restricted to RSASSA-PSS, which few programs support: use a plain RSA certificate"
     if _encoded(certificate_key) != _encoded(key.public_key()):
         return "holds a certificate and a key that do not belong together"
     return ""

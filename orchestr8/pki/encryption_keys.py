@@ -1,12 +1,12 @@
-"""Keep the keys that encrypt the cluster's state on this host's disk, and encrypt with them. Everything here blocks.
+"""The keys that encrypt the cluster's state at rest on this host, and the cipher. Everything here blocks.
 
-A file beside the host's other keys, mode 0600, has one key a line: its generation and 32 bytes in hex. The newest key
-encrypts, all decrypt, and older ones are removed when no file needs them any more. A copy of the state without this
-file reveals nothing.
+The key file is stored with the host's other keys, with mode 0600. Each line has a generation and a 32-byte key in hex.
+The newest key encrypts, all keys decrypt, and older keys are removed once no file needs them. A copy of the state
+without this file reveals nothing.
 
-An encrypted file begins with a header: magic, the key's id, a nonce, and zeros up to the end of the sector, so that the
-rest lies in the same sectors as without encryption. The cipher is AES-256 in counter mode: any part of a file can be
-read by itself, and appending changes nothing before it. Damage is detected by the checksums inside the files.
+An encrypted file starts with a header: a magic number, the key id, a nonce, and zero padding to the end of the sector,
+so that the data has the same sector alignment as without encryption. The cipher is AES-256 in counter mode, which
+allows random access and appending without rewriting earlier data. The checksums inside the files detect corruption.
 """
 
 from __future__ import annotations
@@ -41,19 +41,21 @@ class _Key(msgspec.Struct, frozen=True):
 
 
 class EncryptionKeys:
-    """Hold this host's encryption keys."""
+    """This host's encryption keys."""
 
     header_bytes = _HEADER.size
 
-    def __init__(self, folder: Path, random_source: random.Random) -> None:
-        """Load the keys in ``folder``. There are none if the file is missing or damaged; a damaged one is set aside."""
-        self._path = folder / FILE
+    def __init__(self, directory: Path, random_source: random.Random) -> None:
+        """Load the keys in ``directory``. There are none if the file is missing or damaged; a damaged file is
+        renamed.
+        """
+        self._path = directory / FILE
         self._random = random_source
         self._keys = _load(self._path)
 
     @property
     def generation(self) -> int:
-        """Return the newest key's generation, or 0 without any key: then files are not encrypted."""
+        """Return the newest key's generation, or 0 if there is no key and files are not encrypted."""
         return self._keys[0].generation if self._keys else 0
 
     @property
@@ -61,41 +63,41 @@ class EncryptionKeys:
         return len(self._keys) > 1
 
     def ensure_generation(self, generation: int) -> None:
-        """Create a new key unless there is one of ``generation`` already. Raise OSError: then nothing has changed."""
+        """Create a key unless ``generation`` has been reached. Raise OSError, in which case nothing is changed."""
         if generation > self.generation:
             self._save((_key(generation, self._random.randbytes(_KEY_BYTES)), *self._keys))
 
     def remove_older(self) -> None:
-        """Keep only the newest key, once no file needs another. Raise OSError."""
+        """Remove all but the newest key. Call this once no file needs the others. Raise OSError."""
         if self.has_older:
             self._save(self._keys[:1])
 
     def new_header(self) -> bytes:
-        """Return the header for one new file, with the newest key; it is empty while there is no key."""
+        """Return the header for a new file that uses the newest key, or b"" if there is no key."""
         return _HEADER.pack(_MAGIC, self._keys[0].id, self._random.randbytes(_BLOCK_BYTES)) if self._keys else b""
 
     def parse_header(self, first_bytes: bytes) -> bytes:
-        """Return the header in the first bytes of a file. It is empty if the file is not encrypted."""
+        """Return the header from the first bytes of a file, or b"" if the file is not encrypted."""
         return first_bytes if len(first_bytes) == _HEADER.size and first_bytes.startswith(_MAGIC) else b""
 
     def is_newest(self, header: bytes) -> bool:
-        """Tell whether a new file would have the same key."""
+        """Return whether a file with this header uses the same key as a new file would."""
         return _HEADER.unpack(header)[1] == self._keys[0].id if header and self._keys else not header and not self._keys
 
     def crypt(self, header: bytes, offset: int, data: bytes) -> bytes:
-        """Encrypt or decrypt the bytes at ``offset`` behind the header. Raise CorruptState without the key."""
+        """Encrypt or decrypt the bytes at ``offset`` after the header. Raise CorruptState if the key is missing."""
         return self.key_stream(header, offset)(data)
 
     def key_stream(self, header: bytes, offset: int) -> Callable[[bytes], bytes]:
-        """Return a function like ``crypt`` for consecutive pieces of a file, from ``offset`` on."""
+        """Return a function like ``crypt`` for consecutive chunks of a file, starting at ``offset``."""
         if not header:
             return bytes
         _, key_id, nonce = _HEADER.unpack(header)
         key = next((each for each in self._keys if each.id == key_id), None)
         if key is None:
             raise CorruptState(
-                f"{self._path} lacks the key of what is on the disk: put that file back from a copy of this host, or"
-                " replace this host"
+                f"{self._path} lacks the key for the data on this disk: restore that file from a copy of this host, "
+                "or replace this host"
             )
         counter = (int.from_bytes(nonce, "big") + offset // _BLOCK_BYTES) % _COUNTERS
         stream = Cipher(algorithms.AES(key.secret), modes.CTR(counter.to_bytes(_BLOCK_BYTES, "big"))).encryptor()
@@ -103,12 +105,12 @@ class EncryptionKeys:
         return stream.update
 
     def encrypt(self, data: bytes) -> bytes:
-        """Return a whole file encrypted."""
+        """Return the encrypted content of a whole file, including the header."""
         header = self.new_header()
         return header + self.crypt(header, 0, data)
 
     def decrypt(self, content: bytes) -> bytes:
-        """Return what ``encrypt`` was given, or an unencrypted file unchanged. Raise CorruptState."""
+        """Reverse ``encrypt``. An unencrypted file is returned unchanged. Raise CorruptState."""
         header = self.parse_header(content[: _HEADER.size])
         return self.crypt(header, 0, content[len(header) :])
 

@@ -1,7 +1,7 @@
-"""Store certificates and keys on disk, whole or not at all, with mode 0600 for keys.
+"""Stores certificates and keys on disk atomically, with mode 0600 for keys.
 
-The files are ca.crt, ca.key (on masters), tls.crt and tls.key. ca.crt has two certificates while the CA is rotated;
-ca.key belongs to the first.
+The files are ca.crt, ca.key (on masters), tls.crt and tls.key. During a CA rotation ca.crt contains two certificates,
+and ca.key belongs to the first.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ REVOCATIONS = "revoked.json"  # on masters (revocations.py)
 
 @dataclass(frozen=True, slots=True)
 class TlsIdentity:
-    """Hold a certificate with its key, and the CA that others' certificates must come from. Everything is PEM."""
+    """A certificate, its key, and the CA that peers' certificates must come from, all in PEM."""
 
     ca_pem: bytes
     certificate_pem: bytes
@@ -27,7 +27,7 @@ class TlsIdentity:
 
 
 def save_authority(directory: Path, authority: ca.Authority) -> None:
-    """Write the CA of a master that is set up anew, and forget those of a cluster that it belonged to before."""
+    """Write the CA of a newly initialised master, and delete the trust data of any previous cluster."""
     for name in (AUTHORITIES, REVOCATIONS):
         (directory / name).unlink(missing_ok=True)
     write_private(directory / "ca.key", authority.key_pem)
@@ -35,7 +35,7 @@ def save_authority(directory: Path, authority: ca.Authority) -> None:
 
 
 def load_authority(directory: Path) -> ca.Authority | None:
-    """Return the CA of the servers, or None if this host has none. Raise CorruptState if the files cannot be one."""
+    """Return the server CA, or None if this host has none. Raise CorruptState if the files are invalid."""
     key, certificate = directory / "ca.key", directory / "ca.crt"
     if not (key.exists() and certificate.exists()):
         return None
@@ -43,7 +43,7 @@ def load_authority(directory: Path) -> ca.Authority | None:
 
 
 def save_identity(directory: Path, identity: TlsIdentity) -> None:
-    """Write the certificate last, so that an identity is complete when its certificate is there."""
+    """Write an identity. The certificate is written last, so that its presence means that the identity is complete."""
     write_private(directory / "tls.key", identity.key_pem)
     write_private(directory / "ca.crt", identity.ca_pem, mode=0o644)
     write_private(directory / "tls.crt", identity.certificate_pem, mode=0o644)
@@ -64,16 +64,16 @@ def write_private(path: Path, data: bytes, mode: int = 0o600) -> None:
 
 
 def write_private_pieces(path: Path, pieces: Iterable[bytes], mode: int = 0o600) -> None:
-    """Write a file so that a power cut leaves the old one or the new one.
+    """Write a file atomically, so that a power loss leaves either the old or the new content.
 
-    What root writes belongs to the owner of the folder. Otherwise a master that runs as its own user could not read the
-    token that root put into its state directory with `orchestr8 token`.
+    A file that root writes is given to the owner of its directory. Otherwise a master that runs as its own user could
+    not read a token that root created in its state directory with `orchestr8 token`.
     """
-    # Whoever may read the file must be able to reach it.
-    _make_folder(path.parent, mode=0o700 if mode == 0o600 else 0o755)
+    # A world-readable file needs a world-accessible directory.
+    _create_directory(path.parent, mode=0o700 if mode == 0o600 else 0o755)
     temporary = path.with_name(f".{path.name}.new")
     temporary.unlink(missing_ok=True)
-    # Root may write to a folder of another user, so it must never follow a link that is there already.
+    # Root may be writing to another user's directory, so it must never follow an existing symlink.
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)
     try:
         os.fchmod(descriptor, mode)
@@ -92,29 +92,29 @@ def write_private_pieces(path: Path, pieces: Iterable[bytes], mode: int = 0o600)
     sync_folder(path.parent)
 
 
-def sync_folder(folder: Path) -> None:
-    """Make new and changed names in ``folder`` survive a power cut."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def sync_folder(directory: Path) -> None:
+    """Fsync a directory, so that its new and renamed entries survive a power loss."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
 
 
-def _make_folder(folder: Path, mode: int) -> None:
-    """Create a folder and those above it, which other users can pass whatever root's umask is.
+def _create_directory(directory: Path, mode: int) -> None:
+    """Create a directory and any missing parents. The parents get mode 0755 regardless of the umask.
 
-    Existing ones stay as they are.
+    Existing directories are not changed.
     """
-    if folder.is_dir():
+    if directory.is_dir():
         return
-    _make_folder(folder.parent, 0o755)
-    folder.mkdir(exist_ok=True)
-    folder.chmod(mode)
-    _give_to_owner_of(folder.parent, folder)
+    _create_directory(directory.parent, 0o755)
+    directory.mkdir(exist_ok=True)
+    directory.chmod(mode)
+    _give_to_owner_of(directory.parent, directory)
 
 
-def _give_to_owner_of(folder: Path, made: Path | int) -> None:
+def _give_to_owner_of(directory: Path, created: Path | int) -> None:
     if os.geteuid() == 0:
-        owner = folder.stat()
-        os.chown(made, owner.st_uid, owner.st_gid)
+        owner = directory.stat()
+        os.chown(created, owner.st_uid, owner.st_gid)

@@ -1,8 +1,10 @@
-"""Derive the authority and the client certificate by which aggregated API servers recognise a master.
+"""Derives the CA and the client certificate with which a master authenticates to aggregated API servers.
 
-Such a server believes whatever user a client with this certificate names. So the authority is not the cluster's CA,
-which also signs what users ask for. Its keys follow from the key of that CA, and Ed25519 signs without chance: every
-master computes the same bytes, and nothing more must be stored, handed to a new master, backed up or renewed.
+An aggregated server trusts any user name that a client with this certificate sends. Its issuer therefore cannot be the
+cluster's CA, which also signs certificates that users request. The keys are derived from the key of the cluster's CA,
+and Ed25519 signatures are deterministic. Every master computes the same bytes, so nothing has to be stored, sent to a
+new master, backed up or renewed.
+
 Source: Kubernetes, "Configure the Aggregation Layer".
 """
 
@@ -23,10 +25,10 @@ _CA_NAME = "front-proxy-ca"
 
 
 def identity(authority: Authority) -> TlsIdentity:
-    """Return the client's certificate and key, with the certificate of its own authority."""
-    ca_key = ed25519.Ed25519PrivateKey.from_private_bytes(_derived(authority, _CA_NAME))
-    # Without its top bit the number is below the order of the curve.
-    key = ec.derive_private_key((int.from_bytes(_derived(authority, CLIENT_NAME)) >> 1) + 1, ec.SECP256R1())
+    """Return the client certificate and key, with the certificate of the front-proxy CA."""
+    ca_key = ed25519.Ed25519PrivateKey.from_private_bytes(_derive_secret(authority, _CA_NAME))
+    # Dropping one bit keeps the number below the order of the curve.
+    key = ec.derive_private_key((int.from_bytes(_derive_secret(authority, CLIENT_NAME)) >> 1) + 1, ec.SECP256R1())
     root = _certificate(authority, _ca_name(authority), ca_key.public_key(), 1).add_extension(
         x509.BasicConstraints(ca=True, path_length=0), critical=True
     )
@@ -38,11 +40,11 @@ def identity(authority: Authority) -> TlsIdentity:
 
 
 def _ca_name(authority: Authority) -> str:
-    """Return a name with the mark of the cluster's CA: during a rotation servers must tell two authorities apart."""
+    """Return a name with the cluster CA's suffix, so that servers can distinguish the two CAs during a rotation."""
     return _CA_NAME + "".join(authority.name.partition(MARK)[1:])
 
 
-def _derived(authority: Authority, purpose: str) -> bytes:
+def _derive_secret(authority: Authority, purpose: str) -> bytes:
     secret = authority.key.private_numbers().private_value.to_bytes(P256_BYTES)
     return hmac.digest(secret, f"orchestr8 {purpose}".encode(), "sha256")
 

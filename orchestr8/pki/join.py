@@ -1,10 +1,11 @@
-"""Join a cluster: turn a one-line token into a certificate of this host, and renew that without an operator.
+"""The client side of joining: exchanges a join token for a host certificate, and renews it automatically.
 
-First an unverified connection fetches the cluster's CA. Unless its hash is the one in the token, nothing of ours is
-sent. Then a verified connection carries the secret and a certificate request, whose key never leaves this host.
+The host first fetches the cluster's CA over an unverified connection. If the CA's hash does not match the token,
+nothing else is sent. A verified connection then carries the secret and a certificate signing request. The private key
+never leaves this host.
 
-Certificates are renewed when two thirds of their life are over. Every wait ends within an hour and checks the clock
-again, so that a host whose clock was wrong, or that slept, renews soon after.
+Certificates are renewed after two thirds of their lifetime. The renewal loop checks the clock at least once an hour, so
+a host whose clock was corrected, or that was suspended, renews soon afterwards.
 """
 
 from __future__ import annotations
@@ -41,10 +42,10 @@ from orchestr8.rpc.network import TlsNetwork
 
 @dataclass(frozen=True, slots=True)
 class JoinResult:
-    """Hold the new identity and the rpc addresses of the ``masters``.
+    """The new identity and the RPC addresses of the ``masters``.
 
-    A master also gets the ``authority``, the ``members`` (name -> address) and the ``recovery_key``, which may be "":
-    then it finds the key in the state.
+    A master also receives the ``authority``, the ``members`` (name -> address) and the ``recovery_key``. If the key is
+    "", the master reads it from the replicated state later.
     """
 
     identity: TlsIdentity
@@ -55,7 +56,7 @@ class JoinResult:
 
 
 async def join_as_worker(addresses: Sequence[str], token: JoinToken, name: str) -> JoinResult:
-    """Join through the first of the masters (rpc ``host:port``) that answers.
+    """Join through the first reachable master in ``addresses`` (RPC ``host:port``).
 
     Raise Unauthenticated, Conflict, TooManyRequests or Unavailable.
     """
@@ -67,8 +68,8 @@ async def join_as_master(
 ) -> JoinResult:
     """Join as a master.
 
-    Clients call it by the names and addresses in ``own``; its rpc server is at ``address`` (``host:port``). With
-    ``held`` it stays a learner until somebody promotes it.
+    ``own`` lists the names and addresses that clients use to reach it, and ``address`` is its RPC ``host:port``. With
+    ``held``, it stays a learner until an operator promotes it.
     """
     subject = certificates.master(name, own)
     return await _join(addresses, token, "master", name, subject, {"address": address, "held": held})
@@ -76,23 +77,23 @@ async def join_as_master(
 
 async def renew(connection: RpcConnection, identity: TlsIdentity) -> TlsIdentity:
     """Return a node's identity with a new certificate for the same key."""
-    return _renewed(identity, await connection.call("pki.renew", _renewal(identity)))
+    return _apply_renewal(identity, await connection.call("pki.renew", _renewal(identity)))
 
 
 async def renew_expired(addresses: Sequence[str], identity: TlsIdentity) -> TlsIdentity:
-    """Renew the certificate of a node that expired while it was off.
+    """Renew a node certificate that expired while the node was off.
 
-    The request goes without the certificate, and proves that the node has its key.
+    The connection uses no client certificate. The request itself proves that the node has the key.
     """
     network = TlsNetwork(client=tls_contexts.rpc_client(identity.ca_pem))
-    return _renewed(identity, await _ask(addresses, network, "pki.renew", _renewal(identity)))
+    return _apply_renewal(identity, await _call_any(addresses, network, "pki.renew", _renewal(identity)))
 
 
-class _CaAnswer(msgspec.Struct, frozen=True):
+class _CaResponse(msgspec.Struct, frozen=True):
     ca_pem: bytes
 
 
-class _JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
+class _JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
     certificate_pem: bytes
     ca_pem: bytes
     masters: tuple[str, ...]
@@ -101,7 +102,7 @@ class _JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     recovery_key: str = ""
 
 
-class _RenewAnswer(msgspec.Struct, frozen=True, kw_only=True):
+class _RenewResponse(msgspec.Struct, frozen=True, kw_only=True):
     certificate_pem: bytes
     ca_pem: bytes
 
@@ -112,16 +113,18 @@ async def _join(
     role: str,
     name: str,
     subject: certificates.CertificateSubject,
-    more: Mapping[str, Any] | None = None,
+    extra_params: Mapping[str, Any] | None = None,
 ) -> JoinResult:
     unverified = TlsNetwork(client=tls_contexts.rpc_client_unverified())
-    offered = ca.split_bundle(_read(await _ask(addresses, unverified, "pki.ca", None), _CaAnswer).ca_pem)
-    # Only the pinned one is trusted, whatever else an unverified server sends with it.
+    offered = ca.split_bundle(
+        _parse_response(await _call_any(addresses, unverified, "pki.ca", None), _CaResponse).ca_pem
+    )
+    # Trust only the pinned CA, regardless of what else the unverified server sent.
     pinned = next((each for each in offered if hmac.compare_digest(ca.spki_sha256(each), token.ca_sha256)), None)
     if pinned is None:
         raise Unauthenticated(
-            f"{', '.join(addresses)} is not the cluster of this token: its CA is another one."
-            " Nothing was sent. Check the address, or ask for a new token of that cluster"
+            f"{', '.join(addresses)} is not the cluster of this token: it has a different CA. Nothing was sent. "
+            "Check the address, or request a new token for that cluster"
         )
     key = ca.new_key()
     params = {
@@ -130,17 +133,17 @@ async def _join(
         "name": name,
         "role": role,
         "csr_pem": certificates.signing_request(key, subject),
-        **(more or {}),
+        **(extra_params or {}),
     }
     network = TlsNetwork(client=tls_contexts.rpc_client(pinned))
-    answer = _read(await _ask(addresses, network, "node.join", params), _JoinAnswer)
-    identity = TlsIdentity(answer.ca_pem, _own(answer.certificate_pem, key), ca.key_to_pem(key))
-    authority = ca.load(answer.ca_pem, answer.ca_key_pem) if answer.ca_key_pem is not None else None
-    return JoinResult(identity, answer.masters, answer.members, authority, answer.recovery_key)
+    response = _parse_response(await _call_any(addresses, network, "node.join", params), _JoinResponse)
+    identity = TlsIdentity(response.ca_pem, _check_certificate_key(response.certificate_pem, key), ca.key_to_pem(key))
+    authority = ca.load(response.ca_pem, response.ca_key_pem) if response.ca_key_pem is not None else None
+    return JoinResult(identity, response.masters, response.members, authority, response.recovery_key)
 
 
-async def _ask(addresses: Sequence[str], network: TlsNetwork, method: str, params: Any) -> Any:
-    """Return the answer of the first address that can be reached."""
+async def _call_any(addresses: Sequence[str], network: TlsNetwork, method: str, params: Any) -> Any:
+    """Call the first reachable address and return its response."""
     problems = []
     for address in addresses:
         try:
@@ -148,7 +151,7 @@ async def _ask(addresses: Sequence[str], network: TlsNetwork, method: str, param
                 return await connection.call(method, params)
         except Unavailable as error:
             problems.append(error.message)
-    raise Unavailable("; ".join(problems) or "no address of a master was given")
+    raise Unavailable("; ".join(problems) or "no master address was given")
 
 
 def _renewal(identity: TlsIdentity) -> dict[str, bytes]:
@@ -158,47 +161,47 @@ def _renewal(identity: TlsIdentity) -> dict[str, bytes]:
     return {"certificate_pem": identity.certificate_pem, "csr_pem": csr_pem}
 
 
-def _renewed(identity: TlsIdentity, value: Any) -> TlsIdentity:
-    answer = _read(value, _RenewAnswer)
-    certificate_pem = _own(answer.certificate_pem, ca.key_from_pem(identity.key_pem))
-    return TlsIdentity(answer.ca_pem, certificate_pem, identity.key_pem)
+def _apply_renewal(identity: TlsIdentity, value: Any) -> TlsIdentity:
+    response = _parse_response(value, _RenewResponse)
+    certificate_pem = _check_certificate_key(response.certificate_pem, ca.key_from_pem(identity.key_pem))
+    return TlsIdentity(response.ca_pem, certificate_pem, identity.key_pem)
 
 
-def _own(certificate_pem: bytes, key: ca.PrivateKey) -> bytes:
+def _check_certificate_key(certificate_pem: bytes, key: ca.PrivateKey) -> bytes:
     if ca.certificate_from_pem(certificate_pem).public_key() != key.public_key():
-        raise RemoteProtocolError("the master answered with a certificate for another key")
+        raise RemoteProtocolError("the master returned a certificate for a different key")
     return certificate_pem
 
 
-_Answer = TypeVar("_Answer", _CaAnswer, _JoinAnswer, _RenewAnswer)
+_Response = TypeVar("_Response", _CaResponse, _JoinResponse, _RenewResponse)
 
 
-def _read(value: Any, shape: type[_Answer]) -> _Answer:
+def _parse_response(value: Any, shape: type[_Response]) -> _Response:
     try:
         return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:
-        raise RemoteProtocolError(f"the master's answer is not understood: {error}") from error
+        raise RemoteProtocolError(f"the master's response is invalid: {error}") from error
 
 
 _LONGEST_SLEEP_SECONDS = 3600.0
 _RETRY_SECONDS = 600.0
-# Nodes that joined on the same day shall not all renew on the same day: they spread over 5 of 90 days.
+# Spread renewals over 5 of the 90 days, so that nodes that joined together do not all renew together.
 _JITTER = 5 / 90
 
 
 def master_identity(
     directory: Path, authorities: Authorities, name: str, addresses: Sequence[str], now: dt.datetime
 ) -> TlsIdentity:
-    """Return a master's identity: the one on disk, or a new one if that is missing, due for renewal or does not fit.
+    """Return a master's identity from disk, or a new one if that is missing, due for renewal or mismatched.
 
-    Call it before listening. A master that was off for a year comes back by itself, because it holds the CA.
+    Call this before listening. A master has the CA's key, so it recovers automatically even after a year offline.
     """
     subject, authority = certificates.master(name, addresses), authorities.server
     stored = load_identity(directory)
     if stored is not None and ca.is_issued_by(authority.certificate, ca.certificate_from_pem(stored.certificate_pem)):
         certificate = certificates.read(stored.certificate_pem)
         fits = certificate.name == subject.name and set(certificate.addresses) == set(subject.addresses)
-        # The key is written before the certificate: a power cut in between leaves two that do not belong together.
+        # The key is written before the certificate, so a power loss in between leaves a mismatched pair.
         is_pair = not key_pair_problem(stored.certificate_pem, stored.key_pem)
         if fits and is_pair and certificate.not_before <= now < certificate.renew_at:
             return replace(stored, ca_pem=authorities.bundle_pem)
@@ -215,10 +218,10 @@ async def renew_when_due(
     clock: Clock,
     source: random.Random,
 ) -> None:
-    """Renew ``identity`` whenever it is due, for ever.
+    """Renew ``identity`` whenever it is due, forever.
 
-    ``renew`` also saves and uses the new one. It may raise what an unreachable cluster raises, and is then called
-    again ten minutes later.
+    ``renew`` must also save and activate the new identity. If it fails because the cluster is unreachable, it is
+    retried after ten minutes.
     """
     log = get_logger()
     due = due_at(identity, source)
@@ -234,14 +237,14 @@ async def renew_when_due(
             await trio.sleep(_RETRY_SECONDS)
             continue
         if due_at(identity, source) <= clock.now():
-            log.warning("the renewed certificate is due already: is this host's clock right?")
+            log.warning("the renewed certificate is already due for renewal: check this host's clock")
             await trio.sleep(_LONGEST_SLEEP_SECONDS)
         due = due_at(identity, source)
         log.info("certificate renewed", until=certificates.read(identity.certificate_pem).not_after.isoformat())
 
 
 def is_expired(identity: TlsIdentity, now: dt.datetime) -> bool:
-    """Tell whether the certificate has expired; then ``join.renew_expired`` is the only way back in."""
+    """Return whether the certificate has expired, in which case only ``renew_expired`` can renew it."""
     return now >= certificates.read(identity.certificate_pem).not_after
 
 

@@ -1,13 +1,13 @@
-"""Create and check join tokens: ``o8.<id>.<secret>.<sha256 of the CA's public key>``.
+"""Creates and verifies join tokens: ``o8.<id>.<secret>.<sha256 of the CA's public key>``.
 
-With the hash the joining host recognises the cluster before it sends anything; with the secret the cluster recognises
-the host. The cluster stores only the secret's hash, in a Secret of type ``bootstrap.kubernetes.io/token`` in
-kube-system, with a role, an expiry and a number of uses. Spending one use is a compare-and-write of that Secret, so
-that two masters cannot both accept the last one (certificate_service.py).
+The hash lets the joining host authenticate the cluster before it sends anything, and the secret lets the cluster
+authenticate the host. The cluster stores only a hash of the secret, with a role, an expiry time and a number of uses,
+in a Secret of type ``bootstrap.kubernetes.io/token`` in kube-system. Consuming a use is a compare-and-swap on that
+Secret, so two masters cannot both accept the last use (certificate_service.py).
 
-Before there is a quorum, the first master keeps tokens for the other masters in files (``BootstrapTokens``). Such a
-token is for one named master, once, for at most an hour. It is spent by removing its file: whoever removes it has it,
-even if the process is killed and restarted in between.
+Before there is a quorum, the first master stores tokens for the other masters in files (``BootstrapTokens``). Such a
+token is valid once, for one named master, for at most an hour. It is consumed by deleting its file. Only one caller can
+succeed at that, even if the process is killed and restarted in between.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _PATTERN = re.compile(rf"o8\.([a-z0-9]{{{_ID_CHARS}}})\.([a-z0-9]{{{_SECRET_CHAR
 
 @dataclass(frozen=True, slots=True)
 class JoinToken:
-    """Hold a token. ``text()`` is what people paste; the secret is in no ``repr``."""
+    """A join token. ``text()`` is the form that users paste. ``repr`` does not show the secret."""
 
     id: str
     secret: str = field(repr=False)
@@ -52,16 +52,18 @@ class JoinToken:
 
 
 def new(source: random.Random, ca_sha256: str) -> JoinToken:
-    """Return a new token from a random ``source``, which is the operating system's in a daemon."""
+    """Return a new token. In production, ``source`` must be the operating system's random source."""
     chars = source.choices(_ALPHABET, k=_ID_CHARS + _SECRET_CHARS)
     return JoinToken("".join(chars[:_ID_CHARS]), "".join(chars[_ID_CHARS:]), ca_sha256)
 
 
 def parse(text: str) -> JoinToken:
-    """Return the token, or raise BadRequest without repeating the text, which may hold half a secret."""
+    """Parse a token, or raise BadRequest. The error does not quote the text, which may contain part of a secret."""
     match = _PATTERN.fullmatch(text.strip())
     if match is None:
-        raise BadRequest("this is not a join token: it looks like o8.<id>.<secret>.<hash>; was it pasted whole?")
+        raise BadRequest(
+            "this is not a join token: the format is o8.<id>.<secret>.<hash>; check that it was pasted completely"
+        )
     return JoinToken(*match.groups())
 
 
@@ -80,7 +82,7 @@ def stored(token: JoinToken, *, role: str, uses: int, expires: dt.datetime, name
     ``role`` is worker or master; ``name`` is the only host that may use the token, or "".
     """
     if role not in ROLES or uses < 1:
-        raise BadRequest(f"a join token is for one of {', '.join(ROLES)} and has at least one use")
+        raise BadRequest(f"a join token needs one of the roles {', '.join(ROLES)} and at least one use")
     return Secret(
         metadata=ObjectMeta(name=object_name(token.id), namespace=NAMESPACE),
         type=BOOTSTRAP_TOKEN_SECRET,
@@ -96,24 +98,24 @@ def stored(token: JoinToken, *, role: str, uses: int, expires: dt.datetime, name
 
 
 def spend(stored_token: Secret | None, secret: str, role: str, now: dt.datetime, name: str = "") -> Secret | None:
-    """Return what remains of a token after one use: the Secret to write, or None to delete it. Raise Unauthenticated.
+    """Consume one use of a token. Return the Secret to write, or None to delete it. Raise Unauthenticated.
 
-    Refusals tell nothing to somebody who guesses; the master's log says more.
+    Without the correct secret, the error does not reveal whether the token exists.
     """
     data = stored_token.data if stored_token is not None and stored_token.type == BOOTSTRAP_TOKEN_SECRET else {}
     secret_hash = data.get("secret-sha256", b"")
     matches = hmac.compare_digest(secret_hash, secret_sha256(secret).encode())
     if not matches:
-        raise Unauthenticated("unknown or used token: make a new one with `orchestr8 token create`")
+        raise Unauthenticated("unknown or used token: create a new one with `orchestr8 token create`")
     try:
         expires = dt.datetime.fromisoformat(data["expiration"].decode())
         uses = int(data["uses"])
     except (KeyError, ValueError) as error:
-        raise Unauthenticated("this token's Secret has been changed: make a new token") from error
+        raise Unauthenticated("this token's Secret has been changed: create a new token") from error
     if expires.tzinfo is None or now >= expires:
-        raise Unauthenticated("this token has expired: make a new one with `orchestr8 token create`")
+        raise Unauthenticated("this token has expired: create a new one with `orchestr8 token create`")
     if data.get("role", b"").decode(errors="replace") != role:
-        raise Unauthenticated(f"this token is not for a {role}: make one with `orchestr8 token create --role {role}`")
+        raise Unauthenticated(f"this token is not for a {role}: create one with `orchestr8 token create --role {role}`")
     bound_name = data.get("name", b"").decode(errors="replace")
     if bound_name and bound_name != name:
         raise Unauthenticated(f"this token is for {bound_name}, not for {name or 'a host without a name'}")
@@ -123,15 +125,15 @@ def spend(stored_token: Secret | None, secret: str, role: str, now: dt.datetime,
 
 
 def is_expired(stored_token: Secret, now: dt.datetime) -> bool:
-    """Tell whether the Secret may be removed."""
+    """Return whether the token has expired, so that its Secret can be deleted."""
     try:
         return now >= dt.datetime.fromisoformat(stored_token.data["expiration"].decode())
     except (KeyError, ValueError, TypeError):
         return False
 
 
-_SHORTEST = dt.timedelta(minutes=15)
-_LONGEST = dt.timedelta(hours=1)
+_TTL_MIN = dt.timedelta(minutes=15)
+_TTL_MAX = dt.timedelta(hours=1)
 
 
 class _TokenFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -141,20 +143,20 @@ class _TokenFile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BootstrapTokens:
-    """Manage the token files in ``directory``; `orchestr8 token` on the first master's host uses it, too.
+    """The token files in ``directory``. `orchestr8 token` also uses this on the first master's host.
 
-    File access blocks, so call this in a thread.
+    The methods block, so call them in a thread.
     """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
     def create(
-        self, name: str, *, source: random.Random, ca_sha256: str, now: dt.datetime, ttl: dt.timedelta = _LONGEST
+        self, name: str, *, source: random.Random, ca_sha256: str, now: dt.datetime, ttl: dt.timedelta = _TTL_MAX
     ) -> JoinToken:
         """Return a token with which the master ``name`` of [members] may fetch its certificate and the CA once."""
-        if not _SHORTEST <= ttl <= _LONGEST:
-            raise BadRequest("a token for a master lives from 15 minutes to 1 hour")
+        if not _TTL_MIN <= ttl <= _TTL_MAX:
+            raise BadRequest("the TTL of a token for a master must be from 15 minutes to 1 hour")
         token = new(source, ca_sha256)
         record = _TokenFile(name=name, secret_sha256=secret_sha256(token.secret), expires=now + ttl)
         write_private(self._path(token.id), msgspec.json.encode(record))
@@ -164,7 +166,7 @@ class BootstrapTokens:
         return self._path(token_id).is_file()
 
     def spend(self, token_id: str, secret: str, name: str, now: dt.datetime) -> None:
-        """Remove the token for ever, or raise Unauthenticated unless it is the token of ``name``."""
+        """Consume the token by deleting it, or raise Unauthenticated unless it is a valid token for ``name``."""
         path = self._path(token_id)
         try:
             record = msgspec.json.decode(path.read_bytes(), type=_TokenFile)
@@ -174,7 +176,7 @@ class BootstrapTokens:
             raise Unauthenticated("unknown or used token")
         if now >= record.expires:
             path.unlink(missing_ok=True)
-            raise Unauthenticated("this token has expired: make a new one on the first master")
+            raise Unauthenticated("this token has expired: create a new one on the first master")
         if name != record.name:
             raise Unauthenticated(f"this token is for master {record.name}, not for {name}")
         try:
@@ -183,5 +185,5 @@ class BootstrapTokens:
             raise Unauthenticated("unknown or used token") from None
 
     def _path(self, token_id: str) -> Path:
-        # The id comes from an unknown caller: it must not lead out of the folder.
+        # The id comes from an unauthenticated caller, so guard against path traversal.
         return self._directory / (f"{token_id}.json" if token_id.isalnum() else ".no-such-token")

@@ -1,12 +1,12 @@
-"""Write a kubeconfig for kubectl and our own CLI, alone or into a file that others use, too.
+"""Writes kubeconfigs for kubectl and our CLI, either as a new file or merged into an existing one.
 
-It has the CA, one person's certificate and key, and a master's address. kubectl knows one server per cluster, so the
-addresses of all masters are in an extension, which our CLI uses to go on when the first does not answer. Format:
-Kubernetes reference, kubeconfig v1.
+A kubeconfig contains the CA, one user's certificate and key, and a master's address. kubectl supports only one server
+per cluster, so an extension lists all masters, which our CLI uses for failover. Format: Kubernetes reference,
+kubeconfig v1.
 
-In an existing file our cluster becomes a context of its own, as with kind and k3d. Only our own entries are changed in
-the text, so that comments, order and the style of other tools stay. If the result would not be exactly as expected,
-nothing is written.
+In an existing file, our cluster gets its own context, as with kind and k3d. The text is edited in place and only our
+entries are changed, which preserves comments, order and the formatting of other tools. If the edited text does not
+parse to exactly the expected document, nothing is written.
 """
 
 from __future__ import annotations
@@ -55,9 +55,9 @@ def document(
     cluster: str = NAME,
     trusted_pem: bytes = b"",
 ) -> dict[str, Any]:
-    """Return a kubeconfig with one cluster, one user and one context, which is the current one.
+    """Return a kubeconfig with one cluster, one user and one context, which is the current context.
 
-    ``trusted_pem`` are the CAs of the servers, if that is not ``authority`` alone.
+    ``trusted_pem`` is the bundle of server CAs, if it differs from ``authority``.
     """
     if not servers:
         raise BadRequest("a kubeconfig needs the address of at least one master")
@@ -68,7 +68,7 @@ def document(
 
 
 def of_identity(identity: files.TlsIdentity, user: str, servers: Sequence[str], cluster: str = NAME) -> dict[str, Any]:
-    """Return such a kubeconfig for a certificate that exists."""
+    """Return a kubeconfig like ``document`` for an existing certificate."""
     context = {"cluster": cluster, "user": f"{user}@{cluster}"}
     return {
         "apiVersion": "v1",
@@ -126,11 +126,11 @@ Document = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class MergedKubeconfig:
-    """Describe where our cluster was added.
+    """The result of adding our cluster to a kubeconfig.
 
-    ``context`` is its name in the file, and ``current_context`` is the one that the next command uses.
+    ``context`` is our context's name in the file, and ``current_context`` is the context that the next command uses.
     ``replaced_context`` is the previous current context, if it was switched. ``others_read`` means that other users can
-    read the file, which now holds our key.
+    read the file, which now contains our key.
     """
 
     path: Path
@@ -147,7 +147,8 @@ class MergedKubeconfig:
 def default_path(paths: str, home: Path) -> Path:
     """Return the file that kubectl writes to.
 
-    That is the first of $KUBECONFIG that exists, else its last, and without the variable the one at home.
+    That is the first existing file in $KUBECONFIG, or else the last one listed. Without the variable it is
+    ~/.kube/config.
     """
     listed = [Path(part) for part in paths.split(":") if part]
     return next((path for path in listed if path.exists()), listed[-1] if listed else home / ".kube" / "config")
@@ -161,34 +162,35 @@ def is_users_own(path: Path) -> bool:
 def merge_into_file(
     path: Path, ours: Document, *, overwrite: bool = False, lineage: Sequence[bytes] = ()
 ) -> MergedKubeconfig:
-    """Write ``ours`` (kubeconfig.document) into ``path``, whole or not at all; the file keeps its mode. This blocks.
+    """Atomically merge ``ours`` (from ``document``) into ``path``, keeping the file's mode. This call blocks.
 
-    A key is added only to the user's own kubeconfig. In any other existing file, only a key of the same user and
-    cluster is renewed. The current context stays, unless there is none or our cluster has replaced its cluster.
-    With ``overwrite`` nothing of the file stays.
-    An entry with one of the CAs in ``lineage`` is our cluster's from before a rotation, and is replaced.
-    Raise ConfigError when the file must not or cannot safely be changed, OSError when it cannot be written.
+    A new key is added only to the user's own kubeconfig. In any other existing file, only the key of the same user and
+    cluster is renewed. The current context is kept, unless there is none or our cluster has replaced its cluster. With
+    ``overwrite``, the whole file is replaced. An entry with one of the CAs in ``lineage`` belongs to our cluster from
+    before a CA rotation, and is replaced.
+
+    Raise ConfigError if the file must not or cannot safely be changed, and OSError if it cannot be written.
     """
-    path = path.resolve()  # write to a link's target, so that the link stays
+    path = path.resolve()  # write to a symlink's target, so that the link is preserved
     if overwrite or not path.exists() or not path.read_bytes().strip():
         previous = "" if overwrite else _current_context(path, {})
         current = previous or ours["current-context"]
         files.write_private(path, yaml.safe_dump({**ours, "current-context": current}, sort_keys=False).encode())
         return MergedKubeconfig(path, ours["current-context"], current)
-    text, mode = _text(path), path.stat().st_mode & 0o7777
-    before = _parsed(path, text)
+    text, mode = _read_text(path), path.stat().st_mode & 0o7777
+    before = _parse(path, text)
     entries = renamed(before, ours, lineage)
     if not is_users_own(path) and not _find(before, "users", entries["users"][0]["name"]):
         raise ConfigError(
-            f"{path} exists and is not your default kubeconfig, so no key was added to it: name a new file, or list"
-            " this one in $KUBECONFIG"
+            f"{path} exists and is not your default kubeconfig, so no key was added to it: specify a new file, or "
+            "list this one in $KUBECONFIG"
         )
     context, previous = str(entries["current-context"]), _current_context(path, before)
     replaced = previous if _replaces_cluster_of(previous, before, entries) else ""
     current = context if replaced or not previous else previous
     result = merged(text, {**entries, "current-context": current})
     if result is None:
-        raise ConfigError(f"{path} is written in a way that cannot be added to safely: it was left alone")
+        raise ConfigError(f"{path} is formatted in a way that cannot be edited safely: it was not changed")
     if result != text:
         files.write_private(path, result.encode(), mode=mode)
     return MergedKubeconfig(path, context, current, replaced, others_read=bool(mode & 0o077))
@@ -197,19 +199,19 @@ def merge_into_file(
 def find_in_file(path: Path, ours: Document) -> MergedKubeconfig | None:
     """Describe our cluster in an existing file, or return None if it is not set up there. Raise ConfigError."""
     path = path.resolve()
-    document = _parsed(path, _text(path))
+    document = _parse(path, _read_text(path))
     context, current = renamed(document, ours)["current-context"], _current_context(path, document)
     return MergedKubeconfig(path, context, current) if current and _find(document, "contexts", context) else None
 
 
 def _current_context(path: Path, document: Document) -> str:
-    """Return the current context of a file. If it names none, kubectl takes that of another file in $KUBECONFIG."""
+    """Return the current context of a file. If it has none, kubectl uses that of another file in $KUBECONFIG."""
     if current := document.get("current-context"):
         return str(current)
     listed = [each.resolve() for each in listed_kubeconfigs()]
     for other in listed if path in listed else ():
         with suppress(ConfigError, OSError):
-            if current := _parsed(other, _text(other)).get("current-context"):
+            if current := _parse(other, _read_text(other)).get("current-context"):
                 return str(current)
     return ""
 
@@ -229,13 +231,13 @@ def _find(document: Document, section: str, name: object) -> Document:
 
 
 def remove_cluster(path: Path, ca_pem: bytes) -> str:
-    """Delete a file that names our cluster alone. This blocks.
+    """Delete the file if it contains only our cluster. This call blocks.
 
-    In any other file our entries stay: return their context, or "" when there are none.
+    Any other file is left unchanged. Return the name of our context in it, or "" if there is none.
     """
     if not path.is_file():
         return ""
-    document = _parsed(path, _text(path))
+    document = _parse(path, _read_text(path))
     clusters = {each["name"]: (each.get("cluster") or {}).get(_CA) for each in _entries(document, "clusters")}
     own = [name for name, data in clusters.items() if _has_any(data, [ca_pem])]
     if own and len(own) == len(clusters):
@@ -246,15 +248,15 @@ def remove_cluster(path: Path, ca_pem: bytes) -> str:
 
 
 def renamed(existing: Document, ours: Document, lineage: Sequence[bytes] = ()) -> Document:
-    """Return ``ours`` under names that are free in the ``existing`` file, or are our cluster's already.
+    """Return ``ours`` with names that are either unused in ``existing`` or already belong to our cluster.
 
-    In the second case other settings there (a namespace, a proxy) stay.
+    In the second case, other settings of those entries, such as a namespace or a proxy, are preserved.
     """
     (cluster,), (user,), _ = (ours[section] for section in _SECTIONS)
     clusters = {each["name"]: each.get("cluster") or {} for each in _entries(existing, "clusters")}
     contexts = {each["name"]: each.get("context") or {} for each in _entries(existing, "contexts")}
     our_ca, user_prefix = cluster["cluster"][_CA], str(user["name"]).rpartition("@")[0]
-    for name in _names(str(cluster["name"])):
+    for name in _candidate_names(str(cluster["name"])):
         their_ca = clusters.get(name, {}).get(_CA, our_ca)
         if (their_ca == our_ca or _has_any(their_ca, lineage)) and contexts.get(name, {}).get("cluster", name) == name:
             break
@@ -271,15 +273,15 @@ def renamed(existing: Document, ours: Document, lineage: Sequence[bytes] = ()) -
 
 
 def merged(text: str, ours: Document) -> str | None:
-    """Return ``text`` with our entries instead of those of the same name, and with our current-context.
+    """Return ``text`` with our current-context, and with our entries replacing any of the same name.
 
-    Return None if that cannot be done without a risk for the other entries.
+    Return None if the edit could damage other entries.
     """
     try:
         before = json.loads(text)
     except ValueError:
         pass
-    else:  # JSON has no comments, and may have tabs, which YAML refuses
+    else:  # JSON has no comments to preserve, and may contain tabs, which YAML rejects
         return json.dumps(_expected(before, ours), indent=2, ensure_ascii=False) + "\n"
     expected = _expected(yaml.load(text, Loader=_Loader), ours)
     edits = list(_edits(text, yaml.compose(text, Loader=yaml.SafeLoader), ours))
@@ -298,29 +300,29 @@ def _has_any(ca_data: object, certificates_pem: Sequence[bytes]) -> bool:
         return False
 
 
-def _names(wanted: str) -> Iterator[str]:
+def _candidate_names(wanted: str) -> Iterator[str]:
     yield wanted
     for number in range(2, 1000):
         yield f"{wanted}-{number}"
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         return path.read_bytes().decode("utf-8-sig")
     except UnicodeDecodeError as error:
-        raise ConfigError(f"{path} is no text in UTF-8: it was left alone") from error
+        raise ConfigError(f"{path} is not UTF-8 text: it was not changed") from error
 
 
-def _parsed(path: Path, text: str) -> Document:
+def _parse(path: Path, text: str) -> Document:
     try:
         document = json.loads(text) if text.lstrip().startswith("{") else yaml.load(text, Loader=_Loader)
     except (ValueError, yaml.YAMLError) as error:
-        raise ConfigError(f"{path} is no kubeconfig, it was left alone: {error}") from error
+        raise ConfigError(f"{path} is not a kubeconfig, so it was not changed: {error}") from error
     if document is None:
         return {}
     sections = [document.get(section) or [] for section in _SECTIONS] if isinstance(document, dict) else [None]
     if not all(isinstance(section, list) for section in sections):
-        raise ConfigError(f"{path} is no kubeconfig: it was left alone")
+        raise ConfigError(f"{path} is not a kubeconfig: it was not changed")
     return dict(document)
 
 
@@ -349,42 +351,42 @@ def _expected(before: Any, ours: Document) -> Document:
 
 
 def _edits(text: str, root: Any, ours: Document) -> Iterator[tuple[int, int, str]]:
-    """Yield the edits for a text with one mapping in block style; any other is noticed when the result is compared."""
+    """Yield the edits for a document that is one block-style mapping. Other layouts fail the final comparison."""
     known = {key.value: value for key, value in root.value} if isinstance(root, yaml.MappingNode) else {}
     missing = {key: value for key, value in ours.items() if key not in known}
-    if missing:  # at the end, and so before what is changed in the last line there
+    if missing:  # yielded first, so that it is applied before any edit at the same position
         at = _end(list(known.values())[-1]) if known else len(text.rstrip(_SPACES))
         line_end = text.find("\n", at)
         at = len(text) if line_end < 0 else line_end
         yield at, at, "\n" + yaml.safe_dump(missing, sort_keys=False).rstrip("\n")
     for key, node in known.items():
         if key in _SECTIONS:
-            yield _listed(text, node, ours[key][0])
+            yield _entry_edit(text, node, ours[key][0])
         elif key == "current-context" and node.value != ours[key]:
-            yield node.start_mark.index, node.end_mark.index, _separated(text, node, json.dumps(ours[key]))
+            yield node.start_mark.index, node.end_mark.index, _with_leading_space(text, node, json.dumps(ours[key]))
 
 
-def _listed(text: str, section: Any, entry: Document) -> tuple[int, int, str]:
-    """Replace the entry of the same name, or add ours as the first one."""
+def _entry_edit(text: str, section: Any, entry: Document) -> tuple[int, int, str]:
+    """Return the edit that replaces the entry of the same name, or inserts ours as the first entry."""
     start = section.start_mark.index
     if not isinstance(section, yaml.SequenceNode):  # `clusters:` or `clusters: null`
-        return start, section.end_mark.index, _separated(text, section, json.dumps([entry]))
+        return start, section.end_mark.index, _with_leading_space(text, section, json.dumps([entry]))
     for item in section.value:
         names = [value.value for key, value in getattr(item, "value", ()) if key.value == "name"]
         if names == [entry["name"]]:
-            return item.start_mark.index, _end(item), _written(entry, item.start_mark.column, item.flow_style)
+            return item.start_mark.index, _end(item), _format_entry(entry, item.start_mark.column, item.flow_style)
     if section.flow_style:
         return start + 1, start + 1, json.dumps(entry) + (", " if section.value else "")
     column = section.start_mark.column
-    return start, start, f"- {_written(entry, column + 2, False)}\n{' ' * column}"
+    return start, start, f"- {_format_entry(entry, column + 2, False)}\n{' ' * column}"
 
 
-def _separated(text: str, node: Any, new: str) -> str:
-    """Put a blank before the new text if the old value was empty, because that begins right behind its colon."""
+def _with_leading_space(text: str, node: Any, new: str) -> str:
+    """Prefix the new text with a space if the old value was empty, since that starts directly after the colon."""
     return new if text[node.start_mark.index - 1] in _SPACES else f" {new}"
 
 
-def _written(entry: Document, column: int, flow: bool) -> str:
+def _format_entry(entry: Document, column: int, flow: bool) -> str:
     if flow:
         return json.dumps(entry)
     lines = yaml.safe_dump(entry, sort_keys=False).rstrip("\n").split("\n")
@@ -392,7 +394,7 @@ def _written(entry: Document, column: int, flow: bool) -> str:
 
 
 def _end(node: Any) -> int:
-    """Return where the text of a node ends. A block's own end mark lies behind the comments that follow it."""
+    """Return where a node's text ends. A block's own end mark would include the comments that follow it."""
     if isinstance(node, yaml.ScalarNode) or node.flow_style or not node.value:
         return int(node.end_mark.index)
     last = node.value[-1]

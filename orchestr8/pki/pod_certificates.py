@@ -1,4 +1,4 @@
-"""Read trust bundles and the certificates of pods, and make the keys and requests for the latter.
+"""Parses trust bundles and pod certificates, and creates the keys and requests for pod certificates.
 
 Source: Kubernetes, "Certificates and Certificate Signing Requests" (PodCertificateRequests, cluster trust bundles).
 """
@@ -21,7 +21,7 @@ _CURVES = {"ECDSAP256": ec.SECP256R1(), "ECDSAP384": ec.SECP384R1(), "ECDSAP521"
 
 
 def check_trust_bundle(pem: str) -> None:
-    """Raise BadRequest unless the text holds certificates of authorities, each once, and no other blocks."""
+    """Raise BadRequest unless the text contains only CA certificates, without duplicates."""
     certificates = _certificates(pem)
     if len(set(certificates)) < len(certificates):
         raise BadRequest("duplicate trust anchor: name each certificate once")
@@ -35,7 +35,7 @@ def check_trust_bundle(pem: str) -> None:
 
 
 def requested_key(stub: bytes) -> CertificatePublicKeyTypes:
-    """Return the key of a request in DER. Raises BadRequest unless it is of an allowed type and has signed it."""
+    """Return the key of a DER request. Raise BadRequest unless the key has an allowed type and signed the request."""
     try:
         request = x509.load_der_x509_csr(stub)
         key, is_signed = request.public_key(), request.is_signature_valid
@@ -52,7 +52,7 @@ def requested_key(stub: bytes) -> CertificatePublicKeyTypes:
 
 
 def new_key_and_stub(key_type: str) -> tuple[bytes, bytes]:
-    """Return a new private key in PEM, and the empty request in DER that shows its public key to a signer."""
+    """Return a new private key in PEM, and an empty request in DER that gives its public key to a signer."""
     key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
     if key_type in _RSA_BITS:
         key = rsa.generate_private_key(65_537, _RSA_BITS[key_type])
@@ -67,7 +67,7 @@ def new_key_and_stub(key_type: str) -> tuple[bytes, bytes]:
 
 
 def issued_period(chain: str, stub: bytes) -> tuple[dt.datetime, dt.datetime]:
-    """Return from when until when a chain's first certificate is good. Raises BadRequest if it is for another key."""
+    """Return the validity period of a chain's first certificate. Raise BadRequest if it is for another key."""
     leaf = _certificates(chain)[0]
     try:
         is_for_key = leaf.public_key() == requested_key(stub)
@@ -82,7 +82,7 @@ def _certificates(pem: str) -> list[x509.Certificate]:
     try:
         certificates = x509.load_pem_x509_certificates(pem.encode())
     except _UNREADABLE as error:
-        raise BadRequest("must hold at least one certificate in PEM, and none that cannot be read") from error
+        raise BadRequest("must contain at least one PEM certificate, and all certificates must be readable") from error
     if pem.count("-----BEGIN ") != len(certificates):
-        raise BadRequest("must hold no other blocks than CERTIFICATE")
+        raise BadRequest("must contain only CERTIFICATE blocks")
     return certificates

@@ -1,11 +1,12 @@
-"""Sign certificate requests of the Kubernetes API, by the rules of the signer that they name.
+"""Signs CertificateSigningRequests according to the rules of the signer that they name.
 
-    kubernetes.io/kube-apiserver-client          a user, his groups in O          client auth
+    kubernetes.io/kube-apiserver-client          a user, with groups in O         client auth
     kubernetes.io/kube-apiserver-client-kubelet  a node, O system:nodes, no SAN   client auth
     kubernetes.io/kubelet-serving                a node, O system:nodes, SANs     server auth
 
-Nobody becomes an administrator or a master this way, whoever approves the request. Only its key, subject and names are
-used. Source: Kubernetes, "Certificates and Certificate Signing Requests" (Kubernetes signers).
+No approval can produce a certificate for the administrators' or the masters' group. Only the key, subject and
+alternative names of a request are used. Source: Kubernetes, "Certificates and Certificate Signing Requests" (Kubernetes
+signers).
 """
 
 from __future__ import annotations
@@ -52,33 +53,37 @@ def read(pem: bytes) -> x509.CertificateSigningRequest:
 def check(signer: str, pem: bytes, usages: Collection[str]) -> None:
     """Check the request against the signer's rules.
 
-    Raise BadRequest, or Forbidden saying what this signer does not sign.
+    Raise BadRequest for an invalid request, or Forbidden with the rule that it violates.
     """
     request = read(pem)
     names, groups = _subject_values(request, NameOID.COMMON_NAME), _subject_values(request, NameOID.ORGANIZATION_NAME)
-    alternatives = _alternatives(request)
+    alternatives = _alternative_names(request)
     needed = _SERVER if signer == KUBELET_SERVING else _CLIENT
     if needed not in usages or not {_SIGNATURE, _ENCIPHERMENT, needed}.issuperset(usages):
-        raise Forbidden(f"{signer} signs for {needed}, with {_SIGNATURE} and {_ENCIPHERMENT}, and for nothing else")
+        raise Forbidden(
+            f"{signer} requires the usage {needed}, and allows only {_SIGNATURE} and {_ENCIPHERMENT} in addition"
+        )
     if signer == CLIENT:
         if reserved := {ADMINS, MASTERS, NODES} & set(groups):
-            raise Forbidden(f"{signer} signs for no member of {', '.join(sorted(reserved))}")
+            raise Forbidden(f"{signer} does not sign certificates for members of {', '.join(sorted(reserved))}")
         if len(names) != 1 or not names[0]:
-            raise Forbidden(f"{signer}: the subject must have one common name, the user's")
+            raise Forbidden(f"{signer}: the subject must have exactly one common name, which is the user name")
         return
     if groups != [NODES] or len(names) != 1 or not names[0].removeprefix(NODE) or not names[0].startswith(NODE):
         raise Forbidden(f"{signer}: the subject must be O={NODES}, CN={NODE}NAME")
     if signer == KUBELET_CLIENT and alternatives:
-        raise Forbidden(f"{signer} signs no alternative names")
+        raise Forbidden(f"{signer} does not allow alternative names")
     others = [each for each in alternatives if not isinstance(each, x509.DNSName | x509.IPAddress)]
     if signer == KUBELET_SERVING and (not alternatives or others):
-        raise Forbidden(f"{signer}: the alternative names must be DNS names and IP addresses, one at least")
+        raise Forbidden(
+            f"{signer}: at least one alternative name is required, and all must be DNS names or IP addresses"
+        )
 
 
 def served_as(pem: bytes) -> tuple[str, tuple[str, ...]]:
     """Return the common name, and every DNS name and address that a certificate for this request would cover."""
     request = read(pem)
-    served = (each for each in _alternatives(request) if isinstance(each, x509.DNSName | x509.IPAddress))
+    served = (each for each in _alternative_names(request) if isinstance(each, x509.DNSName | x509.IPAddress))
     return _subject_values(request, NameOID.COMMON_NAME)[0], tuple(str(each.value) for each in served)
 
 
@@ -100,7 +105,7 @@ def issue(authority: Authority, pem: bytes, usages: Collection[str], seconds: in
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key()), critical=False)
     )
-    if alternatives := _alternatives(request):
+    if alternatives := _alternative_names(request):
         builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
     return builder.sign(authority.key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
@@ -123,7 +128,7 @@ def _subject_values(request: x509.CertificateSigningRequest, oid: x509.ObjectIde
     return [str(each.value) for each in request.subject.get_attributes_for_oid(oid)]
 
 
-def _alternatives(request: x509.CertificateSigningRequest) -> Sequence[x509.GeneralName]:
+def _alternative_names(request: x509.CertificateSigningRequest) -> Sequence[x509.GeneralName]:
     try:
         return list(request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
     except x509.ExtensionNotFound:

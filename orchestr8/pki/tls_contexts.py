@@ -1,7 +1,7 @@
-"""Build TLS contexts from PEM. Our own processes speak TLS 1.3 only; the API accepts 1.2 from other clients, too.
+"""Builds TLS contexts from PEM. RPC uses only TLS 1.3; the API also accepts TLS 1.2.
 
-Both servers ask for a client certificate and also serve clients without one: the API reads bearer tokens, and the rpc
-server lets hosts join.
+Both servers request a client certificate but also accept clients without one: the API supports bearer tokens, and the
+RPC server lets new hosts join.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ _ALPN_RPC = ["orchestr8-rpc/1"]
 def rpc_server(identity: TlsIdentity) -> ssl.SSLContext:
     context = _server(identity)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.num_tickets = 0  # without resumption each connection proves its certificate
+    context.num_tickets = 0  # disable resumption, so that every connection presents its certificate
     context.set_alpn_protocols(_ALPN_RPC)
     return context
 
 
 def rpc_client(ca_pem: bytes, identity: TlsIdentity | None = None) -> ssl.SSLContext:
-    """Return a context for rpc calls. Without an identity only public methods may be called."""
+    """Return a context for RPC calls. Without an identity, only public methods may be called."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.load_verify_locations(cadata=ca_pem.decode("ascii"))
@@ -36,7 +36,7 @@ def rpc_client(ca_pem: bytes, identity: TlsIdentity | None = None) -> ssl.SSLCon
 def rpc_client_unverified() -> ssl.SSLContext:
     """Return a context that trusts every server.
 
-    It has one purpose: to fetch the CA's certificate, which is then compared with the hash in a join token.
+    Use it only to fetch the CA's certificate, which is then compared with the hash in a join token.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -49,7 +49,7 @@ def rpc_client_unverified() -> ssl.SSLContext:
 def api_server(identity: TlsIdentity) -> ssl.SSLContext:
     context = _server(identity)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.num_tickets = 1  # halves the cost of a client's next connection; peer_certificate checks its end
+    context.num_tickets = 1  # halves the cost of a client's next handshake; peer_certificate checks the expiry
     context.set_alpn_protocols(["http/1.1"])
     return context
 
@@ -64,9 +64,9 @@ def _server(identity: TlsIdentity) -> ssl.SSLContext:
 
 
 def reload(context: ssl.SSLContext, identity: TlsIdentity) -> None:
-    """Show the identity's certificate on new connections of ``context``.
+    """Present the identity's certificate on new connections of ``context``.
 
-    ``load_cert_chain`` takes only paths. It gets one in memory, so that the key is never in a temporary file.
+    ``load_cert_chain`` accepts only paths. It is given a memfd, so that the key is never written to a temporary file.
     """
     descriptor = os.memfd_create("identity", os.MFD_CLOEXEC)
     try:

@@ -1,6 +1,6 @@
-"""Hold whom a master trusts at present: its authorities, and the names whose certificates are revoked.
+"""What a master currently trusts: its certificate authorities and its revocations.
 
-Everything that signs or checks reads it anew each time; master/trust/keeper.py changes it.
+All code that signs or verifies reads this on every use. master/trust/keeper.py updates it.
 """
 
 from __future__ import annotations
@@ -15,12 +15,15 @@ from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.revocations import Revocations
 from orchestr8.rpc.service import PeerCertificate
 
-_REMEMBERED = 2_048
-_SHORT_LIFE_SECONDS = 3 * 3_600  # such a certificate is made for one command, and is in nobody's kubeconfig
+_CACHE_SIZE = 2_048
+_SHORT_LIFE_SECONDS = 3 * 3_600  # shorter-lived certificates are issued for one command and are not in any kubeconfig
 
 
 class Trust:
-    """Check certificates that TLS has verified. ``seen`` has the last one accepted of each name and CA."""
+    """Additional checks for certificates that TLS has verified.
+
+    ``seen`` has the last accepted certificate for each name and CA.
+    """
 
     def __init__(self, authorities: Authorities, revoked: Revocations | None = None) -> None:
         self.authorities = authorities
@@ -39,9 +42,9 @@ class Trust:
         await self._changed.wait()
 
     def check(self, certificate: PeerCertificate) -> None:
-        """Raise Unauthenticated if the certificate is revoked or its CA was dropped.
+        """Raise Unauthenticated if the certificate is revoked or its CA has been retired.
 
-        TLS does not know either, and a connection or a resumed session is older than both.
+        TLS cannot check this, because a connection or a resumed session may predate the revocation or rotation.
         """
         if certificate in self._accepted:
             return
@@ -50,14 +53,14 @@ class Trust:
             raise Unauthenticated(f"this certificate of {name} was revoked")
         if certificate.issuer in self.authorities.retired_names:
             raise Unauthenticated(f"this certificate of {name} is from a CA that the cluster has replaced")
-        if len(self._accepted) >= _REMEMBERED:
+        if len(self._accepted) >= _CACHE_SIZE:
             self._accepted.clear()
         self._accepted.add(certificate)
         if certificate.not_after - certificate.not_before < _SHORT_LIFE_SECONDS:
             return
         self.seen.pop((name, certificate.issuer), None)
         self.seen[name, certificate.issuer] = certificate
-        if len(self.seen) > _REMEMBERED:
+        if len(self.seen) > _CACHE_SIZE:
             del self.seen[next(iter(self.seen))]
 
     def is_revoked(self, certificate: PeerCertificate) -> bool:

@@ -1,10 +1,10 @@
-"""Connect to a master, and run a connection: the trio shell around the state machine in protocol.py.
+"""RPC connections: the trio I/O layer around the state machine in protocol.py.
 
-One task reads, one writes many frames in one piece, and one keeps the connection alive. Each call or stream that the
-peer opens runs in its own task (service.py). Both sides run the same code, and calls and streams go in both directions.
+One task reads, one writes queued frames in batches, and one sends keepalives. Each call or stream that the peer opens
+runs in its own task (service.py). Both sides run the same code, and either side can make calls and open streams.
 
-A call ends in one of three ways, and the caller can rely on which: with the handler's result or error, with Unavailable
-when no byte of it has left this process, or with OutcomeUnknown when the peer may have carried it out.
+A call has one of three outcomes, and callers can rely on the distinction: the handler's result or error, Unavailable if
+no byte of the call has left this process, or OutcomeUnknown if the peer may have executed it.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from orchestr8.rpc.tls import TlsStream
 from orchestr8.wakeup import next_tick
 
 _READ_BYTES = 64 * limits.KIB
-_PARTING_SECONDS = 1.0  # for the last frame to a peer that broke the protocol
+_CLOSE_TIMEOUT_SECONDS = 1.0  # time allowed for sending the final frame and closing the transport
 
 
 class RpcConnection:
-    """Make calls and open streams to ``peer``. ``connect`` and ``server.serve`` make connections."""
+    """A connection for making calls and opening streams to ``peer``. ``connect`` and ``server.serve`` create it."""
 
     def __init__(self, transport: trio.abc.Stream, peer: RpcPeer, service: RpcService, frame_bytes: int) -> None:
         self.peer = peer
@@ -42,7 +42,9 @@ class RpcConnection:
         self._streams: dict[int, Stream] = {}
         self._work = trio.lowlevel.ParkingLot()  # the writer waits here for frames
         self._outbox_space = trio.lowlevel.ParkingLot()  # callers wait here for space in the outbox or for a free slot
-        self._handlers = Handlers(peer, service, self._protocol, self._handled, 2 * frame_bytes, self._outbox_space)
+        self._handlers = Handlers(
+            peer, service, self._protocol, self._on_handler_done, 2 * frame_bytes, self._outbox_space
+        )
         self._io: trio.CancelScope | None = None
         self._closed = trio.Event()
         self._reason: Orchestr8Error | None = None
@@ -50,11 +52,11 @@ class RpcConnection:
     # -- calling ------------------------------------------------------------------------------------------
 
     async def call(self, method: str, params: Any = None) -> Any:
-        """Call a method and return its result, or raise its error. The caller's cancel scope is the deadline, at most
-        RPC_CALL_SECONDS_MAX.
+        """Call a method and return its result, or raise its error.
 
-        Raise Unavailable if the connection ended before the call was sent, OutcomeUnknown if it ended before the answer
-        came, and DeadlineExceeded after RPC_CALL_SECONDS_MAX.
+        The deadline is that of the caller's cancel scope, up to RPC_CALL_SECONDS_MAX, after which DeadlineExceeded is
+        raised. Raise Unavailable if the connection closed before the call was sent, and OutcomeUnknown if it closed
+        before the response arrived.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         seconds = trio.current_effective_deadline() - trio.current_time()
@@ -62,7 +64,7 @@ class RpcConnection:
             return await self._call(method, params, max(seconds, 0.0))
         with trio.move_on_after(limits.RPC_CALL_SECONDS_MAX):
             return await self._call(method, params, limits.RPC_CALL_SECONDS_MAX)
-        raise DeadlineExceeded(f"{method}: no answer from {self._peer_name} in {limits.RPC_CALL_SECONDS_MAX} s")
+        raise DeadlineExceeded(f"{method}: no response from {self._peer_name} in {limits.RPC_CALL_SECONDS_MAX} s")
 
     async def _call(self, method: str, params: Any, seconds: float) -> Any:
         protocol = self._protocol
@@ -73,7 +75,7 @@ class RpcConnection:
         number = protocol.call(method, params, seconds)
         self._write_now()
         if self._reason is not None:
-            raise self._lost_call(number, self._reason)
+            raise self._lost_call_error(number, self._reason)
         self._waiting[number] = trio.lowlevel.current_task()
 
         def abort(_: Any) -> trio.lowlevel.Abort:
@@ -87,7 +89,9 @@ class RpcConnection:
 
     @asynccontextmanager
     async def stream(self, method: str, params: Any = None) -> AsyncIterator[Stream]:
-        """Open a stream for the length of the block. Its handler is cancelled if it has not returned by then."""
+        """Open a stream for the duration of the block. On exit, the remote handler is cancelled if it is still
+        running.
+        """
         await trio.lowlevel.checkpoint()
         self._check_open()
         while not self._protocol.may_open or self._protocol.outbox_bytes >= limits.RPC_OUTBOX_BYTES:
@@ -109,13 +113,13 @@ class RpcConnection:
 
     @property
     def closed_reason(self) -> Orchestr8Error | None:
-        """Return why the connection ended, or None while it is open."""
+        """Return the reason why the connection closed, or None while it is open."""
         return self._reason
 
     # -- reading and writing ------------------------------------------------------------------------------
 
     async def _run(self, handlers: trio.Nursery) -> None:
-        """Read until the connection ends."""
+        """Run the reader, the writer and the keepalive until the connection closes."""
         async with trio.open_nursery() as nursery:
             self._io = nursery.cancel_scope
             nursery.start_soon(self._write)
@@ -123,9 +127,9 @@ class RpcConnection:
             try:
                 await self._read(handlers)
             except RemoteProtocolError as error:
-                await self._part(error)
+                await self._close_with_goodbye(error)
             except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-                self._close(self._lost(error))
+                self._close(self._connection_lost_error(error))
 
     async def _read(self, handlers: trio.Nursery) -> None:
         while True:
@@ -148,9 +152,9 @@ class RpcConnection:
                 else:
                     await self._work.park()
                     if self._tls is not None:
-                        await self._tls.send_all(b"")  # sends what _write_now may have left
+                        await self._tls.send_all(b"")  # flush any bytes that _write_now left unsent
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            self._close(self._lost(error))
+            self._close(self._connection_lost_error(error))
 
     async def _keep_alive(self) -> None:
         while True:
@@ -158,26 +162,26 @@ class RpcConnection:
             try:
                 self._protocol.tick()
             except RemoteProtocolError as error:
-                self._close(self._lost(error))
+                self._close(self._connection_lost_error(error))
             self._wake_writer()
 
-    async def _part(self, error: RemoteProtocolError) -> None:
-        """Tell a peer that broke the protocol why, briefly, then close."""
+    async def _close_with_goodbye(self, error: RemoteProtocolError) -> None:
+        """Send the peer the protocol error that it caused, waiting only briefly, and close the connection."""
         self._protocol.goodbye(error)
         self._wake_writer()
-        with trio.move_on_after(_PARTING_SECONDS):
+        with trio.move_on_after(_CLOSE_TIMEOUT_SECONDS):
             while self._protocol.outbox_bytes:
                 await self._outbox_space.park()
         self._close(error)
 
     def _close(self, reason: Orchestr8Error) -> None:
-        """Mark the connection as ended and wake everybody who waits on it."""
+        """Mark the connection as closed and wake all tasks that are waiting on it."""
         if self._closed.is_set():
             return
         self._reason = reason
         self._closed.set()
         for number, task in self._waiting.items():
-            trio.lowlevel.reschedule(task, outcome.Error(self._lost_call(number, reason)))
+            trio.lowlevel.reschedule(task, outcome.Error(self._lost_call_error(number, reason)))
         self._waiting.clear()
         for stream in self._streams.values():
             stream.end(Unavailable(reason.message))
@@ -186,12 +190,12 @@ class RpcConnection:
         if self._io is not None:
             self._io.cancel()
 
-    def _lost_call(self, number: int, reason: Orchestr8Error) -> Orchestr8Error:
+    def _lost_call_error(self, number: int, reason: Orchestr8Error) -> Orchestr8Error:
         if self._protocol.was_sent(number):
-            return OutcomeUnknown(f"{reason.message}; the call may have been carried out")
+            return OutcomeUnknown(f"{reason.message}; the call may have been executed")
         return Unavailable(reason.message)
 
-    def _lost(self, error: Exception) -> Unavailable:
+    def _connection_lost_error(self, error: Exception) -> Unavailable:
         return Unavailable(f"connection to {self._peer_name} lost: {error.__cause__ or error or 'reset'}")
 
     def _check_open(self) -> None:
@@ -203,7 +207,7 @@ class RpcConnection:
             self._work.unpark_all()
 
     def _write_now(self) -> None:
-        """Hand queued frames to the kernel at once, unless the writer is sending already."""
+        """Write queued frames to the socket immediately, unless the writer task is already sending."""
         if not self._work or self._tls is None:
             self._wake_writer()
             return
@@ -213,7 +217,7 @@ class RpcConnection:
                     self._work.unpark_all()
                     return
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            self._close(self._lost(error))
+            self._close(self._connection_lost_error(error))
 
     @property
     def _peer_name(self) -> str:
@@ -241,7 +245,7 @@ class RpcConnection:
             case frames.CancelReceived(number):
                 self._handlers.cancel(number)
                 if number in self._streams:
-                    self._streams.pop(number).end(Unavailable(f"{self._peer_name} has given up this stream"))
+                    self._streams.pop(number).end(Unavailable(f"{self._peer_name} has cancelled this stream"))
             case frames.GoodbyeReceived(error):
                 self._close(Unavailable(f"{self._peer_name} has closed the connection: {error.message}"))
 
@@ -252,7 +256,7 @@ class RpcConnection:
         self._streams[number] = stream
         return stream
 
-    def _handled(self, number: int) -> None:
+    def _on_handler_done(self, number: int) -> None:
         self._streams.pop(number, None)
         self._write_now()
 
@@ -269,11 +273,11 @@ class RpcConnection:
 async def open_connection(
     transport: trio.abc.Stream, peer: RpcPeer, service: RpcService, frame_bytes: int = limits.RPC_FRAME_BYTES
 ) -> AsyncIterator[RpcConnection]:
-    """Run a connection over ``transport`` for the length of the block, then close it.
+    """Run a connection over ``transport`` for the duration of the block, then close it.
 
-    A single error that leaves the block leaves as itself, not as a group of one. If the block is cancelled and an
-    Orchestr8Error leaves it at the same moment, only the cancel is raised: in a group with it, nobody would catch the
-    error.
+    A single exception from the block is raised as itself, not wrapped in a group. If the block is cancelled and raises
+    an Orchestr8Error at the same time, only the cancellation is raised, because no caller would catch the error inside
+    a group.
     """
     connection = RpcConnection(transport, peer, service, frame_bytes)
     try:
@@ -282,7 +286,7 @@ async def open_connection(
             try:
                 yield connection
             finally:
-                connection._close(Unavailable("this connection was closed here"))
+                connection._close(Unavailable("the connection was closed locally"))
                 nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         if len(group.exceptions) == 1:
@@ -292,16 +296,16 @@ async def open_connection(
             raise cancelled from None
         raise
     finally:
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + _PARTING_SECONDS):
+        with trio.CancelScope(shield=True, deadline=trio.current_time() + _CLOSE_TIMEOUT_SECONDS):
             await transport.aclose()
 
 
 @asynccontextmanager
 async def connect(network: Network, address: str, service: RpcService | None = None) -> AsyncIterator[RpcConnection]:
-    """Open a connection to ``host:port`` for the length of the block. The other side may call what ``service`` offers.
+    """Connect to ``host:port`` for the duration of the block. The peer may call the methods of ``service``.
 
-    Raise Unavailable if nobody answers and Unauthenticated if the other side is not of this cluster. When the
-    connection ends, calls raise Unavailable and ``wait_closed`` returns; it is not opened again.
+    Raise Unavailable if the address is unreachable, and Unauthenticated if the peer does not belong to this cluster.
+    The connection is not reopened after it closes: calls then raise Unavailable and ``wait_closed`` returns.
     """
     transport, peer = await network.dial(address)
     async with open_connection(transport, peer, service or RpcService()) as connection:

@@ -1,9 +1,8 @@
-"""Track the state of one stream: what may be sent and received now, and the flow-control window in each direction.
-Pure.
+"""The state machine of one stream, and its flow-control window in each direction. Pure.
 
 A stream is a call that also carries messages. Each side closes its own half with EOF. The handler's result, an error or
-a cancel ends the whole stream. A sender may be RPC_STREAM_WINDOW_MESSAGES messages ahead of the reader, and sends no
-further message while RPC_STREAM_WINDOW_BYTES are unread. TRANSITIONS lists every allowed change of state.
+a cancellation closes the whole stream. A sender may be up to RPC_STREAM_WINDOW_MESSAGES messages ahead of the reader,
+and must stop while RPC_STREAM_WINDOW_BYTES are unread. TRANSITIONS lists every valid state change.
 """
 
 from __future__ import annotations
@@ -38,11 +37,11 @@ TRANSITIONS: dict[tuple[StreamState, StreamAction], StreamState] = {
     (StreamState.REMOTE_EOF, StreamAction.SEND): StreamState.REMOTE_EOF,
     (StreamState.REMOTE_EOF, StreamAction.SEND_EOF): StreamState.BOTH_EOF,
 }
-_OPEN = StreamState.OPEN  # messages leave it as it is, and need no look into the table
+_OPEN = StreamState.OPEN  # fast path: messages do not change this state, so no table lookup is needed
 
 
 class StreamHalves:
-    """Hold the state of one open stream and its two windows."""
+    """The state of one open stream and its two windows."""
 
     def __init__(self) -> None:
         self.state = StreamState.OPEN
@@ -55,9 +54,9 @@ class StreamHalves:
 
     @property
     def window_open(self) -> bool:
-        """Tell whether a message may be sent.
+        """Return whether a message may be sent.
 
-        It may be longer than the bytes left in the window, so that a large message passes.
+        The message may exceed the bytes left in the window. Otherwise a large message could never be sent.
         """
         return self._may_send_messages > 0 and self._may_send_bytes > 0
 
@@ -74,7 +73,7 @@ class StreamHalves:
 
     def received(self, size_bytes: int) -> None:
         if self._may_receive_messages <= 0 or self._may_receive_bytes <= 0:
-            raise RemoteProtocolError("more messages came than the stream's window allows")
+            raise RemoteProtocolError("received more messages than the stream's window allows")
         if self.state is not _OPEN:
             self._step(StreamAction.RECEIVE, RemoteProtocolError)
         self._may_receive_messages -= 1
@@ -84,8 +83,10 @@ class StreamHalves:
         self._step(StreamAction.RECEIVE_EOF, RemoteProtocolError)
 
     def read(self, size_bytes: int) -> tuple[int, int] | None:
-        """Count a message that the reader has taken. Return the (messages, bytes) to grant the peer now, or None while
-        a grant is not yet worth a frame."""
+        """Count a message that the reader has consumed.
+
+        Return the (messages, bytes) to grant to the peer, or None until half of a window has been consumed.
+        """
         self._read_messages += 1
         self._read_bytes += size_bytes
         if (
@@ -108,7 +109,7 @@ class StreamHalves:
             or self._may_send_messages > limits.RPC_STREAM_WINDOW_MESSAGES
             or self._may_send_bytes > limits.RPC_STREAM_WINDOW_BYTES
         ):
-            raise RemoteProtocolError("a window was opened wider than it was closed")
+            raise RemoteProtocolError("the peer granted more than the stream's window allows")
 
     def _step(self, step: StreamAction, fault: type[LocalProtocolError] | type[RemoteProtocolError]) -> None:
         after = TRANSITIONS.get((self.state, step))

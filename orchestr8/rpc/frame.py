@@ -1,22 +1,27 @@
-"""Define the frames of the RPC protocol, the events that they cause, and their encoding. Pure: bytes in, values out.
+"""The frames of the RPC protocol, their encoding, and the events that they produce. Pure.
 
-A frame is a 4-byte big-endian length and then one msgpack value, the list ``[kind, id, ...]``. Extra items at the end
-are ignored, so that a newer peer may add some. protocol.py explains the ids.
+A frame is a 4-byte big-endian length followed by one msgpack value, the list ``[kind, id, ...]``. Extra trailing items
+are ignored, so that newer peers can add fields. protocol.py explains the ids.
 
-    CALL id method params seconds   STREAM id method params     open a call, or a stream that also carries messages
-    RESULT id value                 FAULT id code message details    how the handler ended
-    CANCEL id                       the opener gives up; no answer follows
-    MESSAGE id value                EOF id           GRANT id messages bytes
-    PING 0 streams    PONG 0        ``streams``, if it is there: how many the sender takes at once
-    GOODBYE 0 code message details  why the connection ends
+    CALL id method params seconds    start a call
+    STREAM id method params          start a stream, which is a call that also carries messages
+    RESULT id value                  the handler returned
+    FAULT id code message details    the handler raised an error
+    CANCEL id                        the caller gave up; no response follows
+    MESSAGE id value                 one message of a stream
+    EOF id                           the sender has no more messages for this stream
+    GRANT id messages bytes          flow-control credit
+    PING 0 [streams]                 keepalive; ``streams`` is how many concurrent streams the sender accepts
+    PONG 0                           response to PING
+    GOODBYE 0 code message details   the reason for closing the connection
 
-The decoder protects this process from a peer that sends nonsense. It checks the length before it reads the body, so a
-frame that is too long costs four bytes of memory. It also limits the number of containers in a body: msgpack turns one
-byte into an empty map of 64 bytes, so without that limit a 4 MiB frame could take 200 MB. Extension types are refused.
-A value is None, a bool, int, float, str, bytes, a list, or a map with str or bytes keys. The limits are in limits.py.
+The decoder protects this process from malformed input. It checks the length before it buffers the body, so an oversized
+frame costs four bytes of memory. It also limits the number of containers in a body: msgpack turns one byte into an
+empty map of 64 bytes, so without that limit a 4 MiB frame could use 200 MB. Extension types are rejected. A value is
+None, a bool, int, float, str, bytes, a list, or a map with str or bytes keys. The limits are in limits.py.
 
-Errors of errors.py travel as ``[code, message, details]``, where ``details`` holds what a class knows beyond its
-message. An unknown code, which a newer peer may send, still gives an error with a readable message.
+The errors in errors.py are sent as ``[code, message, details]``, where ``details`` has the additional attributes of the
+class. An unknown code from a newer peer still produces an error with a readable message.
 """
 
 from __future__ import annotations
@@ -55,7 +60,7 @@ GOODBYE: Final = 11
 
 
 class CallReceived(NamedTuple):
-    """The peer calls a method and waits for ``seconds``. Answer with ``answer`` or ``fail``."""
+    """The peer called a method with a timeout of ``seconds``. Respond with ``answer`` or ``fail``."""
 
     id: int
     method: str
@@ -64,7 +69,7 @@ class CallReceived(NamedTuple):
 
 
 class StreamOpened(NamedTuple):
-    """The peer opens a stream. End it with ``answer`` or ``fail`` when its handler has ended."""
+    """The peer opened a stream. Close it with ``answer`` or ``fail`` when its handler has finished."""
 
     id: int
     method: str
@@ -72,27 +77,27 @@ class StreamOpened(NamedTuple):
 
 
 class ResultReceived(NamedTuple):
-    """A call of ours has its result, or a stream of ours has ended without an error."""
+    """A local call returned a result, or a local stream finished without an error."""
 
     id: int
     value: Any
 
 
 class ErrorReceived(NamedTuple):
-    """A call or stream of ours has ended with an error."""
+    """A local call or stream failed."""
 
     id: int
     error: Orchestr8Error
 
 
 class CancelReceived(NamedTuple):
-    """The peer gave up a call or stream that it had opened."""
+    """The peer cancelled a call or stream that it had opened."""
 
     id: int
 
 
 class MessageReceived(NamedTuple):
-    """A message has come on a stream. Pass ``size`` to ``acknowledge`` when the reader has taken it."""
+    """A message arrived on a stream. Pass ``size`` to ``acknowledge`` when the reader has consumed it."""
 
     id: int
     value: Any
@@ -100,7 +105,7 @@ class MessageReceived(NamedTuple):
 
 
 class EofReceived(NamedTuple):
-    """The peer sends no more messages on a stream."""
+    """The peer will send no more messages on a stream."""
 
     id: int
 
@@ -112,7 +117,7 @@ class GrantReceived(NamedTuple):
 
 
 class GoodbyeReceived(NamedTuple):
-    """The peer ends the connection and says why."""
+    """The peer is closing the connection because of ``error``."""
 
     error: Orchestr8Error
 
@@ -133,7 +138,7 @@ Event = (
 # -- encoding and decoding ------------------------------------------------------------------------------
 
 _LENGTH = struct.Struct(">I")
-# A shorter frame cannot hold so many containers that they need counting.
+# A smaller frame cannot contain enough containers to exceed the limit, so they are not counted.
 _UNCOUNTED_BYTES = 64 * limits.KIB
 
 _packer = msgpack.Packer(use_bin_type=True)
@@ -142,7 +147,7 @@ _packer = msgpack.Packer(use_bin_type=True)
 def encode(value: Any, frame_bytes: int = limits.RPC_FRAME_BYTES) -> bytes:
     """Return ``value`` as one frame.
 
-    Raise LimitExceeded if the frame is too long and LocalProtocolError if msgpack cannot carry the value.
+    Raise LimitExceeded if the frame is too large, and LocalProtocolError if msgpack cannot encode the value.
     """
     try:
         body: bytes = _packer.pack(value)
@@ -150,7 +155,7 @@ def encode(value: Any, frame_bytes: int = limits.RPC_FRAME_BYTES) -> bytes:
         raise LocalProtocolError(f"this value cannot be sent: {error}") from error
     if len(body) > frame_bytes:
         raise LimitExceeded(
-            f"a message of {len(body)} bytes is more than a frame holds ({frame_bytes}): send it in pieces"
+            f"a message of {len(body)} bytes exceeds the frame size limit ({frame_bytes}): send it in chunks"
         )
     if _may_be_deep(body) and _too_deep(value):
         raise LocalProtocolError(f"this value is nested deeper than {limits.RPC_MAX_DEPTH} levels")
@@ -158,9 +163,9 @@ def encode(value: Any, frame_bytes: int = limits.RPC_FRAME_BYTES) -> bytes:
 
 
 class FrameDecoder:
-    """Cut a byte stream into values.
+    """Splits a byte stream into decoded frames.
 
-    Do not use a decoder again after an error: it no longer knows where a frame begins.
+    Do not reuse a decoder after an error, because it has lost track of the frame boundaries.
     """
 
     def __init__(self, frame_bytes: int = limits.RPC_FRAME_BYTES) -> None:
@@ -194,7 +199,7 @@ class FrameDecoder:
 
     @property
     def inside_frame(self) -> bool:
-        """Tell whether a frame has begun and not ended, so that the stream must not end here."""
+        """Return whether a partial frame is buffered, in which case the byte stream must not end."""
         return bool(self._buffer)
 
 
@@ -206,17 +211,17 @@ def _decode(body: memoryview) -> Any:
             body,
             raw=False,
             strict_map_key=True,
-            # A container of n items takes at least n bytes: a short frame cannot make us allocate for a long one.
+            # A container of n items needs at least n bytes, so a short frame cannot force a large allocation.
             max_array_len=min(limits.RPC_MAX_ARRAY_ITEMS, size),
             max_map_len=min(limits.RPC_MAX_MAP_ITEMS, size),
             max_ext_len=0,
-            ext_hook=_refuse_extension,
+            ext_hook=_reject_extension,
             list_hook=hook,
             object_hook=hook,
         )
     except (ValueError, TypeError, msgpack.exceptions.UnpackException, RecursionError) as error:
         raise RemoteProtocolError(
-            f"a frame does not hold one valid msgpack value: {str(error) or type(error).__name__}"
+            f"a frame does not contain exactly one valid msgpack value: {str(error) or type(error).__name__}"
         ) from error
     if _may_be_deep(body) and _too_deep(value):
         raise RemoteProtocolError(f"a frame is nested deeper than {limits.RPC_MAX_DEPTH} levels")
@@ -224,8 +229,8 @@ def _decode(body: memoryview) -> Any:
 
 
 class _ContainerCount:
-    def __init__(self, most: int) -> None:
-        self._left = most
+    def __init__(self, limit: int) -> None:
+        self._left = limit
 
     def seen(self, container: Any) -> Any:
         self._left -= 1
@@ -234,17 +239,20 @@ class _ContainerCount:
         return container
 
 
-def _refuse_extension(code: int, data: bytes) -> Any:
+def _reject_extension(code: int, data: bytes) -> Any:
     raise ValueError(f"extension type {code} is not allowed")
 
 
 def _may_be_deep(body: bytes | memoryview) -> bool:
-    """Tell whether a frame is worth a walk. Each container begins with one of a few bytes, and most frames have few."""
+    """Return whether a frame needs a depth check.
+
+    Only a few byte values can start a container, and most frames contain too few of them to exceed the limit.
+    """
     return len(body) > _COUNTED_BYTES or len(bytes(body).translate(None, _NO_CONTAINER)) >= limits.RPC_MAX_DEPTH
 
 
 def _too_deep(value: Any) -> bool:
-    """Tell whether containers are nested more than RPC_MAX_DEPTH deep. Walk level by level, without recursion."""
+    """Return whether containers are nested more than RPC_MAX_DEPTH deep. The walk is iterative, level by level."""
     level = [value]
     for _ in range(limits.RPC_MAX_DEPTH):
         below: list[Any] = []
@@ -269,7 +277,7 @@ _COUNTED_BYTES = 4 * limits.KIB
 
 
 def encode_error(error: Orchestr8Error) -> list[Any]:
-    """Return the parts of the frame that tells a peer about ``error``."""
+    """Return the frame items that report ``error`` to a peer."""
     details: dict[str, Any] = {}
     if isinstance(error, TooManyRequests):
         details["retry_after_seconds"] = error.retry_after_seconds
@@ -291,7 +299,7 @@ def decode_error(code: Any, message: Any, details: Any) -> Orchestr8Error:
         return NotLeader(message, details["leader"])
     if cls is Invalid:
         return Invalid(message, _causes(details.get("causes")))
-    # A LocalProtocolError of the peer is a fault inside the peer, not a mistake of this process.
+    # The peer's LocalProtocolError is a bug in the peer, so it must not be raised as a bug in this process.
     return Orchestr8Error(message) if cls is LocalProtocolError else from_code(code, message)
 
 
@@ -299,5 +307,5 @@ def _causes(parts: Any) -> tuple[Cause, ...]:
     if not isinstance(parts, list) or not all(
         isinstance(part, list) and len(part) == 3 and all(isinstance(text, str) for text in part) for part in parts
     ):
-        raise RemoteProtocolError("the causes of an error are a list of [field, message, reason]")
+        raise RemoteProtocolError("the causes of an error must be a list of [field, message, reason]")
     return tuple(Cause(field, message, reason) for field, message, reason in parts)

@@ -1,8 +1,9 @@
-"""Merge lines of several logs by their time: on a worker those of containers, on a master those of workers.
+"""Merges log lines by timestamp: from containers on a worker, and from workers on a master.
 
-A source is *behind* while it reads what was written earlier. Those lines come in order, so nothing passes until each
-such source has a line waiting: the result is sorted, however slow one of them is. A source that has caught up may be
-silent for ever, so nobody waits for it. Its lines are held for a moment instead, in which earlier ones can overtake.
+A source is *behind* while it reads its backlog. Those lines arrive in order, so the merger emits nothing until every
+such source has a line buffered, and the output is sorted however slow a source is. A source that has caught up may stay
+silent forever, so the merger does not wait for it. Its lines are delayed briefly instead, so that earlier lines from
+other sources can overtake them.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ from orchestr8 import limits
 from orchestr8.api.pods.log_lines import LogLine
 from orchestr8.wakeup import Wakeup
 
-_LINE_OVERHEAD_BYTES = 200  # its time and names, so that empty lines fill a buffer too
+_LINE_OVERHEAD_BYTES = 200  # timestamp and names, so that empty lines count towards the buffer too
 
 
 @dataclass(eq=False, slots=True)
 class MergeSource:
-    """Holds the state of one source; only its merger reads it."""
+    """The state of one source. Only its merger reads it."""
 
     is_behind: bool
     waiting_bytes: int = 0
@@ -34,17 +35,17 @@ class MergeSource:
 
 
 class LogMerger:
-    """Takes lines from sources and hands them on in order. Each source has a bounded buffer."""
+    """Receives lines from sources and emits them in order. Each source has a bounded buffer."""
 
     def __init__(self, hold_seconds: float) -> None:
         self._hold_seconds = hold_seconds
         self._heap: list[tuple[float, int, LogLine, MergeSource]] = []
-        self._arrivals = itertools.count()  # keeps lines of the same time in their order
+        self._arrivals = itertools.count()  # tie-breaker that keeps lines with equal timestamps in order
         self._sources: set[MergeSource] = set()
-        self._awaited: set[MergeSource] = set()  # behind, and without a line
-        self._held: deque[tuple[float, float]] = deque()  # until when, and the newest time among these lines
-        self._due_up_to = -math.inf  # lines up to this time need no more holding
-        self._takes_sources = True
+        self._awaited: set[MergeSource] = set()  # sources that are behind and have no line buffered
+        self._held: deque[tuple[float, float]] = deque()  # release time, and the latest timestamp of the delayed lines
+        self._due_up_to = -math.inf  # lines up to this timestamp are ready to be sent
+        self._accepts_sources = True
         self._changed = Wakeup()
 
     def add(self, *, is_behind: bool) -> MergeSource:
@@ -55,7 +56,7 @@ class LogMerger:
         return source
 
     async def put(self, source: MergeSource, lines: Sequence[LogLine]) -> None:
-        """Take lines, and wait while the source has too many waiting."""
+        """Add lines, and wait while the source's buffer is full."""
         if not lines:
             return
         for line in lines:
@@ -64,7 +65,8 @@ class LogMerger:
         newest = max(line.at for line in lines)
         source.newest = max(source.newest, newest)
         self._awaited.discard(source)
-        if source.is_behind or source.waiting_bytes > limits.LOG_MERGE_BYTES:  # holding must not slow a flood down
+        # the delay must not throttle a busy source
+        if source.is_behind or source.waiting_bytes > limits.LOG_MERGE_BYTES:
             self._due_up_to = max(self._due_up_to, source.newest)
         else:
             self._held.append((trio.current_time() + self._hold_seconds, newest))
@@ -78,34 +80,36 @@ class LogMerger:
         self._changed.set()
 
     def remove(self, source: MergeSource) -> None:
-        """Note that a source has ended. Its lines that wait are still handed on."""
+        """Remove a source that has finished. Its buffered lines are still sent."""
         self._sources.discard(source)
         self.caught_up(source)
 
     def finish(self) -> None:
-        """Note that no source will be added."""
-        self._takes_sources = False
+        """Signal that no more sources will be added."""
+        self._accepts_sources = False
         self._changed.set()
 
     async def run(
         self, send: Callable[[list[LogLine]], Awaitable[None]], on_live: Callable[[], Awaitable[None]]
     ) -> None:
-        """Send lines until the last source has ended after ``finish``. Call ``on_live`` once, when all is sent that
-        the first sources were behind with."""
+        """Send lines until ``finish`` was called and the last source has finished.
+
+        Call ``on_live`` once, after the backlog of the initial sources has been sent.
+        """
         is_live = False
         while True:
-            if lines := self._take(trio.current_time()):
+            if lines := self._pop_ready_lines(trio.current_time()):
                 await send(lines)
             elif not is_live and not any(source.is_behind for source in self._sources):
                 is_live = True
                 await on_live()
-            elif not (self._takes_sources or self._sources or self._heap):
+            elif not (self._accepts_sources or self._sources or self._heap):
                 return
             else:
                 with trio.move_on_at(self._held[0][0] if self._held else math.inf):
                     await self._changed.wait()
 
-    def _take(self, now: float) -> list[LogLine]:
+    def _pop_ready_lines(self, now: float) -> list[LogLine]:
         while self._held and self._held[0][0] <= now:
             self._due_up_to = max(self._due_up_to, self._held.popleft()[1])
         lines: list[LogLine] = []
@@ -120,7 +124,7 @@ class LogMerger:
                 self._awaited.add(source)
             if taken_bytes >= limits.LOG_MERGE_BYTES:
                 break
-        if not self._heap:  # else one line of a clock that is ahead would end all holding
+        if not self._heap:  # otherwise one line from a clock that runs ahead would disable the delay
             self._due_up_to = -math.inf
         return lines
 

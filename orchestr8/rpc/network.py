@@ -1,9 +1,9 @@
-"""Provide the byte streams between our processes. TlsNetwork is the real network; the simulation has one in memory.
+"""Byte streams between our processes. TlsNetwork is the real network; the simulation has an in-memory one.
 
-TLS 1.3 is the only version, and all certificates come from one CA. A server asks for a certificate but also serves a
-peer without one, so that a new host can join. These end in the handshake, before a byte of ours is parsed: a
-certificate of another CA, an expired one, and a node's certificate that is used to pose as a master. The certificate
-says who the peer is: its CN is the name and each O is a role.
+Only TLS 1.3 is supported, and all certificates come from the cluster's CA. A server requests a client certificate but
+also accepts a peer without one, so that a new host can join. The handshake fails, before any RPC data is parsed, for a
+certificate from another CA, an expired certificate, or a node's certificate that is used to impersonate a master. The
+certificate identifies the peer: its CN is the name and each O is a role.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from orchestr8.rpc.tls import TlsStream
 
 _log = get_logger()
 
-# The server sends this byte first. In TLS 1.3 a client ends its handshake before the server has checked the client's
-# certificate. Without this byte a refusal would look like a connection lost in the middle of a call.
+# The server sends this byte first. In TLS 1.3 the client completes its handshake before the server has verified the
+# client's certificate. Without this byte, a rejection would look like a connection that was lost during a call.
 _WELCOME = b"8"
 
 StreamHandler = Callable[[trio.abc.Stream, RpcPeer], Awaitable[None]]
@@ -38,28 +38,28 @@ class Network(Protocol):
     async def dial(self, address: str) -> tuple[trio.abc.Stream, RpcPeer]:
         """Open a byte stream to ``host:port``.
 
-        Raise Unavailable, or Unauthenticated if the other side is not who it should be.
+        Raise Unavailable, or Unauthenticated if the peer's identity cannot be verified.
         """
         ...
 
     async def serve(
         self, address: str, handler: StreamHandler, *, task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED
     ) -> None:
-        """Run ``handler`` for each stream that comes in, for ever.
+        """Run ``handler`` for each incoming stream, forever.
 
-        ``task_status`` is started with the address that was bound.
+        ``task_status`` is started with the bound address.
         """
         ...
 
 
 class TlsNetwork:
-    """Open and accept TLS connections over TCP. Call ``use`` to give new connections a renewed certificate."""
+    """Opens and accepts TLS connections over TCP. Call ``use`` to switch new connections to a renewed certificate."""
 
     def __init__(self, *, client: ssl.SSLContext, server: ssl.SSLContext | None = None) -> None:
         self._client = client
         self._server = server
         self._connections = 0
-        self._strangers = UnauthenticatedConnections()
+        self._unauthenticated = UnauthenticatedConnections()
 
     def use(self, *, client: ssl.SSLContext, server: ssl.SSLContext | None = None) -> None:
         self._client = client
@@ -73,13 +73,15 @@ class TlsNetwork:
             try:
                 await stream.do_handshake()
                 if not stream.protocol:
-                    raise Unavailable(f"{address} is not the RPC port of a master: that is 7443, the API's is 6443")
+                    raise Unavailable(
+                        f"{address} is not the RPC port of a master: the RPC port is 7443, and 6443 is the API port"
+                    )
                 welcome = await stream.receive_some(len(_WELCOME))
             except trio.BrokenResourceError as error:
                 await trio.aclose_forcefully(stream)
                 cause = error.__cause__
                 if tls_errors.is_outside_validity(cause):
-                    certificate = await self._certificate_whatever_its_dates(host, port)
+                    certificate = await self._fetch_certificate_ignoring_validity(host, port)
                     raise Unauthenticated(tls_errors.clock_difference(self._client, address, certificate)) from error
                 if isinstance(cause, ssl.SSLCertVerificationError):
                     raise Unauthenticated(
@@ -92,13 +94,16 @@ class TlsNetwork:
             if welcome == _WELCOME:
                 return stream, peer_of(stream, address)
             await trio.aclose_forcefully(stream)
-            raise Unavailable(f"{address} refused this connection: its log says why (wrong certificate, or too many)")
-        raise Unavailable(f"no answer from {address} within {limits.RPC_HANDSHAKE_SECONDS} s")
+            raise Unavailable(
+                f"{address} refused this connection: see its log for the reason (wrong certificate, or too many "
+                "connections)"
+            )
+        raise Unavailable(f"no response from {address} within {limits.RPC_HANDSHAKE_SECONDS} s")
 
-    async def _certificate_whatever_its_dates(self, host: str, port: int) -> dict[str, Any] | None:
-        """Return the certificate of the other side even if it is outside its dates.
+    async def _fetch_certificate_ignoring_validity(self, host: str, port: int) -> dict[str, Any] | None:
+        """Return the peer's certificate even if it is expired or not yet valid.
 
-        Send nothing to a host that shows it.
+        The connection is closed right after the handshake, so no data is sent to that peer.
         """
         try:
             tcp = await _connect(host, port)
@@ -134,14 +139,14 @@ class TlsNetwork:
         try:
             host, port, *_ = tcp.socket.getpeername()
         except OSError:
-            _log.info("peer was gone before the handshake")
+            _log.info("peer disconnected before the handshake")
             await trio.aclose_forcefully(tcp)
             return
         address = host_port(host, port)
         self._connections += 1
         _drop_when_stalled(tcp)
         try:
-            with self._strangers.accept(host, limits.RPC_UNAUTHENTICATED_CONNECTIONS) as set_authenticated:
+            with self._unauthenticated.accept(host, limits.RPC_UNAUTHENTICATED_CONNECTIONS) as set_authenticated:
                 opened = await self._handshake(tcp, address)
                 if opened is not None:
                     if opened[1].roles:
@@ -173,24 +178,26 @@ async def _connect(host: str, port: int) -> trio.SocketStream:
         raise Unavailable(f"cannot reach {host_port(host, port)}: {tls_errors.connect_failure(error)}") from error
     except trio.TooSlowError as error:
         raise Unavailable(
-            f"cannot reach {host_port(host, port)}: no answer in {limits.RPC_CONNECT_SECONDS} s"
+            f"cannot reach {host_port(host, port)}: no response in {limits.RPC_CONNECT_SECONDS} s"
         ) from error
     _drop_when_stalled(tcp)
     return tcp
 
 
 def _drop_when_stalled(tcp: trio.SocketStream) -> None:
-    """Let the kernel end a connection whose bytes are not acknowledged in time.
+    """Make the kernel close the connection if sent data is not acknowledged in time.
 
-    Otherwise it repeats what was sent while the network was cut at ever longer intervals, for minutes after the network
-    is back.
+    Otherwise TCP retransmits with exponential backoff during a partition, and the connection can stay stalled for
+    minutes after the network has recovered.
     """
     tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, limits.RPC_UNACKNOWLEDGED_SECONDS * 1000)
 
 
 def peer_of(stream: TlsStream, address: str) -> RpcPeer:
-    """Return the peer that the verified certificate of the other side names. Only O= of masters and nodes count as
-    roles; those of people and programs do not."""
+    """Return the peer that the verified certificate identifies.
+
+    Only the organisations (O=) of masters and nodes count as roles. The groups of users do not.
+    """
     certificate = stream.peer_certificate()
     if certificate is None:
         return RpcPeer("", frozenset(), address)
@@ -203,7 +210,7 @@ def split_address(address: str) -> tuple[str, int]:
     """Split ``host:port`` or ``[v6]:port`` into host and port. Raise ConfigError if it is neither."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdigit() or int(port) > 65535:
-        raise ConfigError(f"{address!r} is no address: write host:port, for example 10.0.0.11:7443")
+        raise ConfigError(f"{address!r} is not a valid address: write host:port, for example 10.0.0.11:7443")
     return host.strip("[]"), int(port)
 
 
@@ -213,47 +220,49 @@ _PORT_SETTINGS = "master.api_port, master.rpc_port"
 
 
 async def listen(host: str, port: int, *, backlog: int | None = None) -> list[trio.SocketListener]:
-    """Listen on ``host`` and ``port``. 0.0.0.0 means every address, IPv6 ones too, as for Kubernetes' API server.
+    """Listen on ``host`` and ``port``. As in Kubernetes' API server, 0.0.0.0 means all IPv4 and IPv6 addresses.
 
-    Raise ConfigError, which names the port and how to find the program that has it.
+    Raise ConfigError, which names the port and explains how to find the program that is using it.
     """
     try:
         return await trio.open_tcp_listeners(port, host=None if host == "0.0.0.0" else host, backlog=backlog)
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             raise ConfigError(
-                f"another program listens on port {port}: `ss -ltnp 'sport = :{port}'` shows which one; stop it, or"
-                f" choose another port ({_PORT_SETTINGS})"
+                f"another program is listening on port {port}: `ss -ltnp 'sport = :{port}'` shows which one; stop "
+                f"it, or choose another port ({_PORT_SETTINGS})"
             ) from error
         if error.errno == errno.EACCES:
             raise ConfigError(
                 f"only root may listen on port {port}: choose one above 1023 ({_PORT_SETTINGS})"
             ) from error
         raise ConfigError(
-            f"cannot listen on {host_port(host, port)}: {error.strerror}; master.listen says where"
+            f"cannot listen on {host_port(host, port)}: {error.strerror}; check the setting master.listen"
         ) from error
 
 
 class UnauthenticatedConnections:
-    """Limit the number of connections whose peer has not shown a certificate yet: anybody can open as many as they
-    like.
+    """Limits the connections that have not presented a certificate, since any client can open any number of them.
 
-    No connection is refused when it arrives, because then many silent connections would lock everybody out. Instead,
-    when there are too many, the oldest connection of the address that has the most is cancelled. A peer with a
-    certificate shows it before its turn comes.
+    New connections are never refused, because a flood of idle connections would then lock out legitimate peers.
+    Instead, when there are too many, the oldest connection from the address with the most connections is cancelled. A
+    legitimate peer authenticates before its connection becomes the oldest.
     """
 
     def __init__(self) -> None:
         self._count = 0
-        self._addresses: dict[str, dict[trio.CancelScope, None]] = {}  # each one's connections, oldest first
+        self._addresses: dict[str, dict[trio.CancelScope, None]] = {}  # connections by address, oldest first
 
     @contextmanager
     def accept(self, address: str, most: int) -> Iterator[Callable[[], None]]:
-        """Count one connection for the length of the block, at most ``most`` at once. Call the returned function when
-        the peer has shown a certificate: the connection then no longer counts and is not cancelled."""
+        """Count one connection for the duration of the block, against a limit of ``most``.
+
+        Call the yielded function when the peer has authenticated. The connection then no longer counts and is not
+        cancelled.
+        """
         scope = trio.CancelScope()
 
-        def known() -> None:
+        def stop_counting() -> None:
             if scope in self._addresses.get(address, ()):
                 self._remove(address, scope)
 
@@ -266,9 +275,9 @@ class UnauthenticatedConnections:
             oldest.cancel()
         with scope:
             try:
-                yield known
+                yield stop_counting
             finally:
-                known()
+                stop_counting()
 
     def _remove(self, address: str, scope: trio.CancelScope) -> None:
         del self._addresses[address][scope]

@@ -1,10 +1,10 @@
-"""Speak the RPC protocol as a state machine: bytes in, events out; method calls in, bytes out. Pure, and the same for
-both sides.
+"""The RPC protocol as a state machine, the same on both sides. Pure.
 
-frame.py lists the frames. The id of a frame is positive when its sender opened the call or stream, and negative when
-the receiver opened it, so neither side needs to know which of them dialled. Ids only grow. A frame for an id that was
-never opened is a protocol error of the peer. A frame for an id that has ended is dropped: the end and the frame crossed
-on the way.
+Received bytes become events, and method calls become bytes to send. frame.py lists the frames.
+
+The id in a frame is positive if the frame's sender opened the call or stream, and negative if the receiver opened it,
+so neither side needs to know which of them dialled. Ids always increase. A frame for an id that was never opened is a
+protocol error. A frame for an id that is already closed is dropped, because it was in flight when the id was closed.
 """
 
 from __future__ import annotations
@@ -49,12 +49,11 @@ _PONG_FRAME = encode([PONG, 0])
 
 
 class RpcProtocol:
-    """Hold the protocol state of one connection. Ids are positive for what this side opened, negative for what the peer
-    opened.
+    """The protocol state of one connection. Ids are positive if opened locally and negative if opened by the peer.
 
-    Methods queue bytes for ``data_to_send``. They raise LocalProtocolError for a mistake of the caller and
-    LimitExceeded for a value that no frame holds; in both cases nothing is queued. ``receive`` raises
-    RemoteProtocolError for a mistake of the peer.
+    Methods queue bytes for ``data_to_send``. They raise LocalProtocolError if the caller violates the protocol and
+    LimitExceeded if a value does not fit in a frame; in both cases nothing is queued. ``receive`` raises
+    RemoteProtocolError if the peer violates the protocol.
     """
 
     def __init__(self, receive_frame_bytes: int = limits.RPC_FRAME_BYTES) -> None:
@@ -66,15 +65,15 @@ class RpcProtocol:
         self._frames_taken = 0
         self._last_own_id = 0
         self._last_peer_id = 0
-        self._own_calls: dict[int, int] = {}  # id -> number of its frame, to know whether it was sent
+        self._own_calls: dict[int, int] = {}  # id -> sequence number of its frame, for ``was_sent``
         self._peer_calls: set[int] = set()
         self._streams: dict[int, StreamHalves] = {}
         self._own_streams = 0
         self._own_streams_max = limits.RPC_STREAMS_UNANNOUNCED
         self._has_announced = False
-        self._heard = True
+        self._received_since_tick = True
         self._pings = 0
-        self._parting = False
+        self._is_closing = False
 
     # -- sending --------------------------------------------------------------------------------------------
 
@@ -106,18 +105,18 @@ class RpcProtocol:
         return number
 
     def answer(self, number: int, value: Any) -> None:
-        """Send the result of the handler of a peer's call or stream. Do nothing if the peer has cancelled it."""
+        """Send the result of a peer's call or stream. Do nothing if the peer has cancelled it."""
         if self._is_open_by_peer(number):
             self._queue(encode([RESULT, number, value]))
-            self._end_of_peer(number)
+            self._close_peer_id(number)
 
     def fail(self, number: int, error: Orchestr8Error) -> None:
         if self._is_open_by_peer(number):
             self._queue(encode([FAULT, number, *encode_error(error)]))
-            self._end_of_peer(number)
+            self._close_peer_id(number)
 
     def cancel(self, number: int) -> None:
-        """Give up a call or stream that this side opened. Do nothing if it has ended."""
+        """Cancel a call or stream that this side opened. Do nothing if it has already finished."""
         if self._own_calls.pop(number, None) is not None or self._forget_own_stream(number):
             self._queue(encode([CANCEL, number]))
 
@@ -138,34 +137,36 @@ class RpcProtocol:
         self._queue(encode([EOF, number]))
 
     def acknowledge(self, number: int, size: int) -> None:
-        """Record that the reader has taken a message. Sooner or later the peer is granted the next one."""
+        """Record that the reader has consumed a message, and grant the peer more credit when enough has built up."""
         stream = self._streams.get(number)
         grant = stream.read(size) if stream is not None else None
         if grant is not None:
             self._queue(encode([GRANT, number, *grant]))
 
     def tick(self) -> None:
-        """Send a ping if the peer was silent. Call this every RPC_KEEPALIVE_SECONDS. Raise RemoteProtocolError when the
-        peer has been silent for too long."""
-        if self._heard:
-            self._heard = False
+        """Send a ping if the peer has been silent. Call this every RPC_KEEPALIVE_SECONDS.
+
+        Raise RemoteProtocolError if the peer has been silent for too long.
+        """
+        if self._received_since_tick:
+            self._received_since_tick = False
             self._pings = 0
             return
         if self._pings >= _UNANSWERED_PINGS:
             raise RemoteProtocolError(
-                f"the other side has not answered for {(self._pings + 1) * limits.RPC_KEEPALIVE_SECONDS} s"
+                f"the peer has not responded for {(self._pings + 1) * limits.RPC_KEEPALIVE_SECONDS} s"
             )
         self._pings += 1
         self._queue(encode([PING, 0]))
 
     def goodbye(self, error: Orchestr8Error) -> None:
-        """Queue the last frame, which tells the peer why the connection ends. Nothing that is queued later is sent."""
-        if not self._parting:
+        """Queue the final frame, which gives the reason for closing. Frames queued later are dropped."""
+        if not self._is_closing:
             self._queue(encode([GOODBYE, 0, *encode_error(error)]))
-            self._parting = True
+            self._is_closing = True
 
     def data_to_send(self, about_bytes: int = 4 * 64 * limits.KIB) -> bytes:
-        """Return whole frames, joined, of about ``about_bytes`` in all, or b"" when nothing is queued."""
+        """Return whole frames totalling about ``about_bytes``, or b"" if nothing is queued."""
         taken: list[bytes] = []
         size = 0
         while self._outbox and size < about_bytes:
@@ -179,14 +180,14 @@ class RpcProtocol:
         return b"".join(taken)
 
     def was_sent(self, number: int) -> bool:
-        """Tell whether any byte of this call of ours may have left."""
+        """Return whether any byte of this local call may have been sent."""
         return self._own_calls.get(number, 0) <= self._frames_taken
 
     # -- receiving ------------------------------------------------------------------------------------------
 
     def receive(self, data: bytes | bytearray) -> list[Event]:
         """Return the events in ``data``. Raise RemoteProtocolError; then call ``goodbye`` and close the connection."""
-        self._heard = True
+        self._received_since_tick = True
         events: list[Event] = []
         for frame, size in self._decoder.feed(data):
             event = self._on_frame(frame, size)
@@ -195,7 +196,7 @@ class RpcProtocol:
         return events
 
     def receive_end(self) -> None:
-        """Check the end of the byte stream. Raise RemoteProtocolError if it cut a frame in two."""
+        """Handle the end of the byte stream. Raise RemoteProtocolError if it ended in the middle of a frame."""
         if self._decoder.inside_frame:
             raise RemoteProtocolError("the connection ended inside a frame")
 
@@ -208,13 +209,13 @@ class RpcProtocol:
         items, handle = entry
         if len(frame) < 2 + items:
             raise RemoteProtocolError(f"a frame of kind {frame[0]} needs {2 + items} items, it has {len(frame)}")
-        # The sign of an id is the sender's view, so it is turned round here.
+        # The sign of the id is from the sender's point of view, so negate it.
         return handle(self, -frame[1], frame, size)
 
     def _on_call(self, number: int, frame: list[Any], size: int) -> Event:
         _, _, method, params, seconds, *_ = frame
         if type(seconds) not in (int, float) or not 0 <= seconds <= limits.RPC_CALL_SECONDS_MAX:
-            raise RemoteProtocolError(f"a call may last from 0 to {limits.RPC_CALL_SECONDS_MAX} seconds")
+            raise RemoteProtocolError(f"the timeout of a call must be from 0 to {limits.RPC_CALL_SECONDS_MAX} seconds")
         self._new_peer_id(number, method)
         if len(self._peer_calls) >= limits.RPC_CALLS_IN_FLIGHT:
             raise RemoteProtocolError(f"more than {limits.RPC_CALLS_IN_FLIGHT} calls at once")
@@ -233,18 +234,18 @@ class RpcProtocol:
         return StreamOpened(number, method, params)
 
     def _on_result(self, number: int, frame: list[Any], size: int) -> Event | None:
-        return ResultReceived(number, frame[2]) if self._end_of_own(number) else None
+        return ResultReceived(number, frame[2]) if self._close_own_id(number) else None
 
     def _on_fault(self, number: int, frame: list[Any], size: int) -> Event | None:
         error = decode_error(*frame[2:5])
-        return ErrorReceived(number, error) if self._end_of_own(number) else None
+        return ErrorReceived(number, error) if self._close_own_id(number) else None
 
     def _on_cancel(self, number: int, frame: list[Any], size: int) -> Event | None:
         if number >= 0:
-            raise RemoteProtocolError("only the side that asked may cancel")
+            raise RemoteProtocolError("only the caller may cancel")
         self._check_known(number)
         if number in self._peer_calls or number in self._streams:
-            self._end_of_peer(number)
+            self._close_peer_id(number)
             return CancelReceived(number)
         return None
 
@@ -264,7 +265,7 @@ class RpcProtocol:
 
     def _on_grant(self, number: int, frame: list[Any], size: int) -> Event | None:
         if type(frame[2]) is not int or type(frame[3]) is not int:
-            raise RemoteProtocolError("a grant needs two whole numbers: messages and bytes")
+            raise RemoteProtocolError("a grant needs two integers: messages and bytes")
         stream = self._opened_stream(number)
         if stream is None:
             return None
@@ -274,7 +275,7 @@ class RpcProtocol:
     def _on_ping(self, number: int, frame: list[Any], size: int) -> None:
         self._control_bytes += len(_PONG_FRAME)
         if self._control_bytes > limits.RPC_CONTROL_BYTES:
-            raise RemoteProtocolError("the other side pings and does not read the answers")
+            raise RemoteProtocolError("the peer keeps pinging without reading the responses")
         if len(frame) > 2 and type(frame[2]) is int:
             self._own_streams_max = min(max(frame[2], self._own_streams_max), limits.RPC_STREAMS_PER_CONNECTION)
         self._queue(_PONG_FRAME)
@@ -289,9 +290,9 @@ class RpcProtocol:
 
     def _new_peer_id(self, number: int, method: Any) -> None:
         if type(method) is not str:
-            raise RemoteProtocolError("the name of a method must be text")
+            raise RemoteProtocolError("the name of a method must be a string")
         if number >= self._last_peer_id:
-            raise RemoteProtocolError("ids of calls and streams must grow")
+            raise RemoteProtocolError("ids of calls and streams must increase")
         self._last_peer_id = number
 
     def _check_known(self, number: int) -> None:
@@ -299,7 +300,7 @@ class RpcProtocol:
             raise RemoteProtocolError("a frame for an id that was never opened")
 
     def _opened_stream(self, number: int) -> StreamHalves | None:
-        """Return the open stream, or None if it has ended and the frame is late."""
+        """Return the open stream, or None if it was closed before this frame arrived."""
         self._check_known(number)
         if number in self._own_calls or number in self._peer_calls:
             raise RemoteProtocolError("a call carries no messages")
@@ -316,13 +317,13 @@ class RpcProtocol:
             raise LocalProtocolError("the peer never opened this id")
         return number in self._peer_calls or number in self._streams
 
-    def _end_of_peer(self, number: int) -> None:
+    def _close_peer_id(self, number: int) -> None:
         self._peer_calls.discard(number)
         self._streams.pop(number, None)
 
-    def _end_of_own(self, number: int) -> bool:
+    def _close_own_id(self, number: int) -> bool:
         if number <= 0:
-            raise RemoteProtocolError("only the side that was asked may answer")
+            raise RemoteProtocolError("only the callee may respond")
         self._check_known(number)
         return self._own_calls.pop(number, None) is not None or self._forget_own_stream(number)
 
@@ -333,7 +334,7 @@ class RpcProtocol:
         return True
 
     def _queue(self, frame: bytes) -> None:
-        if self._parting:
+        if self._is_closing:
             return
         self._outbox.append(frame)
         self.outbox_bytes += len(frame)

@@ -1,4 +1,4 @@
-"""Serve an RPC service to every peer that connects, each connection in its own task."""
+"""The RPC server, which serves each connection in its own task."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _log = get_logger()
 
 
 class PeerGate(Protocol):
-    """Refuse peers whose certificates TLS takes for good."""
+    """Rejects peers whose certificates passed TLS verification, for example because they were revoked."""
 
     def refuses(self, peer: RpcPeer) -> bool: ...
     async def wait_changed(self) -> None: ...
@@ -35,11 +35,11 @@ async def serve(
     *,
     task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve for ever. ``on_connection`` runs beside each connection, for calls back, and is cancelled with it.
+    """Serve forever. ``on_connection`` runs concurrently with each connection, to call back to the peer.
 
-    A peer without a certificate may use the public methods, send small frames, and stay for RPC_ANONYMOUS_SECONDS.
-    So may one that ``gate`` refuses; when it begins to, the connection ends.
-    ``task_status`` is started with the address that was bound.
+    A peer without a certificate may use only the public methods and small frames, and is disconnected after
+    RPC_ANONYMOUS_SECONDS. A peer that ``gate`` rejects is treated the same way, and an established connection is closed
+    as soon as ``gate`` rejects its peer. ``task_status`` is started with the bound address.
     """
 
     async def handle(transport: trio.abc.Stream, peer: RpcPeer) -> None:
@@ -51,12 +51,12 @@ async def serve(
         async with open_connection(transport, peer, service, frame_bytes) as connection:
             async with trio.open_nursery() as nursery:
                 if on_connection is not None:
-                    nursery.start_soon(_beside, connection, on_connection)
-                with trio.CancelScope() as patience:
+                    nursery.start_soon(_run_on_connection, connection, on_connection)
+                with trio.CancelScope() as lifetime:
                     if gate is not None and authenticated:
-                        nursery.start_soon(_end_when_refused, gate, peer, patience)
+                        nursery.start_soon(_cancel_when_rejected, gate, peer, lifetime)
                     if not authenticated:
-                        patience.deadline = trio.current_time() + limits.RPC_ANONYMOUS_SECONDS
+                        lifetime.deadline = trio.current_time() + limits.RPC_ANONYMOUS_SECONDS
                     await connection.wait_closed()
                 nursery.cancel_scope.cancel()
         if isinstance(connection.closed_reason, RemoteProtocolError):
@@ -67,13 +67,15 @@ async def serve(
     await network.serve(address, handle, task_status=task_status)
 
 
-async def _end_when_refused(gate: PeerGate, peer: RpcPeer, scope: trio.CancelScope) -> None:
+async def _cancel_when_rejected(gate: PeerGate, peer: RpcPeer, scope: trio.CancelScope) -> None:
     while not gate.refuses(peer):
         await gate.wait_changed()
     scope.cancel()
 
 
-async def _beside(connection: RpcConnection, on_connection: Callable[[RpcConnection], Awaitable[None]]) -> None:
+async def _run_on_connection(
+    connection: RpcConnection, on_connection: Callable[[RpcConnection], Awaitable[None]]
+) -> None:
     try:
         await on_connection(connection)
     except* (Unavailable, OutcomeUnknown):

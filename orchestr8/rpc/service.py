@@ -1,11 +1,11 @@
-"""Define what a process offers on the wire and to whom, and run the calls and streams that a peer opens.
+"""RPC services: which methods a process offers to which peers, and how their handlers are run.
 
-A handler gets the peer, whose name and roles come from its certificate, and the caller's params. The params are what
-msgpack carries and may hold anything: check them with ``msgspec.convert(params, Shape)``. Its ValidationError is
-answered as BadRequest. Errors of errors.py are answered by their code, also when they come out of a handler's own
-nursery. Any other exception is a bug: it leaves through the nursery and ends the process.
+A handler receives the peer, whose name and roles come from its certificate, and the caller's params. The params can be
+any msgpack value, so validate them with ``msgspec.convert(params, Shape)``. A ValidationError is returned to the caller
+as BadRequest. The errors in errors.py are returned with their code, even if they come from the handler's own nursery.
+Any other exception is a bug: it propagates and terminates the process.
 
-Each handler runs in its own task, which is cancelled when the caller cancels or the connection ends.
+Each handler runs in its own task, which is cancelled when the caller cancels or the connection closes.
 """
 
 from __future__ import annotations
@@ -27,8 +27,10 @@ NODES = "system:nodes"
 
 
 class PeerCertificate(msgspec.Struct, frozen=True, cache_hash=True):
-    """Hold what a certificate says that TLS has verified. ``issuer`` is its CA's common name; times are seconds since
-    the epoch."""
+    """The fields of a certificate that TLS has verified.
+
+    ``issuer`` is the common name of its CA. Times are seconds since the Unix epoch.
+    """
 
     common_name: str
     organizations: tuple[str, ...] = ()
@@ -39,7 +41,7 @@ class PeerCertificate(msgspec.Struct, frozen=True, cache_hash=True):
 
 @dataclass(frozen=True, slots=True)
 class RpcPeer:
-    """Identify the process at the other end. A peer without a certificate has no name and no roles."""
+    """The identity of the remote process. A peer without a certificate has no name and no roles."""
 
     name: str
     roles: frozenset[str]
@@ -53,10 +55,7 @@ class RpcPeer:
 
 
 class MessageStream(Protocol):
-    """Send and receive the messages of one stream.
-
-    The opener and the handler both see this interface (connection.py).
-    """
+    """The interface of one stream, as both its opener and its handler see it (streams.py)."""
 
     async def send(self, value: Any) -> None: ...
     def send_nowait(self, value: Any) -> bool: ...
@@ -72,9 +71,9 @@ StreamMethod = Callable[[RpcPeer, Any, MessageStream], Awaitable[None]]
 
 
 class RpcService:
-    """Hold methods and streams by name.
+    """A set of methods and streams, by name.
 
-    Peers with one of the ``roles`` may use them; those in ``public`` need no certificate.
+    Peers with one of the ``roles`` may use them. Those listed in ``public`` need no certificate.
     """
 
     def __init__(
@@ -91,13 +90,13 @@ class RpcService:
         self._public = set(public)
 
     def include(self, other: RpcService) -> None:
-        """Offer everything that ``other`` offers as well, to the same roles.
+        """Add the methods and streams of ``other``, keeping their roles.
 
-        Raise ValueError if a name is offered twice.
+        Raise ValueError if a name is already registered.
         """
-        twice = sorted(self._roles.keys() & other._roles.keys())
-        if twice:
-            raise ValueError(f"offered twice on one connection: {', '.join(twice)}")
+        duplicates = sorted(self._roles.keys() & other._roles.keys())
+        if duplicates:
+            raise ValueError(f"offered twice on one connection: {', '.join(duplicates)}")
         self.methods.update(other.methods)
         self.streams.update(other.streams)
         self._roles.update(other._roles)
@@ -109,16 +108,16 @@ class RpcService:
 
 # -- running handlers -----------------------------------------------------------------------------------
 
-# Cancelled handlers may still be cleaning up. Beyond this many tasks the reader waits until some have ended.
+# Cancelled handlers may still be cleaning up. At this many tasks, the reader waits until some have finished.
 _TASKS = 2 * (limits.RPC_CALLS_IN_FLIGHT + limits.RPC_STREAMS_PER_CONNECTION)
 
 
 class Handlers:
-    """Start, limit and cancel the handlers of one connection.
+    """Starts, limits and cancels the handlers of one connection.
 
-    ``done(id)`` is called when a handler has ended and its answer is queued. No handler begins while ``unsent_bytes``
-    wait to be sent: a peer that asks and does not read the answers soon reaches its limit of calls in flight. ``sent``
-    wakes the handlers that wait for this.
+    ``done(id)`` is called when a handler has finished and its response is queued. For backpressure, no handler starts
+    while at least ``unsent_bytes`` are waiting to be sent, so a peer that does not read its responses soon reaches its
+    limit of calls in flight. ``sent`` wakes the handlers that are waiting to start.
     """
 
     def __init__(
@@ -152,7 +151,7 @@ class Handlers:
         self._scopes[number].cancel()
 
     def cancel_all(self) -> None:
-        """Cancel every handler: the connection has ended and nobody waits for an answer."""
+        """Cancel every handler, because the connection has closed."""
         self._closed = True
         for scope in self._scopes.values():
             scope.cancel()
@@ -172,14 +171,14 @@ class Handlers:
                 try:
                     wire.answer(number, await work(method, *args))
                 except LocalProtocolError:
-                    raise  # a bug: no frame can carry the result, or the handler broke the protocol
+                    raise  # a bug: the result cannot be encoded, or the handler violated the protocol
                 except (Orchestr8Error, msgspec.ValidationError) as error:
-                    wire.fail(number, _expected(error))
+                    wire.fail(number, _to_rpc_error(error))
                 except BaseExceptionGroup as group:
                     cancelled, failed = group.split(trio.Cancelled)
                     if failed is not None:
-                        answer = _only_expected(failed)
-                    if cancelled is not None:  # nobody waits for the answer, or the deadline is the answer
+                        answer = _first_expected_error(failed)
+                    if cancelled is not None:  # the caller has cancelled, or DeadlineExceeded is sent below
                         raise cancelled from None
                     wire.fail(number, answer)
             if scope.cancelled_caught and not self._closed:
@@ -191,33 +190,35 @@ class Handlers:
 
     async def _call(self, method: str, params: Any) -> Any:
         handler = self._service.methods.get(method)
-        self._check_may(method, handler)
+        self._check_allowed(method, handler)
         assert handler is not None
         return await handler(self._peer, params)
 
     async def _stream(self, method: str, params: Any, stream: MessageStream) -> None:
         handler = self._service.streams.get(method)
-        self._check_may(method, handler)
+        self._check_allowed(method, handler)
         assert handler is not None
         try:
             await handler(self._peer, params, stream)
         except trio.EndOfChannel:
-            raise BadRequest(f"{method}: the stream ended before its handler had what it needs") from None
+            raise BadRequest(f"{method}: the stream ended before its handler had received all of its input") from None
 
-    def _check_may(self, method: str, handler: Any) -> None:
+    def _check_allowed(self, method: str, handler: Any) -> None:
         if not self._service.allows(self._peer, method):
-            who = self._peer.name or "a peer without a certificate"
-            raise Forbidden(f"{who} may not use {method}{'' if self._peer.roles else ': join the cluster first'}")
+            caller = self._peer.name or "a peer without a certificate"
+            raise Forbidden(f"{caller} may not use {method}{'' if self._peer.roles else ': join the cluster first'}")
         if handler is None:
-            raise NotFound(f"{method} is not offered here: an older version, or a call where a stream is meant")
+            raise NotFound(
+                f"{method} is not supported here: this is an older version, or a call and a stream were confused"
+            )
 
 
-def _expected(error: Exception) -> Orchestr8Error:
+def _to_rpc_error(error: Exception) -> Orchestr8Error:
     return error if isinstance(error, Orchestr8Error) else BadRequest(f"params: {error}")
 
 
-def _only_expected(group: BaseExceptionGroup[BaseException]) -> Orchestr8Error:
-    """Return the first error if everything in the group is expected. Otherwise raise the group, as it holds a bug."""
+def _first_expected_error(group: BaseExceptionGroup[BaseException]) -> Orchestr8Error:
+    """Return the first error if all errors in the group are expected. Otherwise re-raise the group as a bug."""
     expected, unexpected = group.split((Orchestr8Error, msgspec.ValidationError))
     if unexpected is not None or expected is None or group.subgroup(LocalProtocolError) is not None:
         raise group
@@ -225,4 +226,4 @@ def _only_expected(group: BaseExceptionGroup[BaseException]) -> Orchestr8Error:
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]
     assert isinstance(first, Exception)
-    return _expected(first)
+    return _to_rpc_error(first)

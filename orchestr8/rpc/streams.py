@@ -1,4 +1,4 @@
-"""Send and receive the messages of a stream, with trio. flow_control.py decides what may be sent, and when."""
+"""The trio interface of a stream. flow_control.py decides what may be sent, and when."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.rpc.protocol import RpcProtocol
 
 
 class Stream:
-    """Send and receive the messages of one stream. ``async for`` reads until the other side has closed its half."""
+    """One bidirectional message stream. ``async for`` reads until the peer has closed its half."""
 
     def __init__(
         self,
@@ -31,16 +31,16 @@ class Stream:
         self._wake_writer = wake_writer
         self._write_now = write_now
         self._unread: deque[tuple[Any, int]] = deque()
-        self._ended = False  # no further message will come
+        self._ended = False  # no more messages will arrive
         self._error: Orchestr8Error | None = None
         self._changed = trio.lowlevel.ParkingLot()
         self._handler: Callable[[Any], bool] | None = None
-        self._in_hand = False  # the receiver has a message and has not asked for the next
+        self._is_processing = False  # the receiver is processing a message and has not requested the next
 
     def send_nowait(self, value: Any) -> bool:
-        """Hand a message to the kernel before this returns, for messages that others wait for.
+        """Write a message to the socket without waiting. Use this for latency-critical messages.
 
-        Return False, with nothing sent, if ``send`` would have to wait or if the stream has ended.
+        Return False, and send nothing, if ``send`` would block or the stream is closed.
         """
         protocol = self._protocol
         if self._error is not None or not protocol.is_stream(self._number) or not protocol.may_send(self._number):
@@ -52,23 +52,25 @@ class Stream:
         return True
 
     def handle_immediately(self, handler: Callable[[Any], bool]) -> None:
-        """Call ``handler`` with each message at the moment it comes.
+        """Call ``handler`` synchronously with each message as it arrives.
 
-        If ``handler`` returns False, the message is received as usual, and so are all that follow until the receiver
-        asks again: the order is kept.
+        If ``handler`` returns False, the message is queued for ``receive``. To preserve the order, later messages are
+        queued too until the receiver has caught up.
         """
         self._handler = handler
 
     async def send(self, value: Any) -> None:
-        """Send a message and wait while the other side reads too slowly. Raise the error that ended the stream, or
-        trio.BrokenResourceError."""
+        """Send a message, waiting if the peer is reading too slowly.
+
+        Raise the error that closed the stream, or trio.BrokenResourceError.
+        """
         protocol = self._protocol
         await trio.lowlevel.checkpoint_if_cancelled()
         while True:
             if self._error is not None:
                 raise self._error
             if not protocol.is_stream(self._number):
-                raise trio.BrokenResourceError("the other side has ended this stream")
+                raise trio.BrokenResourceError("the peer has closed this stream")
             if protocol.may_send(self._number) and protocol.outbox_bytes < limits.RPC_OUTBOX_BYTES:
                 break
             await (self._changed if not protocol.may_send(self._number) else self._outbox_space).park()
@@ -77,7 +79,7 @@ class Stream:
         await trio.lowlevel.cancel_shielded_checkpoint()
 
     async def send_eof(self) -> None:
-        """Close this side's half of the stream. Reading goes on."""
+        """Close this side's half of the stream. Receiving is still possible."""
         await trio.lowlevel.checkpoint()
         if self._protocol.is_stream(self._number):
             self._protocol.send_eof(self._number)
@@ -86,7 +88,7 @@ class Stream:
     async def receive(self) -> Any:
         """Return the next message. Raise trio.EndOfChannel after the last one, or the error that ended the stream."""
         await trio.lowlevel.checkpoint_if_cancelled()
-        self._in_hand = False
+        self._is_processing = False
         while not self._unread:
             if self._error is not None:
                 raise self._error
@@ -94,7 +96,7 @@ class Stream:
                 raise trio.EndOfChannel
             await self._changed.park()
         value, size = self._unread.popleft()
-        self._in_hand = True
+        self._is_processing = True
         self._protocol.acknowledge(self._number, size)
         self._wake_writer()
         await trio.lowlevel.cancel_shielded_checkpoint()
@@ -112,11 +114,11 @@ class Stream:
     # -- for the connection -----------------------------------------------------------------------------------
 
     def allow_sending(self) -> None:
-        """Wake the senders: the other side has opened the window."""
+        """Wake the senders, because the peer has opened the window."""
         self._changed.unpark_all()
 
     def deliver(self, value: Any, size: int) -> None:
-        if self._handler is not None and not self._unread and not self._in_hand and self._handler(value):
+        if self._handler is not None and not self._unread and not self._is_processing and self._handler(value):
             self._protocol.acknowledge(self._number, size)
             self._wake_writer()
             return

@@ -1,9 +1,9 @@
-"""Run TLS over a TCP stream, for connections that carry many small frames.
+"""A TLS stream over TCP, optimised for connections that carry many small frames.
 
-This is trio.SSLStream with ``https_compatible``, except for three things that every write to the store would otherwise
-pay for on each hop. It waits for bytes before it asks for them, it returns all records that came in one piece, and
-``send_now`` hands bytes to the kernel without giving up the processor. One task may receive and one may send at a time.
-``send_now`` may be called in between from anywhere in the same thread.
+It behaves like trio.SSLStream with ``https_compatible``, but avoids three costs that every write to the store would
+otherwise pay on each hop. It waits until the socket is readable before reading, it returns all records that arrived
+together in one call, and ``send_now`` writes to the socket without yielding to the scheduler. One task may receive and
+one may send at a time. ``send_now`` may be called at any point from the same thread.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from orchestr8.clock import Clock
 from orchestr8.rpc.service import PeerCertificate
 
 _READ_BYTES = 64 * 1024
-_PIECE_BYTES = 64 * 1024  # encrypted at once: OpenSSL's buffer keeps its greatest size as long as the connection lives
+_CHUNK_BYTES = 64 * 1024  # Bytes encrypted per call. OpenSSL's buffer never shrinks while the connection is open.
 _NOTHING = memoryview(b"")
 
 
 class TlsStream(trio.abc.Stream):
-    """Encrypt a TCP stream.
+    """TLS over a TCP stream.
 
-    Do the handshake first. Methods raise trio.BrokenResourceError whose cause is the error of OpenSSL or the kernel.
+    Perform the handshake first. Methods raise trio.BrokenResourceError, with the OpenSSL or socket error as its cause.
     """
 
     def __init__(
@@ -39,29 +39,29 @@ class TlsStream(trio.abc.Stream):
     ) -> None:
         self.transport_stream = tcp
         self._socket = tcp.socket
-        self._arrived, self._leaving = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(
-            self._arrived, self._leaving, server_side=server_side, server_hostname=server_hostname
+            self._incoming, self._outgoing, server_side=server_side, server_hostname=server_hostname
         )
-        self._unsent = _NOTHING  # encrypted bytes that the kernel has not taken yet
-        self._is_drained = False  # everything that arrived has been returned, and the stream goes on
+        self._unsent = _NOTHING  # encrypted bytes that the kernel has not accepted yet
+        self._is_drained = False  # all received data has been returned, and the stream is still open
         self._broken = False
 
     async def do_handshake(self) -> None:
-        while not await self._sent(self._handshake_step()):
+        while not await self._finish_handshake_step(self._handshake_step()):
             await self._fill()
 
     async def accept_handshake(self, turns: trio.CapacityLimiter) -> None:
-        """Do a server's handshake, each step in a thread when it is its turn.
+        """Perform the server side of the handshake, running each step in a thread limited by ``turns``.
 
-        A step computes for milliseconds: in the event loop, hundreds of them would keep everything else waiting.
+        A step takes milliseconds of CPU time, so hundreds of handshakes would stall the event loop.
         """
         await self._fill()
-        while not await self._sent(await trio.to_thread.run_sync(self._handshake_step, limiter=turns)):
+        while not await self._finish_handshake_step(await trio.to_thread.run_sync(self._handshake_step, limiter=turns)):
             await self._fill()
 
     def _handshake_step(self) -> bool | ssl.SSLError:
-        """Go on as far as the bytes that have come allow. Return whether the handshake is complete, or its error."""
+        """Advance the handshake with the bytes received so far. Return whether it is complete, or its error."""
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -70,13 +70,13 @@ class TlsStream(trio.abc.Stream):
             return error
         return True
 
-    async def _sent(self, step: bool | ssl.SSLError) -> bool:
-        """Send what a step of the handshake has to say, and return its result or raise its error."""
+    async def _finish_handshake_step(self, step: bool | ssl.SSLError) -> bool:
+        """Send the output of a handshake step, then return the step's result or raise its error."""
         if isinstance(step, ssl.SSLError):
             with suppress(trio.BrokenResourceError):
-                self._push()  # the TLS alert tells the other side why
-            raise self._break(step) from step
-        await self._send_rest()
+                self._push()  # send the TLS alert, which gives the peer the reason
+            raise self._mark_broken(step) from step
+        await self._flush()
         return step
 
     @property
@@ -88,9 +88,10 @@ class TlsStream(trio.abc.Stream):
         return self._tls.getpeercert()
 
     def peer_certificate(self) -> PeerCertificate | None:
-        """Return what the verified certificate says; None without one, or if it has expired.
+        """Return the fields of the verified certificate, or None if there is none or it has expired.
 
-        A client that resumes a session shows no certificate: OpenSSL takes it from the ticket, and checks nothing.
+        The expiry is checked here because a client that resumes a session presents no certificate: OpenSSL takes it
+        from the session ticket without verifying it again.
         """
         certificate = self.getpeercert()
         if not certificate:
@@ -107,9 +108,9 @@ class TlsStream(trio.abc.Stream):
 
     # -- receiving ---------------------------------------------------------------------------------------------
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Return the bytes that have come, at most ``max_bytes``, or b"" at the end of the stream."""
+        """Return up to ``max_bytes`` of received data, or b"" at the end of the stream."""
         self._check()
-        if self._is_drained:  # OpenSSL would say so by an exception, which costs more than to decrypt a request
+        if self._is_drained:  # avoid SSLWantReadError, which costs more than decrypting a request
             await self._fill()
             self._is_drained = False
         while True:
@@ -126,7 +127,7 @@ class TlsStream(trio.abc.Stream):
                 part = self._tls.read(left)
                 parts.append(part)
                 left -= len(part)
-                if not part or not (self._arrived.pending or self._tls.pending()):
+                if not part or not (self._incoming.pending or self._tls.pending()):
                     self._is_drained = bool(part)
                     break
         except ssl.SSLWantReadError:
@@ -135,9 +136,10 @@ class TlsStream(trio.abc.Stream):
             parts.append(b"")
         except ssl.SSLError as error:
             if not parts:
-                raise self._break(error) from error  # with parts, the next call raises the same error
-        if self._leaving.pending:
-            self._push()  # an answer of TLS itself; what the kernel does not take now leaves with the next bytes
+                # if data was decrypted, return it; the next call raises the same error
+                raise self._mark_broken(error) from error
+        if self._outgoing.pending:
+            self._push()  # a TLS-level response; any unsent remainder is sent with the next write
         return b"".join(parts) if parts else None
 
     async def _fill(self) -> None:
@@ -148,36 +150,37 @@ class TlsStream(trio.abc.Stream):
             except (BlockingIOError, InterruptedError):
                 continue
             except OSError as error:
-                raise self._break(error) from error
+                raise self._mark_broken(error) from error
             if data:
-                self._arrived.write(data)
+                self._incoming.write(data)
             else:
-                self._arrived.write_eof()
+                self._incoming.write_eof()
             return
 
     # -- sending -----------------------------------------------------------------------------------------------
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Send ``data``. Wait only if the kernel does not take everything at once."""
+        """Send ``data``. This waits only if the kernel does not accept all of it immediately."""
         await trio.lowlevel.checkpoint_if_cancelled()
         self._encrypt(data)
-        await self._send_rest()
+        await self._flush()
 
     def send_now(self, data: bytes) -> bool:
         """Send ``data`` without waiting.
 
-        Return False if a part is left: call ``send_all`` soon, which sends that part first.
+        Return False if some of it is still unsent. The caller must then call ``send_all`` soon, which sends the
+        remainder first.
         """
-        if self._unsent or self._broken or not 0 < len(data) <= _PIECE_BYTES:
+        if self._unsent or self._broken or not 0 < len(data) <= _CHUNK_BYTES:
             self._encrypt(data)
             return self._push()
-        try:  # the same in fewer steps, as it is taken for each answer and for each watcher of a change
+        try:  # fast path, used for every response and for every watcher of a change
             self._tls.write(data)
-            records = self._leaving.read()
+            records = self._outgoing.read()
             sent = os.write(self._socket.fileno(), records)
         except (BlockingIOError, InterruptedError):
             sent = 0
-        except OSError as error:  # those of OpenSSL too
-            raise self._break(error) from error
+        except OSError as error:  # includes ssl.SSLError
+            raise self._mark_broken(error) from error
         if sent < len(records):
             self._unsent = memoryview(records)[sent:]
         return sent == len(records)
@@ -187,40 +190,40 @@ class TlsStream(trio.abc.Stream):
 
     def _encrypt(self, data: bytes | bytearray | memoryview) -> None:
         self._check()
-        for start in range(0, len(data), _PIECE_BYTES):
+        for start in range(0, len(data), _CHUNK_BYTES):
             if start and not self._unsent:
                 self._push()
             try:
-                self._tls.write(memoryview(data)[start : start + _PIECE_BYTES])
+                self._tls.write(memoryview(data)[start : start + _CHUNK_BYTES])
             except ssl.SSLError as error:
-                raise self._break(error) from error
+                raise self._mark_broken(error) from error
 
-    async def _send_rest(self) -> None:
+    async def _flush(self) -> None:
         while not self._push():
             await trio.lowlevel.wait_writable(self._descriptor())
 
     def _push(self) -> bool:
-        """Hand encrypted bytes to the kernel. Return whether all of them have left."""
-        while self._unsent or self._leaving.pending:
+        """Write encrypted bytes to the socket. Return whether all of them were accepted."""
+        while self._unsent or self._outgoing.pending:
             if not self._unsent:
-                self._unsent = memoryview(self._leaving.read())
+                self._unsent = memoryview(self._outgoing.read())
             try:
                 sent = os.write(self._socket.fileno(), self._unsent)
             except (BlockingIOError, InterruptedError):
                 return False
             except OSError as error:
-                raise self._break(error) from error
-            self._unsent = self._unsent[sent:] or _NOTHING  # an empty view would keep all its bytes alive
+                raise self._mark_broken(error) from error
+            self._unsent = self._unsent[sent:] or _NOTHING  # an empty view would keep the underlying buffer alive
         return True
 
-    # -- ending ------------------------------------------------------------------------------------------------
+    # -- closing -----------------------------------------------------------------------------------------------
     async def aclose(self) -> None:
-        """Close the stream. Send TLS's close alert if that needs no waiting, and do not wait for the other side's."""
+        """Close the stream. Send the TLS close alert if that does not block, and do not wait for the peer's."""
         if not self._broken:
             self._broken = True
-            with suppress(ssl.SSLError, ValueError):  # it waits for the other side's alert, or there was no handshake
+            with suppress(ssl.SSLError, ValueError):  # raised when waiting for the peer's alert, or without a handshake
                 self._tls.unwrap()
-            with suppress(trio.BrokenResourceError):  # the other side is gone
+            with suppress(trio.BrokenResourceError):  # the peer has disconnected
                 self._push()
         await self.transport_stream.aclose()
 
@@ -234,6 +237,6 @@ class TlsStream(trio.abc.Stream):
         if self._broken:
             raise trio.ClosedResourceError("this stream was closed")
 
-    def _break(self, error: Exception) -> trio.BrokenResourceError:
+    def _mark_broken(self, error: Exception) -> trio.BrokenResourceError:
         self._broken = True
         return trio.BrokenResourceError(str(error))

@@ -1,7 +1,8 @@
-"""Explain why a TLS connection failed, in messages that name the remedy. This module loads no library.
+"""Error messages that explain why a TLS connection failed and how to fix it. Imports no third-party library.
 
-A certificate that is refused because of its dates means that two clocks differ, and the message names both times. To
-learn the other one, the same handshake is made again without the check of dates. Everything else is checked as before.
+A certificate that is rejected because of its validity period usually indicates clock skew, so the message includes both
+this host's time and the certificate's dates. To obtain those dates, the handshake is repeated with only the time check
+disabled.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from orchestr8.errors import CertificateRefused, Unavailable
 
 _DATES = (9, 10)  # X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED
 _NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, which Python's ssl has no name for
-# The alerts that OpenSSL sends when it refuses a certificate for its dates or its CA.
+# The alerts that OpenSSL sends when it rejects a certificate because of its validity period or its CA.
 _ALERTS = ("ALERT_BAD_CERTIFICATE", "ALERT_CERTIFICATE_EXPIRED", "ALERT_UNKNOWN_CA")
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST")
 
 
 def connect_failure(error: OSError) -> str:
-    """Return why connecting failed. trio tries each address of a name; when all fail, the first error says why."""
+    """Return the reason why connecting failed. If trio tried several addresses, use the first error."""
     cause = error.__cause__
     first = cause.exceptions[0] if isinstance(cause, ExceptionGroup) else cause
     number = error.errno or getattr(first, "errno", None)
@@ -31,13 +32,13 @@ def connect_failure(error: OSError) -> str:
 
 
 def is_outside_validity(error: BaseException | None) -> bool:
-    """Tell whether this side refused the other's certificate because of its dates."""
+    """Return whether this side rejected the peer's certificate as expired or not yet valid."""
     return isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in _DATES
 
 
 @contextmanager
 def ignoring_validity(context: ssl.SSLContext) -> Iterator[None]:
-    """Let connections that are begun in the block accept certificates outside their dates. The block must not wait."""
+    """Skip the validity period check for connections created in the block. The block must not await."""
     before = context.verify_flags
     context.verify_flags = ssl.VerifyFlags(before | _NO_CHECK_TIME)
     try:
@@ -47,49 +48,49 @@ def ignoring_validity(context: ssl.SSLContext) -> Iterator[None]:
 
 
 def clock_difference(context: ssl.SSLContext, address: str, certificate: Mapping[str, Any] | None) -> str:
-    """Return a message that says which certificate is outside its dates, with this host's time and the remedy.
+    """Return a message that names the certificate with invalid dates, this host's time, and the fix.
 
-    ``certificate`` is the other side's, as ``getpeercert`` returns it, or None if it is not known.
+    ``certificate`` is the peer's, as ``getpeercert`` returns it, or None if it is not known.
     """
     now = time.time()
     certificates = [(f"the certificate of {address}", certificate)] if certificate else []
     authorities = context.get_ca_certs()
-    if len(authorities) == 1:  # the cluster's CA; a host's own list has many, and most have nothing to do with this
+    if len(authorities) == 1:  # the cluster's CA; the system trust store has many unrelated CAs
         certificates.append(("the cluster's CA", authorities[0]))
-    remedy = "one of the two clocks is wrong, here or on the master: see `timedatectl`"
-    for whose, dates in certificates:
-        begins, ends = (ssl.cert_time_to_seconds(str(dates[key])) for key in ("notBefore", "notAfter"))
-        if now < begins:
-            return f"this host's clock says {_utc(now)}, and {whose} is good from {_utc(begins)} on: {remedy}"
-        if now > ends:
-            return f"this host's clock says {_utc(now)}, and {whose} was good until {_utc(ends)}: {remedy}"
-    return f"this host's clock says {_utc(now)}, and by that the certificate of {address} is not valid: {remedy}"
+    remedy = "the clock is wrong on this host or on the master: see `timedatectl`"
+    for label, dates in certificates:
+        not_before, not_after = (ssl.cert_time_to_seconds(str(dates[key])) for key in ("notBefore", "notAfter"))
+        if now < not_before:
+            return f"this host's clock says {_utc(now)}, but {label} is not valid before {_utc(not_before)}: {remedy}"
+        if now > not_after:
+            return f"this host's clock says {_utc(now)}, but {label} expired at {_utc(not_after)}: {remedy}"
+    return f"this host's clock says {_utc(now)}, and the certificate of {address} is not valid at that time: {remedy}"
 
 
 def is_certificate_refused(error: BaseException | None) -> bool:
-    """Tell whether the other side refused this side's certificate."""
+    """Return whether the peer rejected this side's certificate."""
     return isinstance(error, ssl.SSLError) and str(error.reason or "").endswith(_ALERTS)
 
 
 def handshake_error(address: str, error: BaseException | None) -> Unavailable:
-    """Return the error for any other end of a handshake with the RPC port of a master."""
+    """Return the error for any other handshake failure on a master's RPC port."""
     if isinstance(error, ssl.SSLError) and error.reason in _NOT_TLS:
         return Unavailable(f"{address} does not speak TLS: is this the RPC port of a master (7443)?")
     if is_certificate_refused(error):
         return CertificateRefused(
-            f"{address} refused this connection: it takes our certificate for bad. Its log says why; see there, too,"
-            " whether its clock is right (`timedatectl`)"
+            f"{address} refused this connection because it rejected our certificate. See its log for the reason, and "
+            "check its clock (`timedatectl`)"
         )
     return Unavailable(f"TLS handshake with {address} failed: {error}")
 
 
 def accept_failure(error: BaseException | None) -> str:
-    """Return why an incoming connection was not served, for the log of the side that listens."""
+    """Return the reason why an incoming connection failed, for the server's log."""
     if isinstance(error, ssl.SSLCertVerificationError) and is_outside_validity(error):
         now = _utc(time.time())
-        return f"{error.verify_message} by this host's clock, {now}: see `timedatectl` on both hosts"
+        return f"{error.verify_message} according to this host's clock ({now}): see `timedatectl` on both hosts"
     if is_certificate_refused(error):
-        return "it takes our certificate for bad: its log says why; see whether its clock is right"
+        return "the peer rejected our certificate: see its log for the reason, and check its clock"
     return str(error or "connection reset")
 
 

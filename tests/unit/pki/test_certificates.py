@@ -93,7 +93,7 @@ def test_a_certificate_of_another_ca_was_not_issued_here():
 
 
 def test_a_ca_with_the_key_of_another_does_not_load():
-    with pytest.raises(CorruptState, match="does not belong"):
+    with pytest.raises(CorruptState, match="does not match"):
         ca.load(AUTHORITY.certificate_pem, ca.create(NOW).key_pem)
 
 

@@ -154,7 +154,7 @@ async def test_a_token_of_another_cluster_sends_nothing(cluster):
     token = cluster.token()
     wrong = join_tokens.JoinToken(token.id, token.secret, "0" * 64)
     asked = []
-    cluster.desk._read = lambda wanted: asked.append(wanted)
+    cluster.desk._validate_request = lambda wanted: asked.append(wanted)
     with pytest.raises(Unauthenticated, match="Nothing was sent"):
         await join.join_as_worker([cluster.address], wrong, "w1")
     assert asked == []
@@ -208,7 +208,7 @@ async def test_a_token_cannot_take_over_a_node_that_is_there(cluster):
     [
         ({"secret": "x" * 26}, Unauthenticated, "unknown or used"),
         ({"role": "master", "name": "m2"}, Unauthenticated, "not for a master"),
-        ({"role": "admin"}, BadRequest, "role is 'admin'"),
+        ({"role": "admin"}, BadRequest, "invalid role 'admin'"),
         ({"role": "master", "name": "m9"}, BadRequest, "orchestr8 master add m9 ADDRESS first"),
         ({"name": "../w1"}, BadRequest, "as in a host name"),
         ({"csr_pem": b"junk"}, BadRequest, "not a certificate request"),
@@ -310,7 +310,7 @@ async def test_a_node_that_was_off_for_100_days_comes_back_by_itself(cluster):
     ("days", "subject", "there", "reason"),
     [
         (90 + 366, None, True, "more than a year ago"),
-        (100, None, False, "there is no node w1"),
+        (100, None, False, "node w1 no longer exists"),
         (100, certificates.master("m1", []), True, "only nodes renew here"),
         (100, certificates.admin(), True, "only nodes renew here"),
     ],

@@ -168,7 +168,7 @@ def test_under_sudo_the_invoking_users_kubeconfig_is_their_own(monkeypatch: pyte
 def test_what_is_no_kubeconfig_is_left_alone(text: str, tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(text)
-    with pytest.raises(ConfigError, match="left alone"):
+    with pytest.raises(ConfigError, match="was not changed"):
         kubeconfig.merge_into_file(file, ours())
     assert file.read_text() == text
 

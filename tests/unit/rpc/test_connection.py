@@ -151,7 +151,7 @@ async def test_a_lost_connection_leaves_the_outcome_of_sent_calls_unknown(autoju
                 await trio.sleep(1)
                 await serving._transport.aclose()
 
-            with pytest.raises(OutcomeUnknown, match="may have been carried out"):
+            with pytest.raises(OutcomeUnknown, match="may have been executed"):
                 await asking.call("forever")
         with pytest.raises(Unavailable):
             await asking.call("forever")
@@ -184,7 +184,7 @@ async def test_a_silent_peer_is_asked_and_then_given_up(autojump_clock):
     async with open_connection(client_end, MASTER, RpcService()) as asking:
         await asking.wait_closed()
         assert 30 <= trio.current_time() <= 60
-        with pytest.raises(Unavailable, match="has not answered"):
+        with pytest.raises(Unavailable, match="has not responded"):
             await asking.call("echo")
 
 
@@ -395,7 +395,7 @@ async def test_garbage_is_answered_with_the_reason_and_the_connection_closed(aut
             asking._protocol._queue(b"\x00\x00\x00\x03abc")
             asking._wake_writer()
             await asking.wait_closed()
-            assert "does not hold one valid msgpack value" in str(asking.closed_reason)
+            assert "does not contain exactly one valid msgpack value" in str(asking.closed_reason)
         await serving.wait_closed()
 
 

@@ -114,5 +114,5 @@ def test_encoding_goes_on_after_a_failure():
 
 
 def test_a_value_longer_than_a_frame_is_refused_with_its_size():
-    with pytest.raises(LimitExceeded, match="105 bytes is more than a frame holds"):
+    with pytest.raises(LimitExceeded, match="105 bytes exceeds the frame size limit"):
         encode(bytes(103), 100)

@@ -220,7 +220,7 @@ async def test_a_port_that_swallows_everything_is_unavailable_after_a_while(auth
         for one in waiting:  # the queue takes one more than its limit, and then the kernel drops requests
             one.setblocking(False)
             one.connect_ex(full.getsockname())
-        with pytest.raises(Unavailable, match=r"no answer in 3 s"):
+        with pytest.raises(Unavailable, match=r"no response in 3 s"):
             await node_network(authority).dial(f"127.0.0.1:{full.getsockname()[1]}")
         for one in waiting:
             one.close()
@@ -250,11 +250,13 @@ async def test_a_certificate_refused_by_a_wrong_clock_names_the_clock_on_both_si
     """No test can change the master's clock, so the node's certificate is valid from tomorrow."""
     tomorrow = today() + dt.timedelta(days=1)
     node = identity(authority, certificates.node("w1"), tomorrow)
-    with pytest.raises(CertificateRefused, match=r"refused this connection.*whether its clock is right"):
+    with pytest.raises(CertificateRefused, match=r"refused this connection.*check its clock"):
         async with connect(TlsNetwork(client=tls_contexts.rpc_client(node.ca_pem, node)), address):
             pass
     await trio.testing.wait_all_tasks_blocked()
-    assert f"certificate is not yet valid by this host's clock, {today():%Y-%m-%d}" in "".join(capsys.readouterr())
+    assert f"certificate is not yet valid according to this host's clock ({today():%Y-%m-%d}" in "".join(
+        capsys.readouterr()
+    )
     assert type(from_code("Unavailable", "")) is Unavailable
 
 
