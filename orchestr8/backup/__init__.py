@@ -1,4 +1,4 @@
-"""Back up the whole state with the cluster's CA and keys in one encrypted file, which every master makes by itself.
+"""Backups: one encrypted file with the whole state and the cluster's CA, which each master creates on its own.
 
-There are two ways back: restore.py while the cluster runs, and new_cluster.py where none is left.
+restore.py restores a backup into a running cluster, and new_cluster.py restores one when no cluster is left.
 """

@@ -1,8 +1,8 @@
-"""Write and read a backup file piece by piece. Everything here blocks, so call it in a thread.
+"""Streams a backup file to and from disk. Everything here blocks, so call it in a thread.
 
-The header is readable by anybody: whose backup it is, when it was made, and the key's id. Encrypted are the CA with its
-key, the addresses of the masters, the cluster's network ranges, and the chunks of ``State.dump_for_backup``. Nothing of
-a file is used before the whole of it was verified: ``verify`` first, then ``chunks``.
+The header is not encrypted: it identifies the cluster, the creation time and the key. The encrypted body contains the
+CA and its key, the masters' addresses, the cluster's network ranges, and the chunks of ``State.dump_for_backup``. No
+part of a file may be used before the whole file is verified, so call ``verify`` before ``chunks``.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ _RECORD_BYTES_MAX = limits.LOG_ENTRY_BYTES
 
 
 class Header(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a backup.
+    """The unencrypted header of a backup.
 
-    ``cluster`` is the hash of the CA's public key, as in join tokens of that time; ``reason`` is daily, by hand,
-    before restore and so on; ``build`` identifies the program that made it, "" in old files.
+    ``cluster`` is the hash of the CA's public key, as in the join tokens of that time. ``reason`` is "daily", "by
+    hand", "before restore" and so on. ``build`` identifies the program that created the backup, and is "" in old files.
     """
 
     cluster: str
@@ -48,10 +48,10 @@ class Header(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Contents(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold what a new cluster needs besides the objects.
+    """The data that a new cluster needs in addition to the objects.
 
-    ``members`` maps the masters of then to host:port, in their ``epoch``; ``network`` is the [network] section of their
-    settings. ``authorities`` (pki/authorities.py) is there once the CA was rotated.
+    ``members`` maps the masters at the time of the backup to host:port, and ``epoch`` is their epoch. ``network`` is
+    the [network] section of their settings. ``authorities`` (pki/authorities.py) is set if the CA has been rotated.
     """
 
     ca_pem: bytes
@@ -63,7 +63,7 @@ class Contents(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Verified(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a file that was read to its end and found good."""
+    """A backup that was read completely and passed verification."""
 
     header: Header
     contents: Contents
@@ -73,9 +73,9 @@ class Verified(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def write(path: Path, key: RecoveryKey, header: Header, contents: Contents, chunks: Iterable[bytes]) -> None:
-    """Write the backup; it appears under its name when it is complete and durable.
+    """Write the backup. The file appears under its name only when it is complete and durable.
 
-    Raise OSError; then nothing is left.
+    Raise OSError, in which case no file is left behind.
     """
     records = _records(msgspec.msgpack.encode(contents), chunks)
     parts = encryption.seal(key.secret, bytes.fromhex(header.salt), msgspec.json.encode(header), records)
@@ -83,41 +83,41 @@ def write(path: Path, key: RecoveryKey, header: Header, contents: Contents, chun
 
 
 def read_header(path: Path) -> Header:
-    """Return the header without a key, and without any proof. Raise CorruptState, OSError."""
+    """Return the header, which needs no key and is not verified. Raise CorruptState or OSError."""
     with path.open("rb") as file:
         return _header(file, path.name)
 
 
 def check(path: Path) -> Header:
-    """Check without a key that the bytes are as they were written. Raise CorruptState, OSError."""
+    """Verify the file's checksum, which needs no key. Raise CorruptState or OSError."""
     with path.open("rb") as file:
-        encryption.header(file, path.name)  # first, so that a file that is no backup is not called damaged
+        encryption.header(file, path.name)  # first, so that a file of another type is not reported as damaged
         encryption.check(file, path.name)
         return _header(file, path.name)
 
 
 def verify(path: Path, keys: Sequence[RecoveryKey]) -> Verified:
-    """Read everything into a separate state and compare digests. Raise CorruptState, BadRequest, OSError."""
+    """Load the backup into a separate state and compare digests. Raise CorruptState, BadRequest or OSError."""
     return load(path, keys)[0]
 
 
 def load(path: Path, keys: Sequence[RecoveryKey]) -> tuple[Verified, State]:
-    """Verify a backup and also return the state that it holds."""
+    """Verify a backup and also return the state that it contains."""
     header = check(path)
     with path.open("rb") as file:
         records = _open(file, path.name, header, keys)
         contents = _contents(next(records, b""), path.name)
         chunk_count = 0
 
-        def each() -> Iterator[bytes]:
+        def counted_chunks() -> Iterator[bytes]:
             nonlocal chunk_count
             for record in records:
                 chunk_count += 1
                 yield record
 
-        state = State.load(each())
+        state = State.load(counted_chunks())
     if state.revision != header.revision or ca.spki_sha256(contents.ca_pem) != header.cluster:
-        raise CorruptState(f"{path.name}: what it says of itself is not what it holds; take another copy")
+        raise CorruptState(f"{path.name}: the header does not match the contents; use another copy")
     ca.load(contents.ca_pem, contents.ca_key_pem)
     verified = Verified(
         header=header, contents=contents, digest=state.digest(), chunks=chunk_count, objects=state.count
@@ -126,7 +126,7 @@ def load(path: Path, keys: Sequence[RecoveryKey]) -> tuple[Verified, State]:
 
 
 def chunks(path: Path, keys: Sequence[RecoveryKey]) -> Iterator[bytes]:
-    """Return the state's chunks of a backup that ``verify`` found good."""
+    """Yield the state chunks of a backup that has passed ``verify``."""
     header = read_header(path)
     with path.open("rb") as file:
         records = _open(file, path.name, header, keys)
@@ -139,10 +139,10 @@ def _header(file: BinaryIO, name: str) -> Header:
         header = msgspec.json.decode(encryption.header(file, name), type=Header)
         bytes.fromhex(header.salt)
     except (msgspec.MsgspecError, ValueError) as error:
-        raise CorruptState(f"{name} is damaged: its header cannot be read; take another copy") from error
+        raise CorruptState(f"{name} is damaged: its header cannot be read; use another copy") from error
     if header.format != FORMAT:
         raise CorruptState(
-            f"{name} has format {header.format}, this version reads {FORMAT}: use version {header.version}"
+            f"{name} has format {header.format}, but this version reads format {FORMAT}: use version {header.version}"
         )
     return header
 
@@ -151,7 +151,8 @@ def _open(file: BinaryIO, name: str, header: Header, keys: Sequence[RecoveryKey]
     key = next((key for key in keys if key.id == header.key_id), None)
     if key is None:
         raise BadRequest(
-            f"{name} was sealed with recovery key {header.key_id}, which is not here: give it with --recovery-key-file"
+            f"{name} was encrypted with recovery key {header.key_id}, which is not available here: provide it with "
+            "--recovery-key-file"
         )
     return _split(encryption.unseal(key.secret, bytes.fromhex(header.salt), file, name), name)
 
@@ -160,7 +161,7 @@ def _contents(record: bytes, name: str) -> Contents:
     try:
         return msgspec.msgpack.decode(record, type=Contents)
     except (msgspec.MsgspecError, ValueError) as error:
-        raise CorruptState(f"{name} does not hold what a backup holds: take another copy") from error
+        raise CorruptState(f"{name} does not have the contents of a backup: use another copy") from error
 
 
 def _records(first: bytes, others: Iterable[bytes]) -> Iterator[bytes]:
@@ -169,19 +170,19 @@ def _records(first: bytes, others: Iterable[bytes]) -> Iterator[bytes]:
         yield _LENGTH.pack(len(other)) + other
 
 
-def _split(pieces: Iterable[bytes], name: str) -> Iterator[bytes]:
-    """Return the records again, wherever the encrypted segments were cut."""
-    waiting = bytearray()
-    for piece in pieces:
-        waiting += piece
-        while len(waiting) >= _LENGTH.size:
-            (length,) = _LENGTH.unpack_from(waiting)
+def _split(segments: Iterable[bytes], name: str) -> Iterator[bytes]:
+    """Reassemble the records, which are not aligned with the encrypted segments."""
+    buffer = bytearray()
+    for segment in segments:
+        buffer += segment
+        while len(buffer) >= _LENGTH.size:
+            (length,) = _LENGTH.unpack_from(buffer)
             if length > _RECORD_BYTES_MAX:
-                raise CorruptState(f"{name} holds a record of {length} bytes: take another copy")
+                raise CorruptState(f"{name} contains an oversized record of {length} bytes: use another copy")
             end = _LENGTH.size + length
-            if len(waiting) < end:
+            if len(buffer) < end:
                 break
-            yield bytes(waiting[_LENGTH.size : end])
-            del waiting[:end]
-    if waiting:
-        raise CorruptState(f"{name} ends within a record: take another copy")
+            yield bytes(buffer[_LENGTH.size : end])
+            del buffer[:end]
+    if buffer:
+        raise CorruptState(f"{name} ends in the middle of a record: use another copy")

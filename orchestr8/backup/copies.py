@@ -1,10 +1,10 @@
-"""Copy one master's backups to a directory or an S3 bucket elsewhere.
+"""Copies a master's backups to another directory or to an S3 bucket.
 
-The task compares the files here with those there and moves one at a time, so it continues wherever it was interrupted.
-A target that cannot be used is tried again, at ever longer intervals, and never delays anything else.
+The task compares the local files with those in the target and transfers one at a time, so it resumes after any
+interruption. A failing target is retried with exponential backoff and never delays anything else.
 
-Each cluster and each master has a folder of its own in a target, so that several may share one and none deletes what
-another still needs.
+Each cluster and master has its own directory in a target, so several can share a target without deleting each other's
+backups.
 """
 
 from __future__ import annotations
@@ -27,38 +27,38 @@ from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.pki.files import write_private_pieces
 
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 
 
 class DirectoryTarget:
-    """Copy to a directory, which may be a mount of another machine.
+    """A directory target, which may be a network mount.
 
-    The configured directory must exist, and only folders below it are created: otherwise a missing mount would fill the
-    local disk instead.
+    The configured directory must already exist, and only its subdirectories are created. Otherwise a missing mount
+    would silently fill the local disk.
     """
 
-    def __init__(self, address: str, folder: Path) -> None:
+    def __init__(self, address: str, directory: Path) -> None:
         self.address = address
-        self._folder = folder
-        self._root = folder.parents[1]
+        self._directory = directory
+        self._root = directory.parents[1]
 
     def names(self) -> list[str]:
         with self._explaining_errors():
             if not self._root.is_dir():
-                raise TargetFailed(f"{self.address}: {self._root} is no directory: make it, or mount it")
-            if not self._folder.is_dir():
+                raise TargetFailed(f"{self.address}: {self._root} is not a directory: create or mount it")
+            if not self._directory.is_dir():
                 return []
-            return sorted(each.name for each in self._folder.iterdir())
+            return sorted(each.name for each in self._directory.iterdir())
 
     def put(self, file: Path) -> None:
         with self._explaining_errors():
             if not self._root.is_dir():
-                raise TargetFailed(f"{self.address}: {self._root} is no directory: make it, or mount it")
-            write_private_pieces(self._folder / file.name, _pieces(file))
+                raise TargetFailed(f"{self.address}: {self._root} is not a directory: create or mount it")
+            write_private_pieces(self._directory / file.name, _read_chunks(file))
 
     def delete(self, name: str) -> None:
         with self._explaining_errors():
-            (self._folder / name).unlink(missing_ok=True)
+            (self._directory / name).unlink(missing_ok=True)
 
     @contextmanager
     def _explaining_errors(self) -> Iterator[None]:
@@ -68,22 +68,22 @@ class DirectoryTarget:
             raise TargetFailed(f"{self.address}: {error.strerror or error}") from error
 
 
-def _pieces(file: Path) -> Iterator[bytes]:
+def _read_chunks(file: Path) -> Iterator[bytes]:
     with file.open("rb") as source:
-        while piece := source.read(_PIECE_BYTES):
-            yield piece
+        while chunk := source.read(_CHUNK_BYTES):
+            yield chunk
 
 
-def open_target(address: str, folder: str, settings: BackupSection) -> CopyTarget:
-    """Return the target; ``folder`` is that of this cluster and master, for example ``1f3a.../m1``.
+def open_target(address: str, subdirectory: str, settings: BackupSection) -> CopyTarget:
+    """Return the target. ``subdirectory`` is the subdirectory of this cluster and master, such as ``1f3a.../m1``.
 
     Raise ConfigError.
     """
     url = urlsplit(address)
     if url.scheme == "file":
         if url.netloc or not url.path.startswith("/"):
-            raise ConfigError(f"backup.targets: {address!r}: write file:///folder")
-        return DirectoryTarget(address, Path(url.path) / folder)
+            raise ConfigError(f"backup.targets: {address!r}: write file:///directory")
+        return DirectoryTarget(address, Path(url.path) / subdirectory)
     if url.scheme == "s3":
         options = {key: values[-1] for key, values in parse_qs(url.query).items()}
         endpoint = options.pop("endpoint", "")
@@ -92,38 +92,41 @@ def open_target(address: str, folder: str, settings: BackupSection) -> CopyTarge
             raise ConfigError(
                 f"backup.targets: {address!r}: write s3://bucket/prefix?endpoint=https://host (and &region=NAME)"
             )
-        prefix = "/".join(part for part in (*url.path.split("/"), *folder.split("/")) if part)
+        prefix = "/".join(part for part in (*url.path.split("/"), *subdirectory.split("/")) if part)
         return S3Target(address, endpoint, region, url.netloc, prefix, s3_credentials(settings))
-    raise ConfigError(f"backup.targets: {address!r}: write file:///folder or s3://bucket/prefix?endpoint=https://host")
+    raise ConfigError(
+        f"backup.targets: {address!r}: write file:///directory or s3://bucket/prefix?endpoint=https://host"
+    )
 
 
-_CHECK_SECONDS = 3_600.0  # somebody may have deleted copies
+_CHECK_SECONDS = 3_600.0  # copies may have been deleted from the target
 _RETRY_SECONDS_FIRST = 30.0
 _RETRY_SECONDS_MAX = 1_800.0
 
 
 async def keep_copies(
     address: str,
-    folder_in_target: str,
+    subdirectory: str,
     location: BackupLocation,
     report: Callable[[CopyStatus], None],
     next_backup: Callable[[], trio.Event],
     clock: Clock,
 ) -> None:
-    """Keep the copies up to date for ever.
+    """Keep the copies in one target up to date, forever.
 
-    ``folder_in_target`` is that of this cluster and master; ``next_backup()`` returns an event for the next new backup.
+    ``subdirectory`` is the subdirectory of this cluster and master. ``next_backup()`` returns an event that is set
+    when the next backup is created.
     """
     retry_seconds = _RETRY_SECONDS_FIRST
-    local_folder = BackupFolder(location.folder)
+    local_backups = BackupFolder(location.folder)
     while True:
         new_backup, pause_seconds = next_backup(), _CHECK_SECONDS
         try:
-            target = await trio.to_thread.run_sync(open_target, address, folder_in_target, location.settings)
-            await _reconcile(local_folder, target, location.settings.keep)
+            target = await trio.to_thread.run_sync(open_target, address, subdirectory, location.settings)
+            await _reconcile(local_backups, target, location.settings.keep)
         except (TargetFailed, ConfigError, OSError) as error:
             reason = str(error)
-            get_logger().warning("backups are not copied", target=address, reason=reason)
+            get_logger().warning("cannot copy backups", target=address, reason=reason)
             report(CopyStatus(target=address, problem=reason))
             pause_seconds, retry_seconds = retry_seconds, min(2 * retry_seconds, _RETRY_SECONDS_MAX)
         else:
@@ -133,11 +136,11 @@ async def keep_copies(
             await new_backup.wait()
 
 
-async def _reconcile(local_folder: BackupFolder, target: CopyTarget, keep: int) -> None:
+async def _reconcile(local_backups: BackupFolder, target: CopyTarget, keep: int) -> None:
     in_thread = functools.partial(trio.to_thread.run_sync, abandon_on_cancel=True)
     copied = [name for name in await in_thread(target.names) if folder.is_name(name)]
-    upload, delete = schedule.to_copy(await in_thread(local_folder.names), copied, keep)
+    upload, delete = schedule.to_copy(await in_thread(local_backups.names), copied, keep)
     for name in upload:
-        await in_thread(target.put, local_folder.path / name)
+        await in_thread(target.put, local_backups.path / name)
     for name in delete:
         await in_thread(target.delete, name)

@@ -1,4 +1,4 @@
-"""Create one backup, from a dump of the state to a file in its folder. Everything here blocks."""
+"""Creates one backup file from a dump of the state. Everything here blocks."""
 
 from __future__ import annotations
 
@@ -40,8 +40,11 @@ def create_backup(
     chance: random.Random,
     spare: str = "",
 ) -> Path:
-    """Write the file, and delete the oldest ones beyond ``place.settings.keep`` except ``spare``. Raise OSError."""
-    backup_folder = BackupFolder(location.folder)
+    """Write the file, and prune the oldest backups beyond ``location.settings.keep``. Raise OSError.
+
+    The backup named ``spare`` is never pruned.
+    """
+    backups = BackupFolder(location.folder)
     header = Header(
         cluster=own.server.fingerprint,
         master=me,
@@ -53,7 +56,7 @@ def create_backup(
         salt=chance.randbytes(encryption.SALT_BYTES).hex(),
         build=program_build(),
     )
-    existing = backup_folder.names()
+    existing = backups.names()
     while folder.name_of(header) in existing:
         header = msgspec.structs.replace(header, made_at=header.made_at + _SECOND)
     contents = Contents(
@@ -65,12 +68,12 @@ def create_backup(
         network={name: str(value) for name, value in msgspec.structs.asdict(location.network).items()},
     )
     path = location.folder / folder.name_of(header)
-    backup_folder.remove(backup_folder.unfinished())
+    backups.remove(backups.unfinished())
     archive.write(path, key, header, contents, dump.chunks)
-    # Backups from a time when the clock was ahead would otherwise push out the one just made.
+    # Protect the new backup, which would look oldest if others were created while the clock was ahead.
     protected = (spare, path.name)
-    backup_folder.remove(
-        [name for name in schedule.superfluous(backup_folder.names(), location.settings.keep) if name not in protected]
+    backups.remove(
+        [name for name in schedule.superfluous(backups.names(), location.settings.keep) if name not in protected]
     )
     return path
 
@@ -87,7 +90,7 @@ def create_backup_of_stopped_master(
     now: dt.datetime,
     chance: random.Random,
 ) -> Path:
-    """Back up what a stopped master has on its disk, for somebody who is about to change that by hand."""
+    """Back up the state on a stopped master's disk, before an operator changes it manually."""
     host_keys = keys.load(location.pki)
     if not host_keys:
         host_keys = (keys.new(chance),)
@@ -109,9 +112,9 @@ def create_backup_of_stopped_master(
 
 @functools.cache
 def program_build() -> str:
-    """Return an id that changes whenever any module does. The first call blocks for some ten milliseconds."""
-    folder = Path(orchestr8.__file__).parent
+    """Return an id that changes whenever any module changes. The first call blocks for tens of milliseconds."""
+    package = Path(orchestr8.__file__).parent
     digest = hashlib.blake2b(digest_size=8)
-    for file in sorted(folder.rglob("*.py")):
-        digest.update(b"%s\0%s\0" % (str(file.relative_to(folder)).encode(), file.read_bytes()))
+    for file in sorted(package.rglob("*.py")):
+        digest.update(b"%s\0%s\0" % (str(file.relative_to(package)).encode(), file.read_bytes()))
     return digest.hexdigest()

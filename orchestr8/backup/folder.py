@@ -1,9 +1,9 @@
-"""Manage the backups of one host: files in one folder, named after their time and revision.
+"""The backups of one host: files in one directory, named after their time and revision.
 
     orchestr8-20261124T023000Z-r4711.o8b
 
-An upload grows beside them under a name of its own and becomes a backup when it is complete. ``verified.json`` records
-when one was last read to its end. Everything here blocks, so call it in a thread.
+An upload is written to the same directory under a hidden name until it is complete. ``verified.json`` records the last
+full verification. Everything here blocks, so call it in a thread.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from orchestr8.raft.health.disk_reserve import reserve_bytes
 
 SUFFIX = ".o8b"
 LATEST = "latest"
-BEFORE_RESTORE = "before restore"  # the reason of a copy of what a restore was to undo
+BEFORE_RESTORE = "before restore"  # the reason stored in a backup of the state that a restore replaced
 _NAME = re.compile(r"orchestr8-\d{8}T\d{6}Z-r\d{1,19}\.o8b")
 _UPLOAD = ".upload-"
 _UPLOADS_KEPT = 2
@@ -33,7 +33,7 @@ _VERIFIED = "verified.json"
 
 
 class BackupEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a file. ``problem`` says why it cannot be a backup, "" for a good header (the rest is unproven)."""
+    """A backup file. ``problem`` is "" if its header is valid; the rest of the file is not verified."""
 
     name: str
     bytes: int
@@ -42,7 +42,7 @@ class BackupEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_before_restore(entry: BackupEntry) -> bool:
-    """Tell whether the backup holds what a restore was to undo."""
+    """Return whether the backup contains the state that a restore replaced."""
     return entry.header is not None and entry.header.reason == BEFORE_RESTORE
 
 
@@ -65,7 +65,7 @@ def is_name(name: str) -> bool:
 
 
 class BackupFolder:
-    """Give access to the backups in ``path``, which is created at the first write."""
+    """The backups in ``path``, which is created on the first write."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -78,7 +78,7 @@ class BackupFolder:
             return []
 
     def unfinished(self) -> list[str]:
-        """Return what crashes left of unfinished backups. Call this only while none is being written."""
+        """Return the partial files that crashes left behind. Call this only while no backup is being written."""
         return [each.name for each in self.path.glob(f".orchestr8-*{SUFFIX}.new")]
 
     def entries(self) -> list[BackupEntry]:
@@ -86,10 +86,10 @@ class BackupFolder:
         return [self._entry(name) for name in reversed(self.names())]
 
     def find(self, name: str) -> Path:
-        """Return the path of a backup; ``name`` is a file here or "latest". Raise NotFound.
+        """Return the path of a backup. ``name`` is a file name or "latest". Raise NotFound.
 
-        The latest is never one that was made before a restore: whoever repeats a restore would bring back what it was
-        to undo.
+        "latest" skips backups that were created just before a restore. Otherwise repeating a restore would bring back
+        the state that it was meant to replace.
         """
         names = self.names()
         if name == LATEST:
@@ -98,24 +98,27 @@ class BackupFolder:
                 return self.path / newest.name
             if names:
                 raise NotFound(
-                    f"{self.path} has only copies of before a restore: name one, see `orchestr8 backup list`"
+                    f"{self.path} contains only pre-restore backups: specify one by name, see `orchestr8 backup list`"
                 )
-            raise NotFound(f"there is no backup in {self.path}: make one with `orchestr8 backup create`")
+            raise NotFound(f"there is no backup in {self.path}: create one with `orchestr8 backup create`")
         if name not in names:
             raise NotFound(f"there is no backup {name!r} in {self.path}: see `orchestr8 backup list`")
         return self.path / name
 
     def check_free_space(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
-        """Pass on the pieces of a new backup, which is expected to be as large as the newest one.
+        """Yield the chunks of a new backup, which is expected to be as large as the newest one.
 
-        Raise OSError before it takes space that the master's log may need. Both are usually on one disk, and a master
-        that cannot write acknowledges nothing.
+        Raise OSError before it uses space that the master's log may need. Both are usually on the same disk, and a
+        master that cannot write its log cannot acknowledge writes.
         """
         expected = sum((self.path / name).stat().st_size for name in self.names()[-1:])
         for piece in pieces:
             disk = shutil.disk_usage(self.path)
             if disk.free < reserve_bytes(disk.total) + expected:
-                raise OSError(errno.ENOSPC, "no room for a backup beside what the log may need: free space there")
+                raise OSError(
+                    errno.ENOSPC,
+                    "not enough space for a backup in addition to the reserve for the log: free some space",
+                )
             yield piece
             expected = 0
 
@@ -126,9 +129,9 @@ class BackupFolder:
     # -- uploads --------------------------------------------------------------------------------------
 
     def receive(self, upload: str, offset: int, data: bytes) -> int:
-        """Append a piece of an upload and return its new length; ``offset`` 0 starts it again.
+        """Append a chunk to an upload and return its new length. An ``offset`` of 0 restarts the upload.
 
-        Raise Conflict, BadRequest.
+        Raise Conflict or BadRequest.
         """
         path = self._upload(upload)
         if offset == 0:
@@ -137,7 +140,7 @@ class BackupFolder:
             write_private(path, b"")
         length = path.stat().st_size if path.exists() else 0
         if length != offset:
-            raise Conflict(f"this master has {length} bytes of the upload, not {offset}: begin again")
+            raise Conflict(f"this master has {length} bytes of the upload, not {offset}: restart the upload")
         with path.open("ab") as file:
             file.write(data)
         return offset + len(data)
@@ -145,16 +148,16 @@ class BackupFolder:
     def received(self, upload: str) -> Path:
         path = self._upload(upload)
         if not path.exists():
-            raise NotFound("this master has no such upload: begin again")
+            raise NotFound("this master has no such upload: restart the upload")
         return path
 
     def drop(self, upload: str) -> None:
         self._upload(upload).unlink(missing_ok=True)
 
     def _upload(self, upload: str) -> Path:
-        # The id comes from a client, so it must not lead out of the folder.
+        # The id comes from a client, so guard against path traversal.
         if not upload.isalnum() or len(upload) > 64:
-            raise BadRequest("an upload's id is made of at most 64 letters and digits")
+            raise BadRequest("an upload id must consist of at most 64 letters and digits")
         return self.path / f"{_UPLOAD}{upload}"
 
     # -- verification ---------------------------------------------------------------------------------
@@ -173,6 +176,6 @@ class BackupFolder:
         try:
             return BackupEntry(name=name, bytes=path.stat().st_size, header=archive.read_header(path))
         except FileNotFoundError:
-            return BackupEntry(name=name, bytes=0, problem="was removed meanwhile")
+            return BackupEntry(name=name, bytes=0, problem="the file was deleted while it was being listed")
         except CorruptState as error:
             return BackupEntry(name=name, bytes=path.stat().st_size, problem=error.message)

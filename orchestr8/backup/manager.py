@@ -1,8 +1,9 @@
-"""Manage the backups of a running master, and report on them to operators.
+"""Manages the backups of a running master and reports their status.
 
-They are made when due, deleted when old, copied elsewhere, and one is verified every week. Looking at the state takes a
-moment of the event loop; packing, encrypting and writing happen in a thread, one backup at a time. A failure is a line
-in `orchestr8 status` and is retried. Copies have tasks of their own and never delay a backup on this host.
+The manager creates backups on schedule, prunes old ones, copies them to the targets, and verifies one every week.
+Capturing the state blocks the event loop only briefly. Encoding, encrypting and writing run in a thread, one backup at
+a time. A failure is shown in `orchestr8 status` and retried. Copies run in their own tasks and never delay a local
+backup.
 """
 
 from __future__ import annotations
@@ -35,9 +36,9 @@ from orchestr8.store.snapshot import StateDump
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Describe a master's backups.
+    """The status of a master's backups.
 
-    ``since`` is when this master started to manage backups; ``problem`` says why the last try failed, "" if it did not.
+    ``since`` is when this master started to manage backups. ``problem`` is why the last attempt failed, or "".
     """
 
     master: str
@@ -55,12 +56,12 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return self.newest.header.made_at if self.newest is not None and self.newest.header is not None else None
 
     def age_seconds(self, now: dt.datetime) -> float:
-        """Return the age of the newest backup, or without any the time in which this master could have made one."""
+        """Return the age of the newest backup or, if there is none, the time since this master started."""
         return max(0.0, (now - (self.newest_at or self.since)).total_seconds())
 
 
 def backup_problems(report: BackupStatus, now: dt.datetime) -> list[Problem]:
-    """Return what is wrong with this master's backups. Pure."""
+    """Return the problems with this master's backups. Pure."""
     master = f"master {report.master}"
 
     def problem(reason: str, cause: str, remedy: str = "orchestr8 backup create") -> Problem:
@@ -68,16 +69,18 @@ def backup_problems(report: BackupStatus, now: dt.datetime) -> list[Problem]:
         return Problem(reason=reason, cause=cause, hurts=master, remedy=remedy, since=since)
 
     if not report.enabled:
-        return [problem("BackupsOff", f"{master} makes no backups", "set backup.enabled = true in its master.toml")]
+        return [
+            problem("BackupsOff", f"backups are disabled on {master}", "set backup.enabled = true in its master.toml")
+        ]
     problems = []
     age_seconds = report.age_seconds(now)
     if report.problem:
-        problems.append(problem("BackupFails", f"{master} cannot make a backup: {report.problem}"))
+        problems.append(problem("BackupFails", f"{master} cannot create a backup: {report.problem}"))
     if age_seconds > OLD_AFTER.total_seconds():
         problems.append(problem("BackupOld", f"the newest backup is {age_seconds / 3600:.0f} h old"))
     if report.verified is not None and report.verified.problem:
         problems.append(problem("BackupDamaged", report.verified.problem))
-    remedy = "mend the target, or backup.targets in its master.toml"
+    remedy = "fix the target, or backup.targets in its master.toml"
     failing = (copies.problem for copies in report.copies if copies.problem)
     return problems + [problem("BackupNotCopied", f"copies of backups are missing: {why}", remedy) for why in failing]
 
@@ -98,10 +101,10 @@ def metrics(report: BackupStatus, now: dt.datetime) -> str:
     """Return the metrics in Prometheus' text format."""
     failing = bool(report.problem) + sum(bool(each.problem) for each in report.copies)
     lines = [
-        "# HELP orchestr8_backup_age_seconds Since this master's newest backup; without any, since its start.",
+        "# HELP orchestr8_backup_age_seconds Age of this master's newest backup, or its uptime if it has none.",
         "# TYPE orchestr8_backup_age_seconds gauge",
         f"orchestr8_backup_age_seconds {report.age_seconds(now):.0f}",
-        "# HELP orchestr8_backup_failing Places (this host and each target) where the last try failed.",
+        "# HELP orchestr8_backup_failing Backup locations (this host and each target) whose last attempt failed.",
         "# TYPE orchestr8_backup_failing gauge",
         f"orchestr8_backup_failing {failing}",
         "# HELP orchestr8_backups Backups on this master.",
@@ -117,7 +120,7 @@ _BARRIER_SECONDS = 5.0
 
 
 class BackupManager:
-    """Run the backups of one master; create it inside trio."""
+    """Runs the backups of one master. Create it inside trio."""
 
     def __init__(
         self,
@@ -143,25 +146,25 @@ class BackupManager:
         self._random = chance
         self._one_at_a_time = trio.Lock()
         self._updates = trio.Lock()
-        self._made = trio.Event()
+        self._backup_created = trio.Event()
 
     @property
     def clusters(self) -> list[str]:
-        """Return the fingerprints by which backups name this cluster: one for each of its CAs, the first one first."""
+        """Return the fingerprints that identify this cluster in backups: one per CA, oldest first."""
         return [ca.spki_sha256(each) for each in self._trust.authorities.lineage]
 
     # -- requests -------------------------------------------------------------------------------------
 
     async def create(self, reason: str, spare: str = "") -> BackupEntry:
-        """Back up everything that was acknowledged before this call. The old backup ``spare`` is not deleted.
+        """Back up every write that was acknowledged before this call. The old backup ``spare`` is not pruned.
 
-        Raise Unavailable without a quorum or a key, or with the disk's own reason.
+        Raise Unavailable if there is no quorum or no key, or if the file cannot be written.
         """
         async with self._one_at_a_time:
             with trio.move_on_after(_BARRIER_SECONDS) as deadline:
                 await self.store.read_barrier()
             if deadline.cancelled_caught:
-                raise Unavailable("no leader of the store answers: a backup now might miss what was acknowledged")
+                raise Unavailable("no leader is responding, so a backup could miss acknowledged writes")
             key = await self.key_sync.key()
             try:
                 path = await self._write(key, reason, spare)
@@ -171,17 +174,17 @@ class BackupManager:
                 raise Unavailable(f"the backup could not be written: {problem}") from error
             self._update_report(problem="")
             await self.refresh_status()
-        self._made.set()
-        self._made = trio.Event()
-        get_logger().info("backup made", name=path.name, reason=reason)
+        self._backup_created.set()
+        self._backup_created = trio.Event()
+        get_logger().info("backup created", name=path.name, reason=reason)
         return next(entry for entry in await self.entries() if entry.name == path.name)
 
     async def before_restore(self, spare: str) -> BackupEntry:
-        """Back up what a restore is about to replace."""
+        """Back up the state that a restore is about to replace."""
         return await self.create(folder.BEFORE_RESTORE, spare)
 
     async def verify(self, name: str) -> Verified:
-        """Read a backup to its end, into a separate state. Raise NotFound, CorruptState, BadRequest."""
+        """Verify a backup by loading it into a separate state. Raise NotFound, CorruptState or BadRequest."""
         path = await trio.to_thread.run_sync(self.folder.find, name)
         problem = ""
         try:
@@ -203,8 +206,8 @@ class BackupManager:
         return dict(self.store.status().members)
 
     async def refresh_status(self) -> None:
-        """Update the report from the folder."""
-        async with self._updates:  # otherwise an older reading of the folder could overwrite a newer one
+        """Update ``status`` from the backup directory."""
+        async with self._updates:  # otherwise an older listing could overwrite a newer one
             entries, now = await self.entries(), self._clock.now()
             backups = [
                 (each, each.header.made_at) for each in entries if each.header and not folder.is_before_restore(each)
@@ -216,35 +219,35 @@ class BackupManager:
     # -- tasks ----------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Run all tasks for ever."""
+        """Run all tasks forever."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.key_sync.run)
             if self._location.settings.enabled:
-                nursery.start_soon(self._keep_schedule)
+                nursery.start_soon(self._run_schedule)
                 for address in self._location.settings.targets:
-                    where = f"{self.clusters[0][:16]}/{self.me}"
+                    subdirectory = f"{self.clusters[0][:16]}/{self.me}"
                     nursery.start_soon(
                         keep_copies,
                         address,
-                        where,
+                        subdirectory,
                         self._location,
                         self._update_copies,
-                        lambda: self._made,
+                        lambda: self._backup_created,
                         self._clock,
                     )
 
-    async def _keep_schedule(self) -> None:
+    async def _run_schedule(self) -> None:
         while True:
             pause_seconds = _CHECK_SECONDS
             try:
                 await self.refresh_status()
-                await self._do_what_is_due()
+                await self._run_due_tasks()
             except (Orchestr8Error, OSError) as error:
-                get_logger().warning("no backup now; trying again", reason=str(error))
+                get_logger().warning("backup failed; retrying", reason=str(error))
                 pause_seconds = _RETRY_SECONDS
             await trio.sleep(pause_seconds)
 
-    async def _do_what_is_due(self) -> None:
+    async def _run_due_tasks(self) -> None:
         now, report, settings = self._clock.now(), self.status, self._location.settings
         header = report.newest.header if report.newest is not None else None
         newest = (header.made_at, header.build) if header is not None else None
@@ -261,7 +264,7 @@ class BackupManager:
 
     async def _write(self, key: RecoveryKey, reason: str, spare: str) -> Path:
         dump = self.store.dump()
-        make_it = functools.partial(
+        create_file = functools.partial(
             create_backup,
             self._location,
             self._trust.authorities,
@@ -275,7 +278,7 @@ class BackupManager:
             chance=self._random,
             spare=spare,
         )
-        return await trio.to_thread.run_sync(make_it)
+        return await trio.to_thread.run_sync(create_file)
 
     def _update_report(self, **changes: object) -> None:
         self.status = msgspec.structs.replace(self.status, **changes)

@@ -1,9 +1,9 @@
-"""Restore a backup on a host without a cluster: same CA, same objects, same names; one master, and the others invited.
+"""Restores a backup as a new cluster with the same CA, objects and names. The other masters are invited.
 
-This is for the day when no quorum is left. Everything is prepared beside the folders in use and then renamed into their
-place; the old data is set aside, never deleted. The CA comes last: a host on which a power cut interrupted this has no
-CA and refuses to run until the command is repeated. The new epoch is above any that the cluster has had, so that
-masters which come back with older data are refused, and join again by themselves as invited.
+Use this when the quorum is permanently lost. The new data is prepared alongside the existing directories and then
+renamed into place. Old data is moved aside, never deleted. The CA is moved last: after a power loss in between, the
+host has no CA and refuses to start until the command is repeated. The new epoch is higher than any earlier epoch of the
+cluster, so masters that return with older data are rejected and rejoin automatically as invited members.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import INVITED, Member
 
-# The log continues after an entry that no empty folder holds. So a master that joins gets the state, and does not
-# believe that it has it already.
+# The log starts at an index that an empty master cannot have. A joining master therefore receives a snapshot instead of
+# assuming that it is up to date.
 _INDEX, _TERM = 1_000, 1
 _PKI, _RAFT, _TOKENS = "pki", "raft", "bootstrap-tokens"
 _NEW = "restore-new"
@@ -38,9 +38,9 @@ _NEW = "restore-new"
 
 @dataclass(frozen=True, slots=True)
 class NewCluster:
-    """Hold the result.
+    """The result of restoring into a new cluster.
 
-    ``members`` maps names to host:port, this master first; ``aside`` is where old data is, if there was any.
+    ``members`` maps names to host:port, with this master first. ``aside`` is where any old data was moved.
     """
 
     verified: Verified
@@ -48,15 +48,15 @@ class NewCluster:
     aside: Path | None
 
 
-def holds_data(folder: Path) -> bool:
-    """Tell whether a master was set up in ``folder``. This blocks."""
-    return any((folder / part).is_dir() and any((folder / part).iterdir()) for part in (_PKI, _RAFT))
+def holds_data(directory: Path) -> bool:
+    """Return whether a master has been set up in ``directory``. This call blocks."""
+    return any((directory / part).is_dir() and any((directory / part).iterdir()) for part in (_PKI, _RAFT))
 
 
 async def restore_into_new_cluster(
     file: Path,
     keys: Sequence[RecoveryKey],
-    folder: Path,
+    directory: Path,
     name: str,
     address: str | None,
     *,
@@ -64,25 +64,27 @@ async def restore_into_new_cluster(
     now: dt.datetime,
     chance: random.Random,
 ) -> NewCluster:
-    """Restore the backup in ``file`` as a new cluster with the single master ``name``.
+    """Restore the backup in ``file`` as a new cluster whose only voter is ``name``.
 
-    ``folder`` is the master's state directory, which nobody uses; ``address`` is this master's ``host:port``, or None
-    to use the one in the backup. With ``force`` old data in ``folder`` is set aside. Raise Conflict, BadRequest,
-    CorruptState or OSError: then ``folder`` is as it was.
+    ``directory`` is the master's state directory, which must not be in use. ``address`` is this master's ``host:port``,
+    or None to use the address in the backup. With ``force``, existing data is moved aside. Raise Conflict, BadRequest,
+    CorruptState or OSError, in which case ``directory`` is unchanged.
     """
-    if not force and await trio.to_thread.run_sync(holds_data, folder):
-        raise Conflict(f"{folder} holds a master's data: --force sets it aside and continues")
+    if not force and await trio.to_thread.run_sync(holds_data, directory):
+        raise Conflict(f"{directory} contains a master's data: use --force to move it aside and continue")
     verified, state = await trio.to_thread.run_sync(archive.load, file, tuple(keys))
     members = addresses(verified, name, address)
     state.begin_new_history()
-    new = folder / _NEW
+    new = directory / _NEW
     try:
         encryption = await trio.to_thread.run_sync(_prepare, new, verified, keys, chance)
         async with FolderDisk(new / _RAFT) as plain:
             disk = EncryptedDisk(plain, encryption)
             await foundings.prepare(disk, _founding(verified, name, members, now, chance), state)
             await foundings.complete(disk, name)
-        aside = await trio.to_thread.run_sync(_put_in_place, folder, new, folder / f"aside-{now:%Y%m%dT%H%M%SZ}")
+        aside = await trio.to_thread.run_sync(
+            _swap_directories, directory, new, directory / f"aside-{now:%Y%m%dT%H%M%SZ}"
+        )
     finally:
         await trio.to_thread.run_sync(shutil.rmtree, new, True)
     return NewCluster(verified, members, aside)
@@ -94,8 +96,8 @@ def addresses(verified: Verified, name: str, address: str | None) -> dict[str, s
     own_address = address or backup_members.get(name)
     if own_address is None:
         raise BadRequest(
-            f"the backup knows no master {name!r} (it has {', '.join(sorted(backup_members))}): name one,"
-            " or give --address"
+            f"the backup has no master {name!r} (it has {', '.join(sorted(backup_members))}): choose one of them, or "
+            "specify --address"
         )
     return {
         name: own_address,
@@ -107,7 +109,7 @@ def _founding(
     verified: Verified, name: str, members: dict[str, str], now: dt.datetime, chance: random.Random
 ) -> Founding:
     invited = {other: Member(INVITED, at, voter=False) for other, at in members.items() if other != name}
-    # The backup does not know the epochs since then; the clock is above all of them.
+    # The backup cannot know about later epochs, but the Unix time is higher than all of them.
     epoch = max(verified.contents.epoch + 1, int(now.timestamp()))
     return foundings.new_history(name, members[name], invited, epoch=epoch, index=_INDEX, term=_TERM, random=chance)
 
@@ -124,11 +126,11 @@ def _prepare(new: Path, verified: Verified, keys: Sequence[RecoveryKey], chance:
     return encryption
 
 
-def _put_in_place(folder: Path, new: Path, aside: Path) -> Path | None:
-    """Set the old parts aside and rename the new ones into their place; undo everything on an error."""
-    moves = [(folder / part, aside / part) for part in (_PKI, _RAFT, _TOKENS) if (folder / part).exists()]
+def _swap_directories(directory: Path, new: Path, aside: Path) -> Path | None:
+    """Move the old directories aside and rename the new ones into place. Roll back on an error."""
+    moves = [(directory / part, aside / part) for part in (_PKI, _RAFT, _TOKENS) if (directory / part).exists()]
     has_old_data = bool(moves)
-    moves += [(new / part, folder / part) for part in (_RAFT, _PKI)]
+    moves += [(new / part, directory / part) for part in (_RAFT, _PKI)]
     if has_old_data:
         aside.mkdir(mode=0o700)
     done: list[tuple[Path, Path]] = []

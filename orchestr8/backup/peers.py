@@ -1,7 +1,7 @@
-"""Ask the other masters about backups, with ``backup.features`` and ``backup.list``.
+"""Queries the other masters about backups, with ``backup.features`` and ``backup.list``.
 
-A restore appends log entries that older versions cannot read, so every master must know them first. A master that can
-be reached is asked; for any other counts what it wrote into the state when it last ran.
+A restore appends log entries that older versions cannot read, so every master must support them first. A reachable
+master is asked directly. For an unreachable master, the features that it last recorded in the state are used.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
 _FEATURES = "backup.features"
 _LIST = "backup.list"
-_ANSWER_SECONDS = 3.0
+_RESPONSE_TIMEOUT_SECONDS = 3.0
 Dial = Callable[[str], AbstractAsyncContextManager[RpcConnection]]
 
 
@@ -33,7 +33,7 @@ class MasterFeatures(msgspec.Struct, frozen=True):
 
 
 class MasterBackups(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the backups of one master. ``problem`` says why they are not known."""
+    """The backups of one master. ``problem`` is the reason why they could not be listed, or ""."""
 
     master: str
     entries: tuple[BackupEntry, ...] = ()
@@ -41,10 +41,10 @@ class MasterBackups(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BackupPeers:
-    """Ask the other masters and answer them. ``dial(address)`` opens a connection."""
+    """Client and server for the backup RPCs between masters. ``dial(address)`` opens a connection."""
 
     def __init__(self, keeper: BackupManager, dial: Dial) -> None:
-        self._keeper = keeper
+        self._manager = keeper
         self._dial = dial
 
     def service(self) -> RpcService:
@@ -52,56 +52,56 @@ class BackupPeers:
 
     async def check_restore(self) -> None:
         """Raise Conflict unless every master can take part in a restore."""
-        answers = await self._ask_all(_FEATURES)
-        answered = {name: _features(answer) for name, answer in answers.items()}
-        view = self._keeper.store.view()
-        recorded = {name: recovery_keys.master_features(view, name) for name in answers}
+        responses = await self._call_all(_FEATURES)
+        answered = {name: _features(response) for name, response in responses.items()}
+        view = self._manager.store.view()
+        recorded = {name: recovery_keys.master_features(view, name) for name in responses}
         problems = restore_obstacles(answered, recorded)
         if problems:
             raise Conflict("; ".join(problems))
 
     async def list(self) -> list[MasterBackups]:
         """Return the backups of every master, this one first."""
-        backups = [MasterBackups(master=self._keeper.me, entries=tuple(await self._keeper.entries()))]
-        for name, answer in sorted((await self._ask_all(_LIST)).items()):
-            if isinstance(answer, Orchestr8Error):
-                backups.append(MasterBackups(master=name, problem=answer.message))
+        backups = [MasterBackups(master=self._manager.me, entries=tuple(await self._manager.entries()))]
+        for name, response in sorted((await self._call_all(_LIST)).items()):
+            if isinstance(response, Orchestr8Error):
+                backups.append(MasterBackups(master=name, problem=response.message))
             else:
-                backups.append(msgspec.convert(answer, MasterBackups))
+                backups.append(msgspec.convert(response, MasterBackups))
         return backups
 
-    async def _ask_all(self, method: str) -> dict[str, Any]:
-        """Return the answer of every other master, or the error that came instead."""
-        answers: dict[str, Any] = {}
+    async def _call_all(self, method: str) -> dict[str, Any]:
+        """Call every other master, and return the response or error of each."""
+        responses: dict[str, Any] = {}
 
-        async def ask(name: str, address: str) -> None:
-            answers[name] = Unavailable(f"{name} does not answer")
-            with trio.move_on_after(_ANSWER_SECONDS):
+        async def call_master(name: str, address: str) -> None:
+            responses[name] = Unavailable(f"{name} is not responding")
+            with trio.move_on_after(_RESPONSE_TIMEOUT_SECONDS):
                 try:
                     async with self._dial(address) as connection:
-                        answers[name] = await connection.call(method, {})
+                        responses[name] = await connection.call(method, {})
                 except Orchestr8Error as error:
-                    answers[name] = error
+                    responses[name] = error
 
         async with trio.open_nursery() as nursery:
-            for name, address in self._keeper.members().items():
-                if name != self._keeper.me:
-                    nursery.start_soon(ask, name, address)
-        return answers
+            for name, address in self._manager.members().items():
+                if name != self._manager.me:
+                    nursery.start_soon(call_master, name, address)
+        return responses
 
     async def _serve_features(self, peer: RpcPeer, params: Any) -> Any:
         return msgspec.to_builtins(MasterFeatures(__version__, frozenset(recovery_keys.FEATURES)))
 
     async def _serve_list(self, peer: RpcPeer, params: Any) -> Any:
-        return msgspec.to_builtins(MasterBackups(master=self._keeper.me, entries=tuple(await self._keeper.entries())))
+        return msgspec.to_builtins(MasterBackups(master=self._manager.me, entries=tuple(await self._manager.entries())))
 
 
 def restore_obstacles(
     answered: Mapping[str, MasterFeatures | bool | None], recorded: Mapping[str, frozenset[str]]
 ) -> list[str]:
-    """Return why a restore is impossible, one line for each master that cannot take part.
+    """Return the reasons why a restore is impossible, one for each master that cannot take part.
 
-    ``answered`` has what the other masters answer now: None if out of reach, False if it does not know the question.
+    ``answered`` has each master's response: None if it is unreachable, and False if it does not implement the method.
     """
     problems = []
     for name, features in sorted(answered.items()):
@@ -114,15 +114,15 @@ def restore_obstacles(
             problems.append(f"master {name} runs an older version, which cannot restore: upgrade it first")
         elif recovery_keys.RESTORE not in recorded.get(name, frozenset()):
             problems.append(
-                f"master {name} is out of reach, and whether its version can restore is not known:"
-                " start it, or take it out of the cluster"
+                f"master {name} is unreachable, and it is not known whether its version can restore: start it, or "
+                "remove it from the cluster"
             )
     return problems
 
 
-def _features(answer: Any) -> MasterFeatures | bool | None:
-    if isinstance(answer, Unavailable | OutcomeUnknown | DeadlineExceeded):
+def _features(response: Any) -> MasterFeatures | bool | None:
+    if isinstance(response, Unavailable | OutcomeUnknown | DeadlineExceeded):
         return None
-    if isinstance(answer, Orchestr8Error):
+    if isinstance(response, Orchestr8Error):
         return False
-    return msgspec.convert(answer, MasterFeatures)
+    return msgspec.convert(response, MasterFeatures)

@@ -1,4 +1,4 @@
-"""Define what backups need of the rest of a master, and what a target for copies must do; tests replace both."""
+"""The interfaces between backups and the rest of a master, and of copy targets. Tests provide fakes for both."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from orchestr8.store.view import View
 
 
 class PausesWrites(Protocol):
-    """Describe the pause of users' writes (raft.admin.WritePauses)."""
+    """The interface of raft.admin.WritePauses."""
 
     async def begin(self, restore_id: str) -> None: ...
     async def end(self, restore_id: str) -> None: ...
 
 
 class BackupStore(Protocol):
-    """Describe the parts of raft.store.ReplicatedStore that backups use."""
+    """The part of raft.store.ReplicatedStore that backups use."""
 
     @property
     def leads(self) -> bool: ...
@@ -42,9 +42,9 @@ class BackupStore(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class BackupLocation:
-    """Say where a master's backups and keys are.
+    """Where a master's backups and keys are stored.
 
-    It also holds the cluster's network ranges, which a backup must bring back.
+    It also has the cluster's network ranges, which a backup must include.
     """
 
     settings: BackupSection
@@ -60,7 +60,7 @@ class BackupLocation:
 
 
 class CopyStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe the copies in one target. ``problem`` is "" if all of them are there since ``at``."""
+    """The status of one target. If ``problem`` is "", all copies were present at time ``at``."""
 
     target: str
     at: dt.datetime | None = None
@@ -68,7 +68,7 @@ class CopyStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CopyTarget(Protocol):
-    """Describe one target. ``address`` is the configured one, without secrets.
+    """A destination for copies of backups. ``address`` is the configured address, without secrets.
 
     All methods block, so call them in a thread. They raise TargetFailed with a reason for the operator.
     """
@@ -77,13 +77,13 @@ class CopyTarget(Protocol):
 
     def names(self) -> list[str]: ...
     def put(self, file: Path) -> None:
-        """Copy a file completely or not at all, replacing one of the same name."""
+        """Copy a file atomically, replacing any file of the same name."""
         ...
 
     def delete(self, name: str) -> None: ...
 
 
 class TargetFailed(Unavailable):
-    """Report that a target could not be used; the backup on the master's own disk is not affected."""
+    """A target could not be used. The backup on the master's own disk is not affected."""
 
     code = "TargetFailed"

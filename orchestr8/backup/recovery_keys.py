@@ -1,14 +1,14 @@
-"""Create, store and share the recovery key: 32 random bytes that open a cluster's backups.
+"""Creates, stores and distributes the recovery key: 32 random bytes that decrypt a cluster's backups.
 
-People keep it on paper as ``O8R-`` and fourteen groups of four: base32 of the key and a checksum, which tells a typing
-error from a wrong key. It is shown once when a cluster is created, and stored with mode 0600 beside the CA's key on
-every master, since whoever has that can read everything anyway. The file holds one key a line: the first one encrypts,
-all decrypt.
+Operators write it down as ``O8R-`` and fourteen groups of four characters: the key and a checksum in base32. The
+checksum distinguishes a typing error from a wrong key. The key is shown once, when the cluster is created. Every master
+stores it with mode 0600 next to the CA's key, which grants access to everything anyway. The file has one key per line:
+the first encrypts, and all decrypt.
 
-All masters must use the same key. So it is also a Secret in kube-system. The first master that leads without any key
-creates it there, with a compare, so that two of them cannot create different ones. A master that joins later finds it
-without asking. Whoever may read Secrets of kube-system may read everything in a backup anyway. A restore may bring back
-an older key: the next check corrects it.
+All masters must use the same key, so it is also stored as a Secret in kube-system. If the Secret is missing, a master
+creates it with a compare-and-swap, so that two masters cannot create different keys. A master that joins later reads it
+from there. Permission to read Secrets in kube-system already amounts to access to everything in a backup. A restore may
+bring back an older key, which the next synchronisation handles.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ from orchestr8.store.view import View
 
 FILE = "recovery.key"
 KEY_BYTES = 32
-_CHECKSUM_BYTES = 3  # with the key 35 bytes, which is 56 characters without padding
+_CHECKSUM_BYTES = 3  # 35 bytes with the key, which is 56 base32 characters without padding
 _PREFIX = "O8R"
-_LOOK_ALIKES = str.maketrans("018", "OIB")  # base32 has none of these digits, so they are misread letters
+_LOOK_ALIKES = str.maketrans("018", "OIB")  # base32 has none of these digits, so they must be misread letters
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryKey:
-    """Hold a key. ``secret`` is in no ``repr``; ``id`` identifies the key and reveals nothing of it."""
+    """A recovery key. ``repr`` does not show ``secret``, and ``id`` identifies the key without revealing it."""
 
     secret: bytes = field(repr=False)
 
@@ -60,30 +60,30 @@ class RecoveryKey:
 
 
 def new(source: random.Random) -> RecoveryKey:
-    """Return a new key from a random ``source``, which is the operating system's in a daemon."""
+    """Return a new key. In production, ``source`` must be the operating system's random source."""
     return RecoveryKey(source.randbytes(KEY_BYTES))
 
 
 def parse(text: str) -> RecoveryKey:
-    """Read a key in upper or lower case, with or without dashes and blanks.
+    """Parse a key in upper or lower case, with or without dashes and spaces.
 
-    Raise BadRequest without repeating the text.
+    Raise BadRequest, whose message does not quote the text.
     """
     letters = "".join(text.upper().replace("-", " ").split())
     if not letters.startswith(_PREFIX):
-        raise BadRequest(f"this is not a recovery key: it looks like {_PREFIX}-XXXX-XXXX-... and has 14 groups")
+        raise BadRequest(f"this is not a recovery key: the format is {_PREFIX}-XXXX-XXXX-... with 14 groups")
     try:
         decoded = base64.b32decode(letters[len(_PREFIX) :].translate(_LOOK_ALIKES))
     except binascii.Error as error:
-        raise BadRequest("the recovery key is not whole: it has 14 groups of four letters and digits") from error
+        raise BadRequest("the recovery key is incomplete: it must have 14 groups of four letters and digits") from error
     secret, checksum = decoded[:KEY_BYTES], decoded[KEY_BYTES:]
     if len(secret) != KEY_BYTES or checksum != _checksum(secret):
-        raise BadRequest("the recovery key has a typing error: its checksum does not fit; compare it group by group")
+        raise BadRequest("the recovery key has a typing error: its checksum does not match; compare it group by group")
     return RecoveryKey(secret)
 
 
 def load(pki: Path) -> tuple[RecoveryKey, ...]:
-    """Return this host's keys, the one that encrypts first; none without a file. Raise CorruptState. This blocks."""
+    """Return this host's keys, the encrypting key first, or none without a file. Raise CorruptState. Blocks."""
     try:
         lines = (pki / FILE).read_text().split("\n")
     except FileNotFoundError:
@@ -95,12 +95,12 @@ def load(pki: Path) -> tuple[RecoveryKey, ...]:
 
 
 def save(pki: Path, keys: Sequence[RecoveryKey]) -> None:
-    """Write this host's keys. This blocks."""
+    """Write this host's keys. This call blocks."""
     write_private(pki / FILE, "".join(f"{key.text()}\n" for key in dict.fromkeys(keys)).encode())
 
 
 def set_aside(pki: Path) -> None:
-    """Rename an unreadable key file, so that a good one can take its place and somebody can look at it. This blocks."""
+    """Rename an unreadable key file, so that it can be replaced and inspected later. This call blocks."""
     with contextlib.suppress(OSError):
         (pki / FILE).rename(pki / f"{FILE}.unreadable")
 
@@ -113,14 +113,14 @@ NAMESPACE = "kube-system"
 KEY_NAME = "orchestr8-recovery-key"
 KEY_TYPE = "orchestr8.io/recovery-key"
 MASTERS_NAME = "orchestr8-masters"
-RESTORE = "restore"  # knows the log entries of a restore
+RESTORE = "restore"  # supports the log entries of a restore
 FEATURES = (RESTORE,)
 _FIELD = "key"
-_NAMESPACE_IS_THERE = Compare(Key("Namespace", "", NAMESPACE), PRESENT)
+_NAMESPACE_EXISTS = Compare(Key("Namespace", "", NAMESPACE), PRESENT)
 
 
 def shared_key(view: View) -> RecoveryKey | None:
-    """Return the cluster's key, or None if there is none, or a damaged one, which is then created again."""
+    """Return the cluster's key, or None if it is missing or damaged, in which case it is re-created."""
     secret = view.get(Secret, NAMESPACE, KEY_NAME)
     if secret is None:
         return None
@@ -131,20 +131,20 @@ def shared_key(view: View) -> RecoveryKey | None:
 
 
 def master_features(view: View, master: str) -> frozenset[str]:
-    """Return what ``master`` could do when it last ran; nothing for a version that does not tell."""
+    """Return the features that ``master`` recorded when it last ran. Older versions record none."""
     config_map = view.get(ConfigMap, NAMESPACE, MASTERS_NAME)
     return frozenset(config_map.data.get(master, "").split()) if config_map is not None else frozenset()
 
 
 def may_publish(view: View) -> bool:
-    """Tell whether the namespace exists, which means that some master has led."""
-    return view.stored(*_NAMESPACE_IS_THERE.key) is not None
+    """Return whether the namespace exists, which means that the cluster has had a leader."""
+    return view.stored(*_NAMESPACE_EXISTS.key) is not None
 
 
 def publish_key(view: View, own: RecoveryKey, uid: str, now: dt.datetime) -> Txn:
     """Return the transaction that stores the key.
 
-    The first key stays: Conflict and AlreadyExists mean that another master was faster.
+    The first writer wins: Conflict or AlreadyExists means that another master has stored a key.
     """
     fresh = Secret(
         metadata=ObjectMeta(name=KEY_NAME, namespace=NAMESPACE),
@@ -155,7 +155,7 @@ def publish_key(view: View, own: RecoveryKey, uid: str, now: dt.datetime) -> Txn
 
 
 def publish_features(view: View, master: str, uid: str, now: dt.datetime) -> Txn | None:
-    """Return the transaction that stores this master's features, or None if they are there already."""
+    """Return the transaction that stores this master's features, or None if they are up to date."""
     if master_features(view, master) == frozenset(FEATURES):
         return None
     before = view.get(ConfigMap, NAMESPACE, MASTERS_NAME)
@@ -165,26 +165,27 @@ def publish_features(view: View, master: str, uid: str, now: dt.datetime) -> Txn
 
 
 def _put(view: View, fresh: Object, uid: str, now: dt.datetime) -> Txn:
-    key_of_object = Key(fresh.kind, NAMESPACE, fresh.metadata.name)
-    before = view.stored(*key_of_object)
+    object_key = Key(fresh.kind, NAMESPACE, fresh.metadata.name)
+    before = view.stored(*object_key)
     if before is None:
         obj = with_metadata(fresh, uid=uid, creation_timestamp=now.replace(microsecond=0))
     else:
         metadata = before.obj.metadata
         obj = with_metadata(fresh, uid=metadata.uid, creation_timestamp=metadata.creation_timestamp)
-    compare = Compare(key_of_object, before.revision if before is not None else ABSENT)
-    return Txn(f"backup-{uid}", (_NAMESPACE_IS_THERE, compare), (Put(key_of_object, codec.encode(obj)),))
+    compare = Compare(object_key, before.revision if before is not None else ABSENT)
+    return Txn(f"backup-{uid}", (_NAMESPACE_EXISTS, compare), (Put(object_key, codec.encode(obj)),))
 
 
 _CHECK_SECONDS = 30.0
 _RETRY_SECONDS = 1.0
 _WRITE_SECONDS = 5.0
 _KEY_SECONDS = 5.0
-_OTHERS_FIRST_SECONDS = 10.0  # a master without a key first waits for one with the key that `master init` has shown
+# How long a master without a key waits for another master to publish the key that `master init` showed.
+_WAIT_FOR_PEERS_SECONDS = 10.0
 
 
 class RecoveryKeySync:
-    """Hold this host's recovery ``keys``: the first one encrypts, all decrypt."""
+    """Synchronises this host's recovery ``keys`` with the cluster's. The first key encrypts, and all decrypt."""
 
     def __init__(
         self, store: BackupStore, pki: Path, me: str, *, clock: Clock, names: NameGenerator, chance: random.Random
@@ -197,22 +198,22 @@ class RecoveryKeySync:
         self._names = names
         self._random = chance
         self._settled = trio.Event()
-        self._began = clock.monotonic_seconds()
+        self._started_at = clock.monotonic_seconds()
 
     async def key(self) -> RecoveryKey:
-        """Return the cluster's key. Raise Unavailable when there is none in time."""
+        """Return the cluster's key. Raise Unavailable if there is none after a short wait."""
         with trio.move_on_after(_KEY_SECONDS):
             await self._settled.wait()
         if not self.keys:
-            raise Unavailable("there is no recovery key yet: it is made as soon as a master leads")
+            raise Unavailable("there is no recovery key yet: it is created as soon as a leader is elected")
         return self.keys[0]
 
     def text(self) -> str:
-        """Return the key as people write it, for a master that joins, or "" while there is none."""
+        """Return the key in its text form, for a joining master, or "" if there is none yet."""
         return self.keys[0].text() if self.keys else ""
 
     async def run(self) -> None:
-        """Compare the keys for ever."""
+        """Keep the keys synchronised, forever."""
         self.keys = await self._load()
         while True:
             settled = False
@@ -220,9 +221,9 @@ class RecoveryKeySync:
                 try:
                     settled = await self._synchronise()
                 except Orchestr8Error as error:
-                    get_logger().debug("recovery key not settled", reason=error.message)
+                    get_logger().debug("recovery key not synchronised yet", reason=error.message)
                 except OSError as error:
-                    get_logger().error("the recovery key cannot be kept on this disk", reason=str(error))
+                    get_logger().error("cannot save the recovery key on this disk", reason=str(error))
             if settled:
                 self._settled.set()
             await trio.sleep(_CHECK_SECONDS if settled else _RETRY_SECONDS)
@@ -230,7 +231,7 @@ class RecoveryKeySync:
     async def _load(self) -> tuple[RecoveryKey, ...]:
         """Return the keys in this host's file.
 
-        An unreadable file is no reason not to serve, because the cluster's key is in the state as well.
+        An unreadable file is not fatal, because the cluster's key is also in the replicated state.
         """
         try:
             return await trio.to_thread.run_sync(load, self._pki)
@@ -240,27 +241,27 @@ class RecoveryKeySync:
             return ()
 
     async def _synchronise(self) -> bool:
-        """Store the key and the features where they are missing, and tell whether everything is in place."""
+        """Store the key and the features wherever they are missing. Return whether everything is in sync."""
         view = self._store.view()
         cluster_key = shared_key(view)
         if cluster_key is None:
-            if may_publish(view) and (self.keys or self._may_make_one()):
+            if may_publish(view) and (self.keys or self._may_create_key()):
                 new_key = self.keys[0] if self.keys else new(self._random)
-                await self._keep(new_key)
+                await self._set_primary_key(new_key)
                 await self._store.propose(publish_key(view, new_key, self._names.uid(), self._clock.now()))
             return False
-        await self._keep(cluster_key)
+        await self._set_primary_key(cluster_key)
         txn = publish_features(self._store.view(), self._me, self._names.uid(), self._clock.now())
         if txn is not None:
             await self._store.propose(txn)
         return True
 
-    def _may_make_one(self) -> bool:
-        others_were_slow = self._clock.monotonic_seconds() - self._began > _OTHERS_FIRST_SECONDS
+    def _may_create_key(self) -> bool:
+        others_were_slow = self._clock.monotonic_seconds() - self._started_at > _WAIT_FOR_PEERS_SECONDS
         return self._store.leads and (others_were_slow or len(self._store.status().members) == 1)
 
-    async def _keep(self, first: RecoveryKey) -> None:
-        """Make ``first`` the key that encrypts. Older keys stay, because they open older backups."""
+    async def _set_primary_key(self, first: RecoveryKey) -> None:
+        """Make ``first`` the encrypting key. Older keys are kept, because they decrypt older backups."""
         if self.keys[:1] != (first,):
             keys = tuple(dict.fromkeys((first, *self.keys)))
             await trio.to_thread.run_sync(save, self._pki, keys)

@@ -1,10 +1,10 @@
-"""Restore a backup while the cluster runs: its state goes through the log and replaces the present one.
+"""Restores a backup into a running cluster, by replicating its state through the log.
 
-First comes everything that can fail without touching the cluster: the file is read to its end, it must belong to this
-cluster, and every master must know the log entries that follow. Then the chunks are staged one by one. Users' writes
-wait while the present state is backed up, and one entry swaps in what was staged, at the same index on every master. So
-everything that was acknowledged is in that backup or in the state afterwards. Until that entry is committed nothing has
-changed; an interruption before it (a new leader, a lost client) leaves everything as it was.
+The checks that cannot affect the cluster come first: the whole file is verified, it must belong to this cluster, and
+every master must support the log entries of a restore. The chunks are then staged one by one. User writes are paused
+while the current state is backed up, and a single entry swaps in the staged state at the same index on every master.
+Every acknowledged write is therefore either in that backup or in the state after the swap. Nothing changes until the
+swap is committed, so an earlier interruption, such as a new leader or a lost client, has no effect.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from orchestr8.raft.write_refusals import PAUSING
 from orchestr8.store.command import StageChunk, SwapState
 
 _STEP_SECONDS = 30.0
-_TRIES = 3
+_ATTEMPTS = 3
 SWAPPING = "swapping"
 
 
 class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Report a finished restore: the present ``revision``, and the backup of the replaced state (``before``)."""
+    """A finished restore. ``revision`` is the new revision, and ``before`` is the backup of the replaced state."""
 
     backup: str
     made_at: str
@@ -44,7 +44,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class RestoreStep(msgspec.Struct, frozen=True, kw_only=True):
-    """Tell the waiting user how far the restore is."""
+    """A progress report for the user who is waiting for the restore."""
 
     doing: str
     done: int = 0
@@ -63,24 +63,24 @@ async def restore(
     check_masters: Callable[[], Awaitable[None]],
     before: Callable[[], Awaitable[BackupEntry]],
     names: NameGenerator,
-    tell: ReportStep,
+    report: ReportStep,
 ) -> RestoreResult:
     """Restore the backup in ``path``. ``clusters`` are the fingerprints of all CAs that this cluster has had.
 
-    Raise CorruptState, BadRequest (the key), Conflict (another cluster's backup; a master that is too old; an
-    interruption), Unavailable or LimitExceeded: then nothing was changed. OutcomeUnknown means that the swap was sent
-    and not answered.
+    Nothing was changed if this raises CorruptState, BadRequest (wrong key), Conflict (another cluster's backup, a
+    master that is too old, or an interruption), Unavailable or LimitExceeded. OutcomeUnknown means that the swap was
+    sent but not confirmed.
     """
-    await tell(RestoreStep(doing="reading the backup to its end"))
+    await report(RestoreStep(doing="verifying the backup"))
     verified = await trio.to_thread.run_sync(archive.verify, path, keys)
     if verified.header.cluster not in clusters:
         raise Conflict(
-            f"this backup is of another cluster ({verified.header.cluster[:16]}, this one is {clusters[-1][:16]}):"
-            " restore that one with `orchestr8 master init --restore FILE`"
+            f"this backup belongs to another cluster ({verified.header.cluster[:16]}; this cluster is "
+            f"{clusters[-1][:16]}): to restore that cluster, use `orchestr8 master init --restore FILE`"
         )
     await check_masters()
     dump = VerifiedDump(verified.chunks, verified.digest, functools.partial(_read, path, keys))
-    revision, previous = await put_in_place(store, dump, before, names, tell)
+    revision, previous = await put_in_place(store, dump, before, names, report)
     get_logger().warning("restored", backup=path.name, revision=revision, saved=previous.name)
     return RestoreResult(
         backup=path.name,
@@ -93,9 +93,9 @@ async def restore(
 
 @dataclass(frozen=True, slots=True)
 class VerifiedDump:
-    """Describe a verified dump: ``chunks`` of them, of the state with ``digest``.
+    """A verified dump with ``chunks`` chunks, of the state with ``digest``.
 
-    ``read()`` starts at the first each time.
+    Each call of ``read()`` starts at the first chunk.
     """
 
     chunks: int
@@ -108,19 +108,19 @@ async def put_in_place(
     dump: VerifiedDump,
     before: Callable[[], Awaitable[BackupEntry]],
     names: NameGenerator,
-    tell: ReportStep,
+    report: ReportStep,
 ) -> tuple[int, BackupEntry]:
-    """Return the revision after the swap, and the backup of the state until then.
+    """Stage and swap in the dump. Return the revision after the swap, and the backup of the previous state.
 
-    A new leader ends what was staged; then everything is repeated, a few times. Raise Conflict and Unavailable (nothing
-    was changed), OutcomeUnknown.
+    A change of leader discards the staged chunks, so the whole procedure is retried a few times. Raise Conflict or
+    Unavailable if nothing was changed, and OutcomeUnknown otherwise.
     """
-    for _ in range(_TRIES - 1):
+    for _ in range(_ATTEMPTS - 1):
         try:
-            return await _attempt(store, dump, before, PAUSING + names.uid(), tell)
+            return await _attempt(store, dump, before, PAUSING + names.uid(), report)
         except Conflict as error:
-            get_logger().warning("the restore was interrupted and begins again", reason=error.message)
-    return await _attempt(store, dump, before, PAUSING + names.uid(), tell)
+            get_logger().warning("the restore was interrupted; retrying", reason=error.message)
+    return await _attempt(store, dump, before, PAUSING + names.uid(), report)
 
 
 async def _attempt(
@@ -128,25 +128,23 @@ async def _attempt(
     dump: VerifiedDump,
     before: Callable[[], Awaitable[BackupEntry]],
     restore_id: str,
-    tell: ReportStep,
+    report: ReportStep,
 ) -> tuple[int, BackupEntry]:
     number = 0
     async with aclosing(dump.read()) as chunks:
         async for chunk in chunks:
-            await tell(RestoreStep(doing="staging", done=number, of=dump.chunks))
+            await report(RestoreStep(doing="staging", done=number, of=dump.chunks))
             await _stage(store, StageChunk(f"{restore_id}/{number}", restore_id, number, chunk))
             number += 1
-    await tell(RestoreStep(doing="making a backup of the present state"))
+    await report(RestoreStep(doing="backing up the current state"))
     try:
         await _pause(store, restore_id)
         saved = await before()
-        await tell(RestoreStep(doing=SWAPPING))
+        await report(RestoreStep(doing=SWAPPING))
         return await _swap(store, dump, restore_id), saved
     finally:
-        with (
-            trio.move_on_after(_STEP_SECONDS, shield=True),
-            suppress(Orchestr8Error),
-        ):  # otherwise the pause ends by itself
+        # If this fails, the pause expires automatically.
+        with trio.move_on_after(_STEP_SECONDS, shield=True), suppress(Orchestr8Error):
             await store.write_pauses.end(restore_id)
 
 
@@ -157,25 +155,28 @@ async def _pause(store: BackupStore, restore_id: str) -> None:
         except OutcomeUnknown as error:
             raise Conflict(error.message) from error
         return
-    raise Unavailable("no leader let writes wait for the restore; nothing was changed")
+    raise Unavailable("no leader paused writes for the restore; nothing was changed")
 
 
 async def _swap(store: BackupStore, dump: VerifiedDump, restore_id: str) -> int:
     swap = SwapState(f"{restore_id}/swap", restore_id, dump.chunks, dump.digest)
-    with trio.move_on_after(_STEP_SECONDS, shield=True):  # a cancel must not leave it open whether the swap was sent
+    # shielded, or a cancellation would hide whether the swap was sent
+    with trio.move_on_after(_STEP_SECONDS, shield=True):
         return (await store.propose(swap)).revision
-    raise OutcomeUnknown("the swap got no answer: see `orchestr8 status`, and what is there, before you repeat it")
+    raise OutcomeUnknown(
+        "the swap was not confirmed: check `orchestr8 status` and the cluster's objects before you retry"
+    )
 
 
 async def _stage(store: BackupStore, stage: StageChunk) -> None:
-    """Stage one chunk. Chunks that stay in the staging area change nothing, so an unknown outcome is no danger here."""
+    """Stage one chunk. Staged chunks have no effect until the swap, so an unknown outcome is harmless here."""
     with trio.move_on_after(_STEP_SECONDS):
         try:
             await store.propose(stage)
         except OutcomeUnknown as error:
             raise Unavailable(f"{error.message}; nothing was changed") from error
         return
-    raise Unavailable("no leader took the backup's chunks in time; nothing was changed")
+    raise Unavailable("no leader accepted the backup's chunks in time; nothing was changed")
 
 
 async def _read(path: Path, keys: Sequence[RecoveryKey]) -> AsyncGenerator[bytes, None]:

@@ -1,8 +1,8 @@
-"""Copy backups to a bucket of a store that speaks S3, with path-style addresses. Everything here blocks.
+"""Copies backups to an S3-compatible bucket, using path-style addresses. Everything here blocks.
 
-An object appears when its PUT is finished, so a copy is complete or not there. Requests are signed with AWS Signature
-Version 4 in their headers, and the store checks the signed hash. Source: AWS, "Signature Version 4 signing process" and
-"Authenticating Requests: Using the Authorization Header".
+An object appears only when its PUT has finished, so copies are atomic. Requests are signed with AWS Signature Version 4
+in their headers, and the server verifies the signed hash of the body. Source: AWS, "Signature Version 4 signing
+process" and "Authenticating Requests: Using the Authorization Header".
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ def signed(
     region: str,
     now: dt.datetime,
 ) -> dict[str, str]:
-    """Return the headers to send.
+    """Return the signed request headers.
 
-    ``path`` is decoded, ``body_sha256`` is hex, and ``host`` has a port unless it is the usual one.
+    ``path`` is not URL-encoded, ``body_sha256`` is hex, and ``host`` includes the port unless it is the default.
     """
     stamp = now.strftime("%Y%m%dT%H%M%SZ")
     headers = {"host": host, "x-amz-content-sha256": body_sha256, "x-amz-date": stamp}
@@ -77,8 +77,8 @@ def encoded_query(query: Mapping[str, str]) -> str:
     return "&".join(f"{key}={value}" for key, value in pairs)
 
 
-_TIMEOUT_SECONDS = 60.0  # without a byte
-_ANSWER_BYTES = 4 << 20
+_TIMEOUT_SECONDS = 60.0  # of inactivity
+_RESPONSE_BYTES = 4 << 20
 _EMPTY = hashlib.sha256(b"").hexdigest()
 
 
@@ -97,17 +97,17 @@ class S3Target:
         names: list[str] = []
         query = {"list-type": "2", "prefix": self._prefix, "delimiter": "/"}
         while True:
-            answer = self._request("GET", f"/{self._bucket}", query)
+            response = self._request("GET", f"/{self._bucket}", query)
             try:
-                tree = ElementTree.fromstring(answer)
+                tree = ElementTree.fromstring(response)
             except ElementTree.ParseError as error:
-                raise TargetFailed(f"{self.address}: the list cannot be read: {error}") from error
+                raise TargetFailed(f"{self.address}: cannot parse the bucket listing: {error}") from error
             keys = [each.text or "" for each in tree.findall("{*}Contents/{*}Key")]
             names += [key.removeprefix(self._prefix) for key in keys]
-            more = tree.findtext("{*}NextContinuationToken")
-            if not more:
+            continuation_token = tree.findtext("{*}NextContinuationToken")
+            if not continuation_token:
                 return sorted(names)
-            query["continuation-token"] = more
+            query["continuation-token"] = continuation_token
 
     def put(self, file: Path) -> None:
         with file.open("rb") as body:
@@ -141,21 +141,23 @@ class S3Target:
             now=dt.datetime.now(dt.UTC),
         )
         headers["content-length"] = str(length)
-        where = encoded_path(path) + (f"?{encoded_query(query)}" if query else "")
+        target = encoded_path(path) + (f"?{encoded_query(query)}" if query else "")
         try:
-            answer, content = send_request(
+            response, content = send_request(
                 method,
-                f"{self._endpoint.scheme}://{self._endpoint.netloc}{where}",
+                f"{self._endpoint.scheme}://{self._endpoint.netloc}{target}",
                 body,
                 headers,
                 proxy=proxy_for_url(self._endpoint),
                 timeout_seconds=_TIMEOUT_SECONDS,
-                response_bytes=_ANSWER_BYTES,
+                response_bytes=_RESPONSE_BYTES,
             )
         except (OSError, http.client.HTTPException) as error:
             raise TargetFailed(f"{self.address}: {error or type(error).__name__}") from error
-        if answer.status >= 300:
-            raise TargetFailed(f"{self.address}: {method} was answered {answer.status} {_reason(content)}".rstrip())
+        if response.status >= 300:
+            raise TargetFailed(
+                f"{self.address}: {method} failed with status {response.status} {_reason(content)}".rstrip()
+            )
         return content
 
 

@@ -1,7 +1,7 @@
-"""Decide when a backup is due, which ones are kept, and which copies are missing. Everything here is pure.
+"""Decides when a backup is due, which backups to keep, and which copies are missing. Pure.
 
-Each master makes one backup a day, at the configured hour plus a part of an hour that depends on its name, so that they
-do not all write at once. A master that was off at that time makes it when it is back.
+Each master creates one backup a day, at the configured hour plus an offset of up to an hour derived from its name, so
+that the masters do not all write at once. A master that was off at that time catches up when it starts.
 """
 
 from __future__ import annotations
@@ -12,36 +12,36 @@ from collections.abc import Iterable
 
 DAILY = "daily"
 FIRST = "first"
-NEW_CA = "new CA"  # on an empty host an older backup gives a cluster that its workers do not recognise
+NEW_CA = "new CA"  # restoring an older backup on an empty host would give a cluster that its workers do not trust
 UPGRADE = "upgrade"
 VERIFY_AFTER = dt.timedelta(days=7)
-OLD_AFTER = dt.timedelta(hours=26)  # a day, and two hours to notice and try again
+OLD_AFTER = dt.timedelta(hours=26)  # a day, plus two hours for retries
 _DAY = dt.timedelta(days=1)
 _JITTER_SECONDS = 3_600
 
 
 def last_slot(now: dt.datetime, hour: int, name: str) -> dt.datetime:
-    """Return the latest time up to ``now`` (UTC) at which master ``name`` should make a backup."""
+    """Return the most recent scheduled backup time of master ``name``, up to ``now`` (UTC)."""
     jitter = dt.timedelta(seconds=zlib.crc32(name.encode()) % _JITTER_SECONDS)
     today = now.replace(hour=hour, minute=0, second=0, microsecond=0) + jitter
     return today if today <= now else today - _DAY
 
 
 def is_of_future(made_at: dt.datetime, now: dt.datetime) -> bool:
-    """Tell whether a backup seems to be from the future, because the clock has been set back since.
+    """Return whether a backup is dated in the future, which means that the clock has since been set back.
 
-    Such a backup may be older than all others, so it does not count.
+    Such a backup may really be older than all others, so it is ignored.
     """
     return made_at > now + _DAY
 
 
 def due(now: dt.datetime, newest: dt.datetime, hour: int, name: str) -> bool:
-    """Tell whether a daily backup is due, if the last one was made at ``newest``."""
+    """Return whether a daily backup is due, given that the last one was created at ``newest``."""
     return newest < last_slot(now, hour, name)
 
 
 def reason(now: dt.datetime, newest: tuple[dt.datetime, str] | None, hour: int, name: str, build: str) -> str:
-    """Return why a backup is due, or "". ``newest`` is the time of the last one and the build that made it."""
+    """Return why a backup is due, or "". ``newest`` is the time and the build of the last backup."""
     if newest is None:
         return FIRST
     made_at, made_by = newest
@@ -51,17 +51,17 @@ def reason(now: dt.datetime, newest: tuple[dt.datetime, str] | None, hour: int, 
 
 
 def verify_due(now: dt.datetime, newest: dt.datetime | None, verified: dt.datetime | None) -> bool:
-    """Tell whether a backup should be verified; ``verified`` is when one was last found good."""
+    """Return whether a verification is due. ``verified`` is the time of the last one."""
     return newest is not None and (verified is None or now - verified >= VERIFY_AFTER)
 
 
 def superfluous(names: Iterable[str], keep: int) -> list[str]:
-    """Return all but the newest ``keep`` names, which begin with their time and therefore sort by it."""
+    """Return all but the newest ``keep`` names. Names contain their time, so they sort chronologically."""
     return sorted(names)[:-keep]
 
 
 def to_copy(local: Iterable[str], copied: Iterable[str], keep: int) -> tuple[list[str], list[str]]:
-    """Return what to upload, newest first, and what to delete there, so that the newest ``keep`` of all are there."""
+    """Return the names to upload (newest first) and to delete, so that the target has the newest ``keep``."""
     local, copied = set(local), set(copied)
     newest = sorted(local | copied)[-keep:]
     return sorted(local.intersection(newest) - copied, reverse=True), sorted(copied.difference(newest))

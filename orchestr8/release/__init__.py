@@ -1,1 +1,1 @@
-"""Read, check and place releases: the one signed file that holds the program, and its trees on a host."""
+"""Reads, verifies and installs releases: the signed binary, and its unpacked trees on a host."""

@@ -1,7 +1,8 @@
-"""Pack the files of a tree into a tar.gz, and unpack one. Blocking.
+"""Packs the files of a tree into a tar.gz, and unpacks it. Blocking.
 
-An archive holds regular files only: without links, no name can lead out of the folder. It may be joined from parts
-that were packed at different times, since gzip reads one member after the other (RFC 1952, 2.2).
+An archive contains only regular files, so no path can escape the target directory through a link. An archive may be
+concatenated from parts that were packed at different times, because gzip reads consecutive members as one stream (RFC
+1952, 2.2).
 """
 
 from __future__ import annotations
@@ -19,28 +20,28 @@ from typing import NamedTuple
 
 from orchestr8.release.manifest import BadRelease
 
-MAX_FILES = 20_000  # some five times today's
+MAX_FILES = 20_000  # about five times the current number
 
 _END = bytes(2 * tarfile.BLOCKSIZE)
-_LEVEL = 6  # 9 takes three times as long for a hundredth of the size
+_LEVEL = 6  # level 9 takes three times as long and saves 1%
 
 
 class Entry(NamedTuple):
-    """Hold one file of a tree."""
+    """One file of a tree."""
 
     content: bytes
     executable: bool = False
 
 
 class Tarball(NamedTuple):
-    """Hold a tar.gz, or a part of one, and the size of the files in it."""
+    """A tar.gz or a part of one, and the total size of its files."""
 
     content: bytes
     tree_bytes: int
 
 
 def pack_part(files: Mapping[str, Entry]) -> Tarball:
-    """Return a part of an archive. The same files give the same bytes."""
+    """Return a part of an archive. The output is reproducible."""
     blocks: list[bytes] = []
     for name, entry in sorted(files.items()):
         member = tarfile.TarInfo(name)
@@ -58,37 +59,37 @@ def compressed(content: bytes) -> bytes:
 
 
 def join_parts(parts: Iterable[Tarball]) -> Tarball:
-    """Return the whole archive of these parts, of which no two may hold the same name."""
+    """Return the complete archive of these parts, which must not share any file name."""
     whole = [*parts, Tarball(compressed(_END), 0)]
     return Tarball(b"".join(part.content for part in whole), sum(part.tree_bytes for part in whole))
 
 
-def unpack(archive: Tarball, folder: Path) -> None:
-    """Unpack into an empty folder, readable by everybody whatever the umask. Raises BadRelease and OSError."""
-    room_bytes = archive.tree_bytes
-    folders = {folder}
+def unpack(archive: Tarball, directory: Path) -> None:
+    """Unpack into an empty directory, world-readable regardless of the umask. Raise BadRelease or OSError."""
+    remaining_bytes = archive.tree_bytes
+    directories = {directory}
     try:
         with gzip.open(io.BytesIO(archive.content)) as stream, tarfile.open(fileobj=stream, mode="r:") as tar:
             for count, member in enumerate(tar, 1):
-                room_bytes -= member.size
-                if room_bytes < 0 or count > MAX_FILES:
-                    raise BadRelease("the release holds more than its manifest says or a release may: build it anew")
-                target = folder.joinpath(*_checked_name(member))
-                _make_folders(target.parent, folders)
+                remaining_bytes -= member.size
+                if remaining_bytes < 0 or count > MAX_FILES:
+                    raise BadRelease("the release is larger than its manifest says, or has too many files: rebuild it")
+                target = directory.joinpath(*_checked_name(member))
+                _create_directories(target.parent, directories)
                 content = tar.extractfile(member)
                 assert content is not None
                 with target.open("xb") as file:
                     shutil.copyfileobj(content, file)
                 target.chmod(_mode(bool(member.mode & 0o100)))
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, FileExistsError) as error:
-        raise BadRelease(f"the release's archive cannot be unpacked ({error}): build it anew") from error
+        raise BadRelease(f"the release's archive cannot be unpacked ({error}): rebuild it") from error
 
 
 def reuse_tree(source: Path, target: Path, tree_bytes: int, *, without: str) -> bool:
-    """Fill an empty directory from an unpacked tree, except for one file at its top. Raises OSError.
+    """Fill an empty directory from an unpacked tree, except for the top-level file ``without``. Raise OSError.
 
-    Return False and do nothing if another user could change the files, or if they do not add up to ``tree_bytes``, as
-    after a cache cleaner has removed some.
+    Return False and do nothing if another user could modify the files, or if their sizes do not add up to
+    ``tree_bytes``, for example because a cache cleaner has deleted some.
     """
     files = {name: status for name, status in _files_below(source, "") if name != without}
     modes = {S_IFREG | _mode(executable) for executable in (True, False)}
@@ -96,11 +97,11 @@ def reuse_tree(source: Path, target: Path, tree_bytes: int, *, without: str) -> 
         status.st_mode not in modes or status.st_uid != os.geteuid() for status in files.values()
     ):
         return False
-    # Under SELinux a link would keep the label of the cache, from which systemd runs nothing.
+    # Under SELinux, a hard link would keep the cache's label, and systemd cannot execute files with that label.
     can_link = not Path("/sys/fs/selinux/enforce").exists()
     created = {target}
     for name in files:
-        _make_folders((target / name).parent, created)
+        _create_directories((target / name).parent, created)
         if not (can_link and _link(source / name, target / name)):
             shutil.copy(source / name, target / name)
     return True
@@ -124,18 +125,20 @@ def _files_below(root: Path, prefix: str) -> Iterator[tuple[str, os.stat_result]
 
 
 def _checked_name(member: tarfile.TarInfo) -> list[str]:
-    steps = member.name.split("/")
-    if member.type != tarfile.REGTYPE or {"", ".", ".."} & set(steps):
-        raise BadRelease(f"the release holds {member.name!r}, which is no plain file inside its tree: build it anew")
-    return steps
+    components = member.name.split("/")
+    if member.type != tarfile.REGTYPE or {"", ".", ".."} & set(components):
+        raise BadRelease(
+            f"the release contains {member.name!r}, which is not a regular file inside its tree: rebuild it"
+        )
+    return components
 
 
-def _make_folders(folder: Path, made: set[Path]) -> None:
-    if folder not in made:
-        _make_folders(folder.parent, made)
-        folder.mkdir()
-        folder.chmod(0o755)
-        made.add(folder)
+def _create_directories(directory: Path, created: set[Path]) -> None:
+    if directory not in created:
+        _create_directories(directory.parent, created)
+        directory.mkdir()
+        directory.chmod(0o755)
+        created.add(directory)
 
 
 def _mode(executable: bool) -> int:

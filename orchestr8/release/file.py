@@ -1,12 +1,12 @@
-"""Read, verify, unpack and write the one file that a release is. Blocking.
+"""Reads, verifies, unpacks and writes the release binary, a self-extracting shell archive. Blocking.
 
     #!/bin/sh
-    # orchestr8 release: {"version": ...}     the manifest, which has sizes and SHA-256 of stub and archive
-    # signature: BASE64                       Ed25519, of the two lines above
-    the stub                                  stub.sh, which unpacks the archive and runs what is in it
+    # orchestr8 release: {"version": ...}     the manifest, with the sizes and SHA-256 of the stub and archive
+    # signature: BASE64                       Ed25519 signature of the two lines above
+    the stub                                  stub.sh, which unpacks the archive and runs the program in it
     the archive                               a tar.gz of the tree
 
-Every later release is read by this one, so the form does not change; the manifest may get more fields.
+This version must be able to read every later release, so the format must not change. The manifest may gain fields.
 """
 
 from __future__ import annotations
@@ -30,23 +30,24 @@ from orchestr8.release.manifest import MAX_ARCHIVE_BYTES, MAX_STUB_BYTES, BadRel
 MAX_HEAD_BYTES = 4096
 MAX_FILE_BYTES = MAX_HEAD_BYTES + MAX_STUB_BYTES + MAX_ARCHIVE_BYTES
 
-_BEGINNING = b"#!/bin/sh\n# orchestr8 release: "
-_HEAD = re.compile(rb"(%s(.+)\n)# signature: ([A-Za-z0-9+/]{85}[AQgw]==)\n" % re.escape(_BEGINNING))
+_PREFIX = b"#!/bin/sh\n# orchestr8 release: "
+_HEAD = re.compile(rb"(%s(.+)\n)# signature: ([A-Za-z0-9+/]{85}[AQgw]==)\n" % re.escape(_PREFIX))
 _HEAD_LINES = 3
 _CHUNK_BYTES = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Hold a whole file that has been verified. It is in memory, where nobody can change it before it is unpacked."""
+    """A verified release. It is held in memory, so that it cannot be modified between verification and unpacking."""
 
     manifest: ReleaseManifest
     content: bytes
 
     def unpack(self, folder: Path, unpacked: Path | None = None) -> None:
-        """Unpack the tree into an empty directory, with the file itself in it. Raises BadRelease and OSError.
+        """Unpack the tree into an empty directory, and add the release file itself. Raise BadRelease or OSError.
 
-        ``unpacked`` is the tree of this release that the program runs from. If it is intact, its files are reused.
+        ``unpacked`` is an existing tree of this release that the program is running from. Its files are reused if it is
+        intact.
         """
         if unpacked is None or not archive.reuse_tree(unpacked, folder, self.manifest.tree_bytes, without=tree.FILE):
             archive.unpack(Tarball(self.content[-self.manifest.archive_bytes :], self.manifest.tree_bytes), folder)
@@ -55,33 +56,35 @@ class Release:
 
 
 def read_manifest(path: Path) -> ReleaseManifest:
-    """Return what the file says of itself, unverified. Raises BadRelease and OSError."""
+    """Return the file's manifest without verifying it. Raise BadRelease or OSError."""
     with path.open("rb") as file:
-        return _manifest(_head(file, str(path)), str(path))
+        return _parse_manifest(_read_head(file, str(path)), str(path))
 
 
 def verify(file: BinaryIO, keys: Sequence[bytes], name: str) -> ReleaseManifest:
-    """Return the manifest if one of the keys has signed it and every byte of the file is as it says.
+    """Return the manifest if one of the keys signed it and the whole file matches it.
 
-    The file is read in pieces, from its beginning; ``name`` is for messages. Raises BadRelease and OSError.
+    The file is read in chunks from its start. ``name`` is used in messages. Raise BadRelease or OSError.
     """
-    head = _head(file, name)
+    head = _read_head(file, name)
     if not is_signed(head[1], base64.b64decode(head[3]), keys):
         trusted = ", ".join(sorted({key_id(key) for key in keys})) or "none"
         raise BadRelease(
-            f"{name} has no signature of a trusted key (trusted: {trusted}): if you trust whoever built it, "
-            f"put their public key (signing-key.pem) into {HOST_KEYS}/ on every host"
+            f"{name} is not signed by a trusted key (trusted: {trusted}): if you trust its publisher, put their "
+            f"public key (signing-key.pem) into {HOST_KEYS}/ on every host"
         )
-    manifest = _manifest(head, name)
+    manifest = _parse_manifest(head, name)
     file.seek(head.end())
     found = (_sha256(file, manifest.stub_bytes), _sha256(file, manifest.archive_bytes), file.read(1))
     if found != (manifest.stub_sha256, manifest.archive_sha256, b""):
-        raise BadRelease(f"{name} is not what was signed, it is cut off or changed: copy or download it again")
+        raise BadRelease(
+            f"{name} does not match its signature, so it was truncated or modified: copy or download it again"
+        )
     return manifest
 
 
 def load(path: Path, keys: Sequence[bytes]) -> Release:
-    """Read the file once and verify what was read. Raises BadRelease and OSError."""
+    """Read the file into memory and verify that copy. Raise BadRelease or OSError."""
     with path.open("rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     return Release(verify(io.BytesIO(content), keys, str(path)), content)
@@ -90,7 +93,7 @@ def load(path: Path, keys: Sequence[bytes]) -> Release:
 def write(
     path: Path, packed: Tarball, key: SigningKey, *, version: str, commit: str, architecture: str, upgrades_from: str
 ) -> ReleaseManifest:
-    """Write the signed file of a tree. The same arguments give the same bytes."""
+    """Write the signed release file of a tree. The output is reproducible."""
     archive_sha256 = hashlib.sha256(packed.content).hexdigest()
     template = Path(__file__).with_name("stub.sh").read_text()
     values = {
@@ -112,24 +115,24 @@ def write(
         archive_sha256=archive_sha256,
         tree_bytes=packed.tree_bytes,
     )
-    signed = _BEGINNING + msgspec.json.encode(manifest) + b"\n"
+    signed = _PREFIX + msgspec.json.encode(manifest) + b"\n"
     head = signed + b"# signature: " + base64.b64encode(key.sign(signed)) + b"\n"
-    _manifest(_head(io.BytesIO(head), str(path)), str(path))  # what no host would take is not written
+    _parse_manifest(_read_head(io.BytesIO(head), str(path)), str(path))  # do not write a file that hosts would reject
     path.write_bytes(head + stub + packed.content)
     path.chmod(0o755)
     return manifest
 
 
-def _head(file: BinaryIO, name: str) -> re.Match[bytes]:
-    beginning = file.read(MAX_HEAD_BYTES)
-    if head := _HEAD.match(beginning):
+def _read_head(file: BinaryIO, name: str) -> re.Match[bytes]:
+    first_bytes = file.read(MAX_HEAD_BYTES)
+    if head := _HEAD.match(first_bytes):
         return head
-    if beginning.startswith(_BEGINNING.replace(b"\n", b"\r\n")):
-        raise BadRelease(f"{name} was copied as text, which changed its line ends: copy it again, as binary")
-    raise BadRelease(f"{name} is no release of orchestr8: take the executable file `orchestr8`, not the .deb or wheel")
+    if first_bytes.startswith(_PREFIX.replace(b"\n", b"\r\n")):
+        raise BadRelease(f"{name} was copied as text, which changed its line endings: copy it again, as binary")
+    raise BadRelease(f"{name} is not an orchestr8 release: use the executable file `orchestr8`, not the .deb or wheel")
 
 
-def _manifest(head: re.Match[bytes], name: str) -> ReleaseManifest:
+def _parse_manifest(head: re.Match[bytes], name: str) -> ReleaseManifest:
     try:
         return msgspec.json.decode(head[2], type=ReleaseManifest)
     except (ValueError, msgspec.DecodeError, RecursionError) as error:

@@ -1,4 +1,4 @@
-"""Sign with Ed25519, and check signatures against the keys that a host trusts. Keys are PEM, as openssl writes them."""
+"""Ed25519 signing of releases, and verification against a host's trusted keys. Keys are in OpenSSL's PEM."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MAX_KEY_BYTES = 4096
 
 
 class SigningKey:
-    """Hold the private key that releases are signed with."""
+    """The private key that signs releases."""
 
     def __init__(self, key: Ed25519PrivateKey) -> None:
         self._key = key
@@ -30,14 +30,15 @@ class SigningKey:
 
     @classmethod
     def read(cls, path: Path) -> SigningKey:
-        """Read the key from a file. Raises ConfigError and OSError."""
+        """Read the key from a file. Raise ConfigError or OSError."""
         try:
             key = serialization.load_pem_private_key(_read(path), None)
         except (ValueError, TypeError, UnsupportedAlgorithm):
             key = None
         if not isinstance(key, Ed25519PrivateKey):
             raise ConfigError(
-                f"{path} is no Ed25519 private key without a password: `openssl genpkey -algorithm ed25519` makes one"
+                f"{path} is not an unencrypted Ed25519 private key: create one with `openssl genpkey -algorithm "
+                "ed25519`"
             )
         return cls(key)
 
@@ -50,7 +51,7 @@ class SigningKey:
         return self._key.public_key().public_bytes(serialization.Encoding.PEM, form)
 
     def public_key(self) -> bytes:
-        """Return the public half as its 32 bytes, the form in which trusted keys are passed around."""
+        """Return the raw 32-byte public key, the form that is used for trusted keys."""
         return self._key.public_key().public_bytes_raw()
 
     def sign(self, message: bytes) -> bytes:
@@ -58,10 +59,16 @@ class SigningKey:
 
 
 def trusted_keys(host_keys: Path = HOST_KEYS) -> list[bytes]:
-    """Return the public keys in the running program's tree and in ``host_keys``. Raises ConfigError and OSError."""
+    """Return the public keys in the running program's tree and in ``host_keys``. Raise ConfigError or OSError."""
     running = tree.running_tree()
-    folders = [*([running / tree.TRUSTED_KEYS] if running else []), host_keys]
-    files = [file for folder in folders if folder.is_dir() for file in sorted(folder.iterdir()) if file.is_file()]
+    directories = [*([running / tree.TRUSTED_KEYS] if running else []), host_keys]
+    files = [
+        file
+        for directory in directories
+        if directory.is_dir()
+        for file in sorted(directory.iterdir())
+        if file.is_file()
+    ]
     return [_public_key(file) for file in files]
 
 
@@ -77,7 +84,7 @@ def is_signed(message: bytes, signature: bytes, keys: Iterable[bytes]) -> bool:
 
 
 def key_id(key: bytes) -> str:
-    """Return a short name for a public key."""
+    """Return a short fingerprint of a public key."""
     return hashlib.sha256(key).hexdigest()[:16]
 
 
@@ -87,7 +94,7 @@ def _public_key(path: Path) -> bytes:
     except (ValueError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, Ed25519PublicKey):
-        raise ConfigError(f"{path} is no Ed25519 public key in PEM form (BEGIN PUBLIC KEY): replace or remove it")
+        raise ConfigError(f"{path} is not an Ed25519 public key in PEM format (BEGIN PUBLIC KEY): replace or remove it")
     return key.public_bytes_raw()
 
 

@@ -1,4 +1,4 @@
-"""Describe a release, and put versions in order."""
+"""The manifest of a release, and the ordering of versions."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ import msgspec
 
 from orchestr8.errors import Invalid
 
-MAX_ARCHIVE_BYTES = 256 * 1024 * 1024  # some five times today's; a file is held in memory while it is unpacked
+MAX_ARCHIVE_BYTES = 256 * 1024 * 1024  # about five times the current size; the file is held in memory during unpacking
 MAX_TREE_BYTES = 1024 * 1024 * 1024
 MAX_STUB_BYTES = 64 * 1024
 
-# A version names a folder and stands in shell scripts.
+# Strict, because a version is used as a directory name and in shell scripts.
 VERSION_PATTERN = r"\A[0-9]{1,20}(\.[0-9]{1,20}){1,3}(\+[0-9A-Za-z.]{1,64})?\Z"
 
 _Version = Annotated[str, msgspec.Meta(pattern=VERSION_PATTERN)]
@@ -22,11 +22,11 @@ _Sha256 = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 
 
 class BadRelease(Invalid):
-    """Raised for a file that is no release, is damaged, is not signed by a trusted key, or is not for this host."""
+    """The file is not a release, is damaged, is not signed by a trusted key, or is not for this host."""
 
 
 class ReleaseManifest(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold what a release says of itself, under its signature. Fields that later releases add are ignored."""
+    """The signed metadata of a release. Unknown fields from later releases are ignored."""
 
     version: _Version
     commit: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{0,64}\Z")]
@@ -40,7 +40,7 @@ class ReleaseManifest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def version_order(version: str) -> tuple[int, ...]:
-    """Return what versions are sorted by. Builds that differ only after the ``+`` are equal; no version is lowest."""
+    """Return the sort key of a version. The part after ``+`` is ignored, and a missing version sorts first."""
     numbers = re.match(r"v?([0-9]{1,20}(?:\.[0-9]{1,20})*)", version)
     return tuple(int(each) for each in numbers[1].split(".")) if numbers else ()
 
@@ -53,6 +53,6 @@ def check_architecture(manifest: ReleaseManifest, architecture: str) -> None:
     """Raise BadRelease unless the release runs on hosts of this architecture."""
     if manifest.architecture != architecture:
         raise BadRelease(
-            f"this file of {manifest.version} is for {manifest.architecture}, and the host is {architecture}: "
-            f"take the file for {architecture}"
+            f"this release of {manifest.version} is for {manifest.architecture}, but the host is {architecture}: use "
+            f"the file for {architecture}"
         )

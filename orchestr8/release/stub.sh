@@ -1,5 +1,5 @@
 # Unpacks the archive below once, into a cache that only this user can write, and runs the program in it.
-# Variables have a prefix because one that the caller has exported would reach the program changed.
+# Variables are prefixed so that they cannot overwrite one that the caller has exported to the program.
 o8_fail() {
   printf 'error: %s\nnext:  %s\n' "$1" "$2" >&2
   exit 1
@@ -19,7 +19,7 @@ o8_unpack() {
   trap 'rm -rf "$o8_new"' EXIT
   trap 'exit 130' HUP INT TERM
   printf 'unpacking orchestr8 @VERSION@ into %s (first run only)\n' "$o8_cache" >&2
-  # From here on only the copy is read, which nobody else can change.
+  # From here on, read only the copy, which other users cannot modify.
   cat <"$0" >"$o8_new/orchestr8" || o8_fail "$o8_cache has no room" "$o8_elsewhere"
   [ "$(tail -n +@FIRST_LINE@ "$o8_new/orchestr8" | sha256sum)" = "@SHA256@  -" ] ||
     o8_fail "this file is cut off or changed" "copy or download it again"
@@ -28,7 +28,7 @@ o8_unpack() {
   chmod 755 "$o8_new" "$o8_new/orchestr8"
   [ -x "$o8_new/bin/orchestr8" ] || o8_fail "programs in $o8_cache may not be run (noexec)" "$o8_elsewhere"
   sync -f "$o8_new" 2>/dev/null
-  # Of two first runs at the same time one gets there first, and both use its tree.
+  # If two first runs race, one rename wins and both use its tree.
   mv -T "$o8_new" "$o8_tree" 2>/dev/null || o8_is_there ||
     o8_fail "$o8_tree is damaged, or somebody else's" "remove it"
   touch "$o8_tree"
@@ -37,7 +37,7 @@ o8_unpack() {
 
 o8_elsewhere="set XDG_CACHE_HOME to another folder of your own"
 o8_cache=
-# Root owns /var/cache. A folder of somebody else's is passed over, such as the home that `sudo -E` leaves set.
+# Root owns /var/cache. Skip directories of other users, such as the home that `sudo -E` leaves set.
 for o8_base in "${XDG_CACHE_HOME-}" /var/cache "${HOME:+$HOME/.cache}"; do
   case $o8_base in /*) ;; *) continue ;; esac
   [ -e "$o8_base" ] || [ "$o8_base" = /var/cache ] || { [ -O "${o8_base%/*}/" ] && mkdir -m 700 "$o8_base" 2>/dev/null; }

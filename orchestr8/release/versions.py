@@ -1,10 +1,10 @@
-"""Keep the versions that are installed on a host, and switch between them. Blocking; changes need root.
+"""Manages the versions installed on a host, and switches between them. Blocking; changes require root.
 
-    /usr/local/lib/orchestr8/VERSION/    a tree, whole or not there
-    /usr/local/lib/orchestr8/current     a link to the one in use; ``previous`` to the one before
-    /usr/local/bin/orchestr8             a link to the command in ``current``
+    /usr/local/lib/orchestr8/VERSION/    a tree, which is created and removed atomically
+    /usr/local/lib/orchestr8/current     a symlink to the active version; ``previous`` points to the one before
+    /usr/local/bin/orchestr8             a symlink to the command in ``current``
 
-A running program stays with the tree that it was started from, whatever is switched meanwhile.
+A running program keeps using the tree that it was started from, even after a switch.
 """
 
 from __future__ import annotations
@@ -30,39 +30,42 @@ COMMAND = Path("/usr/local/bin/orchestr8")
 ROOT_CACHE = Path("/var/cache/orchestr8")  # where stub.sh unpacks a file that root runs without installing it
 
 _CURRENT, _PREVIOUS = "current", "previous"
-_UNFINISHED = ".unfinished"  # a tree on its way in or out
+_UNFINISHED = ".unfinished"  # a tree that is being created or removed
 _MB = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """Stand for the trees of one host. Every method may raise OSError; changes raise Conflict during another one."""
+    """The installed versions of one host.
+
+    Every method may raise OSError. A change raises Conflict while another change is in progress.
+    """
 
     folder: Path = FOLDER
     command: Path = COMMAND
 
     def current(self) -> str | None:
-        return self._linked(_CURRENT)
+        return self._link_target(_CURRENT)
 
     def previous(self) -> str | None:
-        return self._linked(_PREVIOUS)
+        return self._link_target(_PREVIOUS)
 
     def placed(self) -> list[str]:
-        """Return the versions that are there, the oldest first."""
+        """Return the installed versions, oldest first."""
         names = [path.name for path in self.folder.iterdir()] if self.folder.is_dir() else []
         return sorted((name for name in sorted(names) if re.match(VERSION_PATTERN, name)), key=version_order)
 
     def file_of(self, version: str) -> Path:
-        """Return the release file of a version that is there. Raises NotFound."""
+        """Return the release file of an installed version. Raise NotFound."""
         if version not in self.placed():
             raise NotFound(f"version {version!r} is not in {self.folder}: install its file first")
         return self.folder / version / tree.FILE
 
     def place(self, release: Release, unpacked: Path | None = None) -> Path:
-        """Unpack the release beside the others, unless it is there, and return its tree. Nothing is switched.
+        """Unpack the release unless it is already installed, and return its tree. This does not switch versions.
 
-        ``unpacked``: see ``Release.unpack``. Raises BadRelease and StorageFull, and Conflict if another build of the
-        same version is in use.
+        For ``unpacked``, see ``Release.unpack``. Raise BadRelease or StorageFull, or Conflict if a different build of
+        the same version is active.
         """
         check_architecture(release.manifest, own_architecture())
         version = release.manifest.version
@@ -72,7 +75,9 @@ class Versions:
             if kept.is_file() and kept.read_bytes() == release.content:
                 return target
             if version == self.current():
-                raise Conflict(f"another build of {version} is in use in {target}: take a file of another version")
+                raise Conflict(
+                    f"another build of {version} is in use in {target}: use a release with a different version"
+                )
             new = self.folder / _UNFINISHED
             if target.exists():
                 self._remove(version)
@@ -85,9 +90,9 @@ class Versions:
         return target
 
     def switch(self, version: str) -> None:
-        """Make a placed version the current one, and the current one the previous; again, it changes nothing.
+        """Make an installed version current, and the current version previous. This is idempotent.
 
-        Raises NotFound.
+        Raise NotFound.
         """
         with self._changing():
             self.file_of(version)
@@ -98,15 +103,17 @@ class Versions:
             _link(self.command, str(self.folder / _CURRENT / tree.COMMAND))
 
     def switch_back(self) -> str:
-        """Let the previous and the current version change places, and return the one now in use. Raises NotFound."""
+        """Swap the current and previous versions, and return the version that is now active. Raise NotFound."""
         previous = self.previous()
         if previous is None:
-            raise NotFound(f"{self.folder} holds no previous version: install the file of the one you want")
+            raise NotFound(
+                f"{self.folder} has no previous version: install the release file of the version that you want"
+            )
         self.switch(previous)
         return previous
 
     def prune(self, keep: Collection[str] = ()) -> list[str]:
-        """Remove and return all versions but the current, the previous, this program's own and ``keep``."""
+        """Remove and return all versions except the current, the previous, the running one and ``keep``."""
         running = tree.running_tree()
         with self._changing():
             kept = {self.current(), self.previous(), running.name if running else None, *keep}
@@ -115,15 +122,15 @@ class Versions:
                 self._remove(version)
         return removed
 
-    def _linked(self, name: str) -> str | None:
+    def _link_target(self, name: str) -> str | None:
         link = self.folder / name
         return link.readlink().name if link.is_symlink() and link.is_dir() else None
 
     def _unpack(self, release: Release, new: Path, unpacked: Path | None) -> None:
         needed_bytes = release.manifest.tree_bytes + len(release.content)
         full = StorageFull(
-            f"{release.manifest.version} needs {needed_bytes // _MB + 1} MB in {self.folder}, "
-            "and that disk has less: make room there"
+            f"{release.manifest.version} needs {needed_bytes // _MB + 1} MB in {self.folder}, but that disk has less "
+            "available: free some space"
         )
         if shutil.disk_usage(self.folder).free < needed_bytes:
             raise full
@@ -142,25 +149,27 @@ class Versions:
     @contextmanager
     def _changing(self) -> Iterator[None]:
         make_open_folder(self.folder)
-        # A lock on the folder itself could be held by every user who can read it.
+        # Lock a private file, because any user who can read the directory could lock the directory itself.
         lock = os.open(self.folder / ".lock", os.O_RDWR | os.O_CREAT, 0o600)
         try:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
-                raise Conflict(f"another install or upgrade is changing {self.folder}: wait for its end") from error
+                raise Conflict(
+                    f"another install or upgrade is changing {self.folder}: wait for it to finish"
+                ) from error
             shutil.rmtree(self.folder / _UNFINISHED, ignore_errors=True)
             yield
         finally:
             os.close(lock)
 
 
-def make_open_folder(folder: Path) -> None:
-    """Make what is missing of a folder, readable by every user whatever the umask."""
-    if not folder.is_dir():
-        make_open_folder(folder.parent)
-        folder.mkdir(exist_ok=True)
-        folder.chmod(0o755)
+def make_open_folder(directory: Path) -> None:
+    """Create a directory and any missing parents, world-readable regardless of the umask."""
+    if not directory.is_dir():
+        make_open_folder(directory.parent)
+        directory.mkdir(exist_ok=True)
+        directory.chmod(0o755)
 
 
 def _link(link: Path, target: str) -> None:
@@ -172,7 +181,7 @@ def _link(link: Path, target: str) -> None:
 
 
 def sync(path: Path, *, whole_file_system: bool = False) -> None:
-    """Write a file or a folder's names to disk, or everything: one syncfs is quicker than thousands of fsyncs."""
+    """Fsync a file or a directory, or its whole file system: one syncfs is faster than thousands of fsyncs."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         if not whole_file_system:

@@ -1,1 +1,1 @@
-"""Upgrade one host: its roles take the file and the requests (inbox.py), and root switches the version (switch.py)."""
+"""Upgrades one host. Its roles receive the release and requests (inbox.py); root switches versions (switch.py)."""

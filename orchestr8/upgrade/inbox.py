@@ -1,6 +1,7 @@
-"""Answer the leader for one role of this host: report, take and hand on a release's file, and leave requests for root.
+"""Serves the leader's upgrade requests for one role of this host.
 
-A role changes nothing outside its own folders, and root trusts nothing that it finds there (switch.py).
+The role reports the host's status, receives and forwards the release file, and writes requests for root. It changes
+nothing outside its own directories, and root trusts nothing that it finds there (switch.py).
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _UNFINISHED = "part"
 
 
 class HostEnd(Protocol):
-    """Describes Inbox; a simulation has one in memory. ``version`` is what the role runs."""
+    """The interface of Inbox, which the simulation implements in memory. ``version`` is the role's version."""
 
     version: str
 
@@ -50,7 +51,7 @@ class HostEnd(Protocol):
 
 
 def host_service(host: HostEnd) -> RpcService:
-    """Return the service by which masters ask."""
+    """Return the RPC service through which masters send upgrade requests."""
 
     async def serve(_peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         question = msgspec.convert(params, Question)
@@ -60,7 +61,7 @@ def host_service(host: HostEnd) -> RpcService:
 
 
 def own_obstacle(role: str, places: Places) -> str:
-    """Return why root could not restart this process with another version, or ""."""
+    """Return the reason why root could not restart this process with another version, or ""."""
     running = tree.running_tree()
     if running is None or running.parent != places.versions.folder.resolve():
         return f"it does not run from {places.versions.folder}"
@@ -70,7 +71,7 @@ def own_obstacle(role: str, places: Places) -> str:
 
 
 class Inbox:
-    """Keeps at most one release file in the state directory of ``role``."""
+    """Stores at most one release file in the state directory of ``role``."""
 
     def __init__(self, role: str, places: Places | None = None) -> None:
         self.version = __version__
@@ -79,11 +80,11 @@ class Inbox:
         self._one_at_a_time = trio.CapacityLimiter(1)
 
     async def answer(self, question: Question) -> Any:
-        """Return the answer as msgpack carries it. Raises StorageFull, Conflict, NotFound and LimitExceeded."""
+        """Return the response as msgpack values. Raise StorageFull, Conflict, NotFound or LimitExceeded."""
         return await trio.to_thread.run_sync(self._answer, question, limiter=self._one_at_a_time)
 
     async def verify(self, version: str) -> ReleaseManifest:
-        """Return the manifest of the file that was received. Raises BadRelease, NotFound and ConfigError."""
+        """Verify the received file and return its manifest. Raise BadRelease, NotFound or ConfigError."""
         return await trio.to_thread.run_sync(self._verify, version, limiter=self._one_at_a_time)
 
     async def discard(self) -> None:
@@ -99,12 +100,12 @@ class Inbox:
                 case WritePiece():
                     self._write(question)
                 case RootRequest():
-                    self._leave(question)
+                    self._write_root_request(question)
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise Conflict(f"{error.filename}: {error.strerror}") from error
             self._discard()
-            raise StorageFull(f"the disk of {self._places.state / self._role} is full: make room there") from error
+            raise StorageFull(f"the disk of {self._places.state / self._role} is full: free some space") from error
         return {}
 
     def _report(self) -> HostReport:
@@ -115,7 +116,8 @@ class Inbox:
         outcome = Outcome()
         with contextlib.suppress(FileNotFoundError, msgspec.MsgspecError):
             outcome = msgspec.json.decode(places.outcome.read_bytes(), type=Outcome)
-        machine = _MACHINE_ID.read_text() if _MACHINE_ID.exists() else ""  # cloned hosts share it
+        # cloned hosts share it, so the host name is hashed too
+        machine = _MACHINE_ID.read_text() if _MACHINE_ID.exists() else ""
         return HostReport(
             version=self.version,
             host=hashlib.sha256(f"{machine} {socket.gethostname()}".encode()).hexdigest()[:16],
@@ -130,7 +132,7 @@ class Inbox:
     def _read(self, version: str, offset: int) -> bytes:
         try:
             source = self._places.received(self._role, version).open("rb")
-        except FileNotFoundError:  # root removes it once it lies in its tree
+        except FileNotFoundError:  # root deletes it after unpacking it into the version's tree
             source = self._places.versions.file_of(version).open("rb")
         with source:
             source.seek(min(offset, file.MAX_FILE_BYTES))
@@ -142,7 +144,7 @@ class Inbox:
         if piece.offset == 0 or piece.offset + len(piece.data) > file.MAX_FILE_BYTES:
             self._discard()
             if piece.offset:
-                raise LimitExceeded(f"the file is longer than any release, {file.MAX_FILE_BYTES} bytes")
+                raise LimitExceeded(f"the file exceeds the maximum size of a release, {file.MAX_FILE_BYTES} bytes")
         part = self._places.received(self._role, _UNFINISHED)
         length = part.stat().st_size if part.exists() else 0
         if length != piece.offset:
@@ -152,7 +154,7 @@ class Inbox:
         if not piece.data:
             part.rename(self._places.received(self._role, piece.version))
 
-    def _leave(self, request: RootRequest) -> None:
+    def _write_root_request(self, request: RootRequest) -> None:
         path = self._places.request(self._role)
         new = path.with_suffix(".new")
         new.write_bytes(msgspec.json.encode(request))
@@ -163,11 +165,11 @@ class Inbox:
             with self._places.received(self._role, version).open("rb") as received:
                 manifest = file.verify(received, keys.trusted_keys(), "the file")
         except FileNotFoundError as error:
-            raise NotFound(f"this master has not been sent the file of {version}: type the command again") from error
+            raise NotFound(f"this master has not received the file of {version}: run the command again") from error
         except OSError as error:
             raise Conflict(f"{error.filename}: {error.strerror}") from error
         if manifest.version != version:
-            raise BadRelease(f"the file is of version {manifest.version}, not {version}")
+            raise BadRelease(f"the file has version {manifest.version}, not {version}")
         return manifest
 
     def _files(self) -> list[Path]:

@@ -1,6 +1,6 @@
-"""Define what the leader, a host's roles and root on that host tell each other during an upgrade.
+"""The messages that the leader, a host's roles and root on that host exchange during an upgrade.
 
-The two ends are of different versions by nature: add fields, but change none.
+The two ends necessarily run different versions, so fields may be added but never changed.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ import msgspec
 
 from orchestr8.release.manifest import VERSION_PATTERN
 
-STREAM = "upgrade.host"  # its params are one Question, and its one message is the answer
+STREAM = "upgrade.host"  # the params are one request, and the only message is the response
 MASTER, WORKER = "master", "worker"
-PIECE_BYTES = 256 * 1024  # heartbeats share the connection
+PIECE_BYTES = 256 * 1024  # small, because heartbeats share the connection
 TRIAL_SECONDS_MIN, TRIAL_SECONDS_MAX = 20, 3600
 
 Version = Annotated[str, msgspec.Meta(pattern=VERSION_PATTERN)]
@@ -21,18 +21,18 @@ Offset = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class AskReport(msgspec.Struct, frozen=True, tag="report"):
-    """Asks for a HostReport."""
+    """Request for a HostReport."""
 
 
 class ReadPiece(msgspec.Struct, frozen=True, tag="read"):
-    """Asks for the piece of a version's file that begins at ``offset``; the answer is empty at its end."""
+    """Request for the chunk of a version's file at ``offset``. The response is empty at the end of the file."""
 
     version: Version
     offset: Offset
 
 
 class WritePiece(msgspec.Struct, frozen=True, tag="write"):
-    """Brings the next piece of a version's file. Offset 0 begins anew, and an empty piece ends the file."""
+    """The next chunk of a version's file. Offset 0 restarts the transfer, and an empty chunk completes it."""
 
     version: Version
     offset: Offset
@@ -40,10 +40,10 @@ class WritePiece(msgspec.Struct, frozen=True, tag="write"):
 
 
 class RootRequest(msgspec.Struct, frozen=True, tag="request"):
-    """Asks root on the host for something, once for each ``id``.
+    """A request to root on the host, which executes it once per ``id``.
 
-    ``prepare`` checks and unpacks the file that was received. ``switch`` restarts the roles with that version, and puts
-    the old one back unless a ``confirm`` with the same id comes within ``seconds``.
+    ``prepare`` verifies and unpacks the received file. ``switch`` restarts the roles with that version, and rolls back
+    unless a ``confirm`` with the same id arrives within ``seconds``.
     """
 
     id: Annotated[str, msgspec.Meta(max_length=200)]
@@ -56,20 +56,20 @@ Question = AskReport | ReadPiece | WritePiece | RootRequest
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """Says which request root took last. ``failure`` is why it failed; "" while it is under way, or went well."""
+    """The last request that root accepted. ``failure`` is its error, or "" if it is in progress or succeeded."""
 
     id: str = ""
     failure: str = ""
 
 
 class HostReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes a host as one of its roles sees it.
+    """The status of a host, as one of its roles sees it.
 
-    - ``version`` is what that role runs.
-    - ``host`` is the same for both roles of a host.
-    - ``obstacle`` says why the host cannot upgrade itself.
-    - ``received`` is the version whose whole file waits for root; ``placed`` are the versions that are unpacked.
-    - ``on_trial``: root has switched the version, and has neither kept it nor put the old one back yet.
+    - ``version`` is the version that the role is running.
+    - ``host`` identifies the host, and is the same for both of its roles.
+    - ``obstacle`` is the reason why the host cannot upgrade itself.
+    - ``received`` is the version whose complete file is waiting for root, and ``placed`` lists the unpacked versions.
+    - ``on_trial`` means that root has switched versions, and has not yet confirmed or rolled back the switch.
     """
 
     version: str

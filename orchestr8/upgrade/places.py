@@ -1,4 +1,4 @@
-"""Name the files through which a host's roles and root work together. The units in systemd/ name them too."""
+"""The paths through which a host's roles and root communicate. The units in systemd/ use them too."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from pathlib import Path
 from orchestr8.config import STATE_DIR
 from orchestr8.release.versions import Versions
 
-_OWN = "upgrade"  # root's folder, beside those of the roles
+_OWN = "upgrade"  # root's directory, next to those of the roles
 
 
 @dataclass(frozen=True, slots=True)
 class Places:
-    """Holds the folders of one host. Messages go through /run: that works on a full disk, and ends with a boot."""
+    """The upgrade paths of one host. Messages use /run, which works on a full disk and is cleared at boot."""
 
     state: Path = STATE_DIR
     run: Path = Path("/run/orchestr8")
@@ -31,7 +31,7 @@ class Places:
 
     @property
     def known_good(self) -> Path:
-        """Return the link to the old version's tree, which exists only while another one is on trial."""
+        """Return the symlink to the old version's tree. It exists only while a new version is on trial."""
         return self.state / _OWN / "known-good"
 
     @property

@@ -1,7 +1,7 @@
-"""Find the people, pods and Secrets that depend on the old CA, and the bindings of a person. Pure.
+"""Finds the users, pods and Secrets that depend on the old CA, and the bindings of a user. Pure.
 
-Nobody has a complete list of kubeconfigs. People are known from three sides: `orchestr8 kubeconfig` has recorded them,
-a master has seen their certificate since it started, or a binding names them.
+There is no complete list of kubeconfigs. A user is known from one of three sources: `orchestr8 kubeconfig` recorded the
+certificate, a master has seen it since startup, or a binding names the user.
 """
 
 from __future__ import annotations
@@ -23,14 +23,15 @@ from orchestr8.rpc.service import PeerCertificate
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
 
-_ISSUED_KEPT = 2_000  # at some 200 bytes each, well within a Secret
+_ISSUED_KEPT = 2_000  # about 200 bytes each, well within the size limit of a Secret
 _SYSTEM = "system:"
 
 
 class Person(msgspec.Struct, frozen=True, rename="camel"):
-    """Describe a person's newest certificate; ``issuer`` is "" if only a binding names them.
+    """A user and their newest certificate. ``issuer`` is "" if the user is known only from a binding.
 
-    With ``must_fetch`` no kubeconfig of the newest CA is known, and the one before is being or was replaced.
+    ``must_fetch`` means that the CA is being or has been rotated, and the user has no known kubeconfig from the newest
+    CA.
     """
 
     name: str
@@ -41,12 +42,12 @@ class Person(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def people(view: View, known: Iterable[PeerCertificate], trust: Trust, now: dt.datetime) -> list[Person]:
-    """Return everybody who has a binding or one of the ``known`` certificates, unless that is revoked or has ended."""
-    own = trust.authorities
-    found = {name: Person(name, must_fetch=own.generation > 0) for name in _bound_users(view)}
+    """Return all users who have a binding, or a ``known`` certificate that is neither revoked nor expired."""
+    authorities = trust.authorities
+    found = {name: Person(name, must_fetch=authorities.generation > 0) for name in _bound_users(view)}
     valid = (each for each in known if each.not_after > now.timestamp() and not trust.is_revoked(each))
-    for each in sorted(valid, key=lambda each: (each.issuer == own.newest.name, each.not_after)):
-        is_old = own.generation > 0 and each.issuer != own.newest.name
+    for each in sorted(valid, key=lambda each: (each.issuer == authorities.newest.name, each.not_after)):
+        is_old = authorities.generation > 0 and each.issuer != authorities.newest.name
         found[each.common_name] = Person(each.common_name, each.organizations, each.issuer, each.not_after, is_old)
     return [person for name, person in sorted(found.items()) if not name.startswith(_SYSTEM)]
 
@@ -54,15 +55,15 @@ def people(view: View, known: Iterable[PeerCertificate], trust: Trust, now: dt.d
 def with_issued(
     issued: Iterable[PeerCertificate], certificate: PeerCertificate, now: dt.datetime
 ) -> tuple[PeerCertificate, ...]:
-    """Return the recorded certificates with this one as the last of its name."""
+    """Return the recorded certificates with ``certificate`` replacing any earlier one of the same name."""
     others = (each for each in issued if each.common_name != certificate.common_name)
     return (*(each for each in others if each.not_after > now.timestamp()), certificate)[-_ISSUED_KEPT:]
 
 
 def pods_to_restart(view: View, rotation: Rotation, api_clients: Collection[str]) -> list[str]:
-    """Return the pods among the uids ``api_clients`` with a container that started before it had the new CA.
+    """Return the pods with a uid in ``api_clients`` that have a container which started without the new CA.
 
-    Most client libraries read ca.crt once.
+    These need a restart, because most client libraries read ca.crt only once.
     """
 
     def started_before(pod: Pod) -> bool:
@@ -76,15 +77,15 @@ def pods_to_restart(view: View, rotation: Rotation, api_clients: Collection[str]
 
 
 def token_secrets(view: View) -> list[str]:
-    """Return the Secrets with lasting tokens, which get new ones: their copies outside the cluster do not."""
+    """Return the Secrets with long-lived tokens. They get new tokens, but copies outside the cluster do not."""
     secrets = (each for each in view.list(Secret) if each.type == SERVICE_ACCOUNT_TOKEN_SECRET)
     return [f"{each.metadata.namespace}/{each.metadata.name}" for each in secrets]
 
 
 def unbinding(view: View, name: str) -> list[tuple[str, TransactionStep]]:
-    """Return the steps that take a user out of all bindings, each with its binding as people name it.
+    """Return the steps that remove a user from all bindings, each with the display name of its binding.
 
-    A binding goes when nobody else is left in it.
+    A binding is deleted if no other subject remains.
     """
     steps = []
     for binding in _bindings(view):
@@ -109,7 +110,7 @@ def _bound_users(view: View) -> set[str]:
 
 
 def _administrator_of(binding: ClusterRoleBinding | RoleBinding) -> str:
-    """Return whom `orchestr8 kubeconfig --admin` has made this binding for, or ""."""
+    """Return the user for whom `orchestr8 kubeconfig --admin` created this binding, or ""."""
     name = binding.metadata.name
-    is_such = isinstance(binding, ClusterRoleBinding) and name.startswith(ADMIN_BINDING_PREFIX)
-    return name.removeprefix(ADMIN_BINDING_PREFIX) if is_such else ""
+    is_admin_binding = isinstance(binding, ClusterRoleBinding) and name.startswith(ADMIN_BINDING_PREFIX)
+    return name.removeprefix(ADMIN_BINDING_PREFIX) if is_admin_binding else ""

@@ -1,11 +1,11 @@
-"""Keep one master's trust as the record says, and answer the other masters about it.
+"""Reconciles one master's trusted CAs and revocations with the record, and serves them to the other masters.
 
     pki.progress      {}   -> MasterProgress
-    pki.sync          {}   -> MasterProgress, once this master refuses what was revoked before the call
+    pki.sync          {}   -> MasterProgress, once this master enforces all revocations made before the call
     pki.authorities   {}   -> the CAs with their keys (pki/authorities.py)
 
-The key of a new CA goes from master to master over mutual TLS, as the first one does at a join. A master's disk never
-goes back: where a restored backup knows less of rotations or revocations, the record is written again.
+The key of a new CA is sent from master to master over mutual TLS. The trust data on a master's disk never goes
+backwards: if a restored backup lacks a rotation or a revocation, the master writes it to the record again.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ from orchestr8.wakeup import next_tick
 
 PROGRESS, SYNC, _AUTHORITIES = "pki.progress", "pki.sync", "pki.authorities"
 _RETRY_SECONDS = 1.0
-_LOOK_SECONDS = 10.0  # then the masters or the disk are asked anew
-_CUT_OFF_SECONDS = 3.0
+_RECONCILE_TIMEOUT_SECONDS = 10.0  # timeout for one reconcile, after which it is retried
+_ISOLATED_SECONDS = 3.0
 _CONTACT_SECONDS = 5.0
 
 
 class KeyFolder(Protocol):
-    """Keep a master's trust on its host (tls.py). Both methods raise OSError."""
+    """A master's trust data on its host (tls.py). Both methods raise OSError."""
 
     @property
     def certificate(self) -> PeerCertificate: ...
@@ -49,7 +49,7 @@ class KeyFolder(Protocol):
 
 
 class OtherMasters(Protocol):
-    """Describe what is needed of master.nodes.sessions.WorkerSessions."""
+    """The part of master.nodes.sessions.WorkerSessions that is used here."""
 
     @property
     def ask_masters(self) -> Callable[[str], Awaitable[list[Any]]]: ...
@@ -57,10 +57,11 @@ class OtherMasters(Protocol):
 
 
 class MasterProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """Tell how far a master is, and what it has seen.
+    """A master's progress in a rotation, and the clients that it has seen.
 
-    ``newest`` is the fingerprint of its newest CA, ``at`` its clock in seconds, ``problem`` why it cannot follow.
-    ``clients`` are the certificates that its API has accepted, ``pods`` the uids of those whose tokens it has checked.
+    ``newest`` is the fingerprint of its newest CA, ``at`` is its Unix time, and ``problem`` is the reason why it cannot
+    proceed. ``clients`` are the certificates that its API has accepted, and ``pods`` are the uids of the pods whose
+    tokens it has verified.
     """
 
     master: str
@@ -75,14 +76,14 @@ class MasterProgress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TrustKeeper:
-    """Follow the record. ``folder`` None keeps everything in memory."""
+    """Keeps this master in sync with the record. If ``storage`` is None, nothing is persisted."""
 
     def __init__(
         self,
         trust: Trust,
         store: ReplicatedStore,
         others: OtherMasters,
-        folder: KeyFolder | None,
+        storage: KeyFolder | None,
         clock: Clock,
         names: NameGenerator,
     ) -> None:
@@ -90,26 +91,26 @@ class TrustKeeper:
         self.store = store
         self.clock = clock
         self._others = others
-        self._folder = folder
+        self._storage = storage
         self._names = names
         self._saved = trust.revoked
         self._problem = ""
         self._adopting = trio.Lock()
 
     async def run(self) -> None:
-        """Follow the record for ever. Between rotations it waits for a change of it, or for the loss of the leader."""
+        """Reconcile forever. Between rotations, wake only when the record changes or the leader is lost."""
         while True:
             since, is_settled = self.store.revision, False
             try:
-                with trio.move_on_after(_LOOK_SECONDS):
-                    is_settled = await self._follow()
+                with trio.move_on_after(_RECONCILE_TIMEOUT_SECONDS):
+                    is_settled = await self._reconcile()
                 self._problem = ""
             except OSError as error:
                 if not self._problem:
-                    get_logger().error("certificates cannot be kept on this disk", why=str(error))
-                self._problem = f"its key folder cannot be written: {error.strerror or error}"
+                    get_logger().error("cannot save certificates on this disk", why=str(error))
+                self._problem = f"its pki directory cannot be written: {error.strerror or error}"
             except Orchestr8Error as error:
-                get_logger().debug("certificates not settled", why=error.message)
+                get_logger().debug("certificates not synchronised yet", why=error.message)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cancel_when_due, nursery.cancel_scope, is_settled)
                 await watching.wait_changed(self.store, record.KEY, since)
@@ -118,27 +119,27 @@ class TrustKeeper:
     async def _cancel_when_due(self, scope: trio.CancelScope, is_settled: bool) -> None:
         await trio.sleep(_RETRY_SECONDS)
         while True:
-            if not is_settled or self._is_cut_off():
+            if not is_settled or self._is_isolated():
                 scope.cancel()
             await trio.sleep_until(next_tick(_CONTACT_SECONDS))
 
     async def adopt(self, newer: Authorities) -> None:
-        """Use ``newer`` from now on, unless this master is further. Raise OSError: then nothing has changed."""
+        """Switch to ``newer`` unless this master is already further. Raise OSError, in which case nothing changes."""
         async with self._adopting:
             if newer.version <= self.trust.authorities.version:
                 return
-            with trio.CancelScope(shield=True):  # disk, TLS and memory must agree
-                if self._folder is not None:
-                    await self._folder.use_authorities(newer)
+            with trio.CancelScope(shield=True):  # the disk, TLS contexts and memory must stay consistent
+                if self._storage is not None:
+                    await self._storage.use_authorities(newer)
                 self.trust.use(newer, self.trust.revoked)
-        get_logger().info("a step of the CA's rotation is done", step=newer.step.name, ca=newer.newest.name)
+        get_logger().info("completed a step of the CA rotation", step=newer.step.name, ca=newer.newest.name)
 
     async def update(self, change: Callable[[Record], Record]) -> Record:
         """Change the record like ``record.update``."""
         return await record.update(self.store, change, self.clock, self._names)
 
     async def ask_all(self, method: str) -> dict[str, MasterProgress]:
-        """Return this master's progress, and by PROGRESS or SYNC that of the others that answer."""
+        """Return the progress of this master and of all others that respond to ``method`` (PROGRESS or SYNC)."""
         answers = [msgspec.convert(each, MasterProgress) for each in await self._others.ask_masters(method)]
         return {each.master: each for each in (self._progress(), *answers)}
 
@@ -147,9 +148,10 @@ class TrustKeeper:
         return rotation.hosts_of(self.store.view(), self.store.members(), connected)
 
     def refuses(self, peer: RpcPeer) -> bool:
-        """Tell whether a peer on the RPC port has lost its roles.
+        """Return whether a peer on the RPC port must lose its roles.
 
-        A host that has confirmed its new certificate may keep a connection from before, with the streams on it.
+        A host that has confirmed its new certificate may keep an older connection, so that its streams are not
+        interrupted.
         """
         if peer.certificate is None or not peer.roles:
             return False
@@ -173,14 +175,14 @@ class TrustKeeper:
             await self.store.read_barrier()
             return await progress(peer, params)
 
-        async def hand_out(peer: RpcPeer, _params: Any) -> bytes:
+        async def serve_authorities(peer: RpcPeer, _params: Any) -> bytes:
             self._others.check_master(peer)
             return authorities.encode(self.trust.authorities)
 
-        return RpcService({PROGRESS: progress, SYNC: sync, _AUTHORITIES: hand_out}, roles=(MASTERS,))
+        return RpcService({PROGRESS: progress, SYNC: sync, _AUTHORITIES: serve_authorities}, roles=(MASTERS,))
 
     def _progress(self) -> MasterProgress:
-        self._take_revocations()
+        self._merge_revocations()
         own = self.trust.authorities
         return MasterProgress(
             master=self.store.node_id,
@@ -189,21 +191,21 @@ class TrustKeeper:
             newest=own.newest.fingerprint,
             at=self.clock.now().timestamp(),
             problem=self._problem,
-            certificate=self._folder.certificate if self._folder is not None else None,
+            certificate=self._storage.certificate if self._storage is not None else None,
             clients=tuple(self.trust.seen.values()),
             pods=tuple(bearer_tokens.pods_seen()),
         )
 
-    def _take_revocations(self) -> None:
+    def _merge_revocations(self) -> None:
         revoked = revocations.merged(self.trust.revoked, record.read(self.store.view()).revoked, self.clock.now())
         if revoked != self.trust.revoked:
             self.trust.use(self.trust.authorities, revoked)
 
-    async def _follow(self) -> bool:
-        """Do what the record asks for, and tell whether nothing is left to do until it changes."""
-        self._take_revocations()
-        if self._folder is not None and (revoked := self.trust.revoked) != self._saved:
-            await self._folder.save_revocations(revoked)
+    async def _reconcile(self) -> bool:
+        """Apply the record to this master. Return whether there is nothing more to do until the record changes."""
+        self._merge_revocations()
+        if self._storage is not None and (revoked := self.trust.revoked) != self._saved:
+            await self._storage.save_revocations(revoked)
             self._saved = revoked
         wanted, own = record.read(self.store.view()).rotation, self.trust.authorities
         is_behind = wanted is not None and wanted.version > own.version
@@ -213,31 +215,31 @@ class TrustKeeper:
             and (wanted.generation, wanted.new) == (own.generation, own.newest.fingerprint)
         ):
             await self.adopt(own.at_step(wanted.step))
-        elif is_behind or self._is_cut_off():
-            await self._fetch()
+        elif is_behind or self._is_isolated():
+            await self._fetch_authorities()
         stored = record.read(self.store.view())
-        if self._completed(stored) != stored:
-            await self.update(self._completed)
+        if self._merge_local_state(stored) != stored:
+            await self.update(self._merge_local_state)
         own = self.trust.authorities
         return wanted is None or wanted.version <= own.version
 
-    async def _fetch(self) -> None:
-        """Take the CAs of a master that is further.
+    async def _fetch_authorities(self) -> None:
+        """Fetch the CAs from a master that is further in the rotation.
 
-        The record cannot reach a master that has missed SIGN or the drop: it refuses the others' calls, or they its
-        server. Its own calls still work.
+        A master that missed SIGN or DROP cannot receive the record through Raft, because either it rejects its peers'
+        client certificates or they reject its server certificate. Its own outgoing calls still work.
         """
         masters = (await self.ask_all(PROGRESS)).values()
         if any((each.generation, each.step) > self.trust.authorities.version for each in masters):
             for answer in await self._others.ask_masters(_AUTHORITIES):
                 await self.adopt(authorities.decode(answer))
 
-    def _is_cut_off(self) -> bool:
+    def _is_isolated(self) -> bool:
         seconds = self.store.last_contact_seconds
-        return seconds is None or seconds > _CUT_OFF_SECONDS
+        return seconds is None or seconds > _ISOLATED_SECONDS
 
-    def _completed(self, stored: Record) -> Record:
-        """Return the record with all that this master knows and a restored backup did not."""
+    def _merge_local_state(self, stored: Record) -> Record:
+        """Return the record with the rotation and revocations that this master has but a restored backup lacked."""
         now = self.clock.now()
         return msgspec.structs.replace(
             stored,

@@ -1,6 +1,6 @@
-"""Drive a rotation of the CA while this master leads: ask the hosts, and write what rotation.py decides.
+"""Drives a CA rotation on the leader: polls the hosts, and records the step that rotation.py decides on.
 
-Everything is in the record, so the next leader goes on where this one ends.
+All progress is stored in the record, so a new leader resumes where the previous one stopped.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _NODE_SECONDS = 15.0  # a node first renews the tokens of all its pods
 
 
 async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
-    """Drive each rotation to its end, until cancelled."""
+    """Drive each rotation to completion, until cancelled."""
     while True:
         since, running = keeper.store.revision, record.read(keeper.store.view()).rotation
         is_idle = running is None or running.finished_at is not None
@@ -38,7 +38,7 @@ async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
             try:
                 await _round(keeper, sessions, running)
             except (Orchestr8Error, OSError) as error:
-                get_logger().warning("the rotation of the CA is held up", why=str(error))
+                get_logger().warning("the CA rotation is blocked", why=str(error))
         with trio.move_on_after(math.inf if is_idle else _ROUND_SECONDS):
             await watching.wait_changed(keeper.store, record.KEY, since)
 
@@ -46,10 +46,10 @@ async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
 async def ask_nodes(
     sessions: Sessions, nodes: Iterable[str], method: str, params: dict[str, Any], seconds: float
 ) -> dict[str, Any]:
-    """Return by name the one message with which each node answers in time, or None if its version has no ``method``."""
+    """Return the response of each node that responds in time, or None if its version lacks ``method``."""
     answers: dict[str, Any] = {}
 
-    async def ask(node: str) -> None:
+    async def call_node(node: str) -> None:
         with suppress(Orchestr8Error, trio.EndOfChannel, trio.BrokenResourceError):
             try:
                 async with sessions.open_stream(node, method, params) as stream:
@@ -60,25 +60,25 @@ async def ask_nodes(
     with trio.move_on_after(seconds):
         async with trio.open_nursery() as nursery:
             for node in nodes:
-                nursery.start_soon(ask, node)
+                nursery.start_soon(call_node, node)
     return answers
 
 
 async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> None:
     hosts = keeper.hosts()
-    # A node that is not ready may be connected all the same.
-    asked = (each for each in hosts if each.is_present or each.role == NODE)
-    behind = [each for each in asked if not running.has_confirmed(each, running.step)]
+    # A node that is not ready may still be connected.
+    candidates = (each for each in hosts if each.is_present or each.role == NODE)
+    behind = [each for each in candidates if not running.has_confirmed(each, running.step)]
     masters = await keeper.ask_all(PROGRESS) if any(each.role == MASTER for each in behind) else {}
     holds_key = {name: each.newest == running.new for name, each in masters.items()}
     if masters and rotation.needs_new_ca(running, hosts, holds_key):
-        await _make_ca(keeper, running)
+        await _create_ca(keeper, running)
         return
     own = keeper.trust.authorities
     if own.version != running.version:
-        return  # the keeper follows in a moment
-    answers = _of_masters(masters, running)
-    # Masters first: a node gets its certificates and tokens from any of them.
+        return  # this master's keeper has not caught up with the record yet
+    answers = _master_results(masters, running)
+    # Masters must confirm first, because a node may get its certificates and tokens from any of them.
     if all(answers.get(each.title) == "" or each.name in running.shut_out for each in behind if each.role == MASTER):
         wanted = {
             "ca_pem": own.bundle_pem,
@@ -89,7 +89,7 @@ async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> 
         for node, answer in (await ask_nodes(sessions, nodes, "pki.trust", wanted, _NODE_SECONDS)).items():
             answers[Participant(NODE, node).title] = OLDER if answer is None else str(answer)[:200]
 
-    def decided(stored: Record) -> Record:
+    def apply_results(stored: Record) -> Record:
         if stored.rotation is None or (stored.rotation.version, stored.rotation.new) != (running.version, running.new):
             return stored
         now = keeper.clock.now()
@@ -97,11 +97,11 @@ async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> 
         return msgspec.structs.replace(stored, rotation=after)
 
     stored = record.read(keeper.store.view())
-    if decided(stored) != stored:
-        await keeper.update(decided)
+    if apply_results(stored) != stored:
+        await keeper.update(apply_results)
 
 
-def _of_masters(masters: Mapping[str, MasterProgress], running: Rotation) -> dict[str, str]:
+def _master_results(masters: Mapping[str, MasterProgress], running: Rotation) -> dict[str, str]:
     done = {name for name, each in masters.items() if (each.generation, each.step) >= running.version}
     return {
         Participant(MASTER, name).title: "" if name in done else each.problem
@@ -110,19 +110,19 @@ def _of_masters(masters: Mapping[str, MasterProgress], running: Rotation) -> dic
     }
 
 
-async def _make_ca(keeper: TrustKeeper, running: Rotation) -> None:
-    """Make the new CA. It is in the record before it is on any disk, so that no two masters can make one each."""
+async def _create_ca(keeper: TrustKeeper, running: Rotation) -> None:
+    """Create the new CA. It is recorded before it is saved to disk, so that two masters cannot each create one."""
     own = keeper.trust.authorities
     if own.newest.fingerprint != running.old != own.current.fingerprint:
-        return  # the keeper still fetches the CA of the rotation before
+        return  # the keeper is still fetching the CA of the previous rotation
     before = own.at_step(Step.DROP) if own.newest.fingerprint == running.old else own
     incoming = ca.create(keeper.clock.now(), is_successor=True)
 
-    def with_it(stored: Record) -> Record:
+    def record_new_ca(stored: Record) -> Record:
         if stored.rotation is None or (stored.rotation.version, stored.rotation.new) != (running.version, running.new):
             return stored
         return msgspec.structs.replace(stored, rotation=rotation.with_new_ca(stored.rotation, incoming.fingerprint))
 
-    written = (await keeper.update(with_it)).rotation
+    written = (await keeper.update(record_new_ca)).rotation
     if written is not None and written.new == incoming.fingerprint:
         await keeper.adopt(before.begun(incoming, written.generation))

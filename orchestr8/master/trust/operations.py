@@ -1,9 +1,9 @@
-"""Serve /orchestr8/v1/certificates, for administrators only.
+"""The certificate API at /orchestr8/v1/certificates, for administrators only.
 
-GET  certificates                                         the CAs, hosts, people, and the rotation
+GET  certificates                                              the CAs, hosts, users and the rotation
 POST certificates/rotate   {overlapSeconds, finish, shutOut}   start a rotation, or change the running one
-POST certificates/revoke   {name, force}                  refuse a user's certificates, and remove the bindings
-POST certificates/issued   {certificate}                  record whom a kubeconfig was made for
+POST certificates/revoke   {name, force}                       revoke a user's certificates and bindings
+POST certificates/issued   {certificate}                       record the certificate of a new kubeconfig
 """
 
 from __future__ import annotations
@@ -36,12 +36,13 @@ from orchestr8.pki.ca import BACKDATED
 from orchestr8.rpc.service import PeerCertificate
 
 _NODE_SECONDS = 3.0
-_QUORUM_SECONDS = 2.0  # the report and a kubeconfig do without a quorum: they may be needed to get one back
-_TRIES = 5
-_LONGEST_OVERLAP_SECONDS = 60 * 86_400  # certificates of masters are renewed after that
-_NOT_REVOKED = {
-    "system:master:": "a master holds the CA: `orchestr8 master remove` it, then `orchestr8 cert rotate-ca`",
-    "system:serviceaccount:": "a ServiceAccount has tokens, which end when it is deleted",
+# The report and new kubeconfigs must work without a quorum, because they may be needed to restore it.
+_QUORUM_SECONDS = 2.0
+_ATTEMPTS = 5
+_LONGEST_OVERLAP_SECONDS = 60 * 86_400  # masters renew their certificates after this long
+_IRREVOCABLE_PREFIXES = {
+    "system:master:": "a master has the CA's key: run `orchestr8 master remove`, then `orchestr8 cert rotate-ca`",
+    "system:serviceaccount:": "a ServiceAccount uses tokens, which become invalid when it is deleted",
 }
 
 
@@ -67,9 +68,9 @@ class CertificateOperations:
         self._names = names
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response:
-        """Answer a request; ``rest`` is the path behind ``certificates``.
+        """Handle a request. ``rest`` is the path after ``certificates``.
 
-        Raise Forbidden, NotFound, BadRequest, Conflict, and what the store raises.
+        Raise Forbidden, NotFound, BadRequest, Conflict and the store's errors.
         """
         if not is_admin(identity, self._keeper.store.view()):
             raise Forbidden(f'User "{identity.user}" may not see or change certificates: only administrators may')
@@ -93,8 +94,8 @@ class CertificateOperations:
         masters, nodes = await keeper.ask_all(PROGRESS), await self._ask_nodes("pki.certificate")
         view, hosts, own = keeper.store.view(), keeper.hosts(), keeper.trust.authorities
         stored = record.read(view)
-        shown = {Participant(MASTER, name).title: each.certificate for name, each in masters.items()}
-        shown |= {Participant(NODE, name).title: _certificate(answer) for name, answer in nodes.items()}
+        host_certificates = {Participant(MASTER, name).title: each.certificate for name, each in masters.items()}
+        host_certificates |= {Participant(NODE, name).title: _certificate(answer) for name, answer in nodes.items()}
         known = [*stored.issued, *(client for each in masters.values() for client in each.clients)]
         report: dict[str, Any] = {
             "authorities": [
@@ -108,7 +109,7 @@ class CertificateOperations:
                 for each in (own.current, own.incoming)
                 if each is not None
             ],
-            "hosts": [_host_json(each, shown.get(each.title)) for each in hosts],
+            "hosts": [_host_json(each, host_certificates.get(each.title)) for each in hosts],
             "people": clients.people(view, known, keeper.trust, keeper.clock.now()),
             "revoked": keeper.trust.revoked,
             "rotation": None,
@@ -133,7 +134,7 @@ class CertificateOperations:
             if older:
                 raise Conflict(f"the CA cannot be rotated while nodes run an older version: upgrade {', '.join(older)}")
 
-        def changed(stored: Record) -> Record:
+        def apply_params(stored: Record) -> Record:
             now, running = keeper.clock.now(), stored.rotation
             if running is None or not rotation.is_running(running):
                 if params.finish:
@@ -143,25 +144,25 @@ class CertificateOperations:
                 running = msgspec.structs.replace(running, drop_at=now + dt.timedelta(seconds=seconds))
             return msgspec.structs.replace(stored, rotation=rotation.without(running, params.shut_out, keeper.hosts()))
 
-        written = (await keeper.update(changed)).rotation
+        written = (await keeper.update(apply_params)).rotation
         assert written is not None
         return _rotation_json(written, keeper.hosts(), keeper.clock.now())
 
     async def _revoke(self, params: _RevokeParams, identity: Identity) -> dict[str, Any]:
         keeper, name = self._keeper, params.name
-        for prefix, remedy in _NOT_REVOKED.items():
+        for prefix, remedy in _IRREVOCABLE_PREFIXES.items():
             if name.startswith(prefix):
                 raise BadRequest(f"{name} cannot be revoked: {remedy}")
         if name == identity.user and not params.force:
             raise Conflict(
-                f"you are {name}, and would lock yourself out: add --force, then make a new kubeconfig with"
-                " `orchestr8 kubeconfig` as root on a master"
+                f"you are {name}, and would lock yourself out: add --force, then create a new kubeconfig with "
+                "`orchestr8 kubeconfig` as root on a master"
             )
         await keeper.store.read_barrier()
         await self._check_masters("certificates cannot be revoked")
         masters = await keeper.ask_all(PROGRESS)
         known = [*record.read(keeper.store.view()).issued, *(one for each in masters.values() for one in each.clients)]
-        # A master whose clock is ahead has dated its certificates ahead.
+        # A master whose clock runs ahead has issued certificates with later dates, which must be covered too.
         now = keeper.clock.now().timestamp()
         latest = int(min(max(each.at for each in masters.values()), now + BACKDATED.total_seconds() / 2))
 
@@ -171,14 +172,14 @@ class CertificateOperations:
             return msgspec.structs.replace(stored, revoked={**stored.revoked, name: at}, issued=issued)
 
         await keeper.update(revoked)
-        told = {Participant(MASTER, each).title for each in await keeper.ask_all(SYNC)}
-        told |= {Participant(NODE, each).title for each in await self._ask_nodes("kubelet.forget_clients")}
+        notified = {Participant(MASTER, each).title for each in await keeper.ask_all(SYNC)}
+        notified |= {Participant(NODE, each).title for each in await self._ask_nodes("kubelet.forget_clients")}
         bindings = await self._unbind(name)
         get_logger().warning("certificates revoked", user=name, by=identity.user, bindings=bindings)
         return {
             "bindings": bindings,
             "wasKnown": bool(bindings) or any(each.common_name == name for each in known),
-            "notReached": [each.title for each in keeper.hosts() if each.title not in told],
+            "notReached": [each.title for each in keeper.hosts() if each.title not in notified],
         }
 
     async def _unbind(self, name: str) -> list[str]:
@@ -188,8 +189,10 @@ class CertificateOperations:
             try:
                 await store.propose(transaction(self._names.uid(), [step for _, step in batch]))
             except (Conflict, NotFound) as error:
-                if (tries := tries + 1) == _TRIES:
-                    raise Conflict(f"{name} is revoked, but others change its bindings: repeat the command") from error
+                if (tries := tries + 1) == _ATTEMPTS:
+                    raise Conflict(
+                        f"{name} is revoked, but its bindings are being changed concurrently: repeat the command"
+                    ) from error
             else:
                 done += [title for title, _ in batch]
         return done
@@ -200,24 +203,28 @@ class CertificateOperations:
         except CorruptState as error:
             raise BadRequest(f"certificate: {error.message}") from error
 
-        def with_it(stored: Record) -> Record:
+        def add_certificate(stored: Record) -> Record:
             issued = clients.with_issued(stored.issued, certificate, self._keeper.clock.now())
             return msgspec.structs.replace(stored, issued=issued)
 
         with trio.move_on_after(_QUORUM_SECONDS):
-            await self._keeper.update(with_it)
+            await self._keeper.update(add_certificate)
             return {}
-        raise Unavailable("no leader answers: the certificate is not recorded")
+        raise Unavailable("no leader is responding: the certificate was not recorded")
 
-    async def _check_masters(self, what: str) -> None:
-        """Raise Conflict while a master of an older version takes part, or could still be put back to one."""
+    async def _check_masters(self, failure: str) -> None:
+        """Raise Conflict while a master runs an older version, or could still be rolled back to one."""
         if self._keeper.store.view().level >= kinds.LEVEL:
             return
         answered = await self._keeper.ask_all(PROGRESS)
         older = [each.name for each in self._keeper.hosts() if each.role == MASTER and each.name not in answered]
         if older:
-            raise Conflict(f"{what} while masters are away or run an older version: upgrade {', '.join(older)}")
-        raise Conflict(f"{what} while the masters' upgrade can be taken back: try again ten minutes after it")
+            raise Conflict(
+                f"{failure} while masters are unreachable or run an older version: upgrade {', '.join(older)}"
+            )
+        raise Conflict(
+            f"{failure} while the masters' upgrade can still be rolled back: try again ten minutes after the upgrade"
+        )
 
     async def _ask_nodes(self, method: str) -> dict[str, Any]:
         nodes = [each.name for each in self._keeper.hosts() if each.role == NODE]

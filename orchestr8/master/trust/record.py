@@ -1,7 +1,7 @@
-"""Read and write what the cluster's state holds of certificates: the rotation, revocations, and who got a kubeconfig.
+"""The replicated record of the CA rotation, the revocations and the issued kubeconfigs.
 
-It is a Secret in kube-system, so that only those can change it who could make themselves a master anyway. It holds no
-key, and no master trusts a CA because it is named there.
+It is a Secret in kube-system, so only users who could make themselves a master anyway can change it. It contains no
+key, and a master never trusts a CA merely because the record names it.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from orchestr8.store.view import View
 KEY = Key("Secret", "kube-system", "orchestr8-certificates")
 _TYPE = "orchestr8.io/certificates"
 _FIELD = "record"
-_TRIES = 5
+_ATTEMPTS = 5
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the running or last ``rotation``, the ``revoked`` names, and each person's last ``issued`` certificate."""
+    """The current or last ``rotation``, the ``revoked`` names, and each user's last ``issued`` certificate."""
 
     rotation: Rotation | None = None
     revoked: dict[str, int] = {}
@@ -39,7 +39,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RecordStore(Protocol):
-    """Describe what is needed of raft.store.ReplicatedStore."""
+    """The part of raft.store.ReplicatedStore that is used here."""
 
     def view(self) -> View: ...
     async def propose(self, txn: Txn) -> Result: ...
@@ -47,7 +47,7 @@ class RecordStore(Protocol):
 
 
 def read(view: View) -> Record:
-    """Return the record; an empty one if it is missing or damaged, which the masters then fill from their disks."""
+    """Return the record. If it is missing or damaged, return an empty one, which the masters refill from disk."""
     secret = view.get(Secret, KEY.namespace, KEY.name)
     try:
         return msgspec.json.decode(secret.data.get(_FIELD, b""), type=Record) if secret is not None else Record()
@@ -56,8 +56,8 @@ def read(view: View) -> Record:
 
 
 async def update(store: RecordStore, change: Callable[[Record], Record], clock: Clock, names: NameGenerator) -> Record:
-    """Write what ``change`` makes of the newest record, and return that. Raise what it and the store raise."""
-    for _ in range(_TRIES):
+    """Apply ``change`` to the latest record, store the result and return it. Retry on conflicts."""
+    for _ in range(_ATTEMPTS):
         await store.read_barrier()
         view = store.view()
         before = read(view)
@@ -67,7 +67,7 @@ async def update(store: RecordStore, change: Callable[[Record], Record], clock: 
         with suppress(AlreadyExists, Conflict, NotFound):
             await store.propose(_transaction(view, after, names.uid(), clock.now()))
             return after
-    raise Conflict("others change the cluster's certificates at the same time: try again")
+    raise Conflict("the cluster's certificates are being changed concurrently: try again")
 
 
 def _transaction(view: View, record: Record, uid: str, now: dt.datetime) -> Txn:

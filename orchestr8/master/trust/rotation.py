@@ -1,7 +1,7 @@
-"""Decide the next step of a rotation of the CA from what the hosts have confirmed. Pure.
+"""Decides the next step of a CA rotation from the hosts' confirmations. Pure.
 
-The steps are those of pki/authorities.py. Hosts that are away hold up only the one after SIGN: until then they can come
-back with the old CA alone, and afterwards with what they had at SIGN.
+pki/authorities.py defines the steps. Unreachable hosts block only the step after SIGN. Until then, a host can return
+with only the old CA, and afterwards it can return with the credentials that it received at SIGN.
 """
 
 from __future__ import annotations
@@ -19,23 +19,23 @@ from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.view import View
 
-OVERLAP = dt.timedelta(hours=24)  # in which people fetch new kubeconfigs
+OVERLAP = dt.timedelta(hours=24)  # time for users to fetch new kubeconfigs
 MASTER, NODE = "master", "node"
 
 
 class Confirmation(msgspec.Struct, frozen=True):
-    """Hold the last ``step`` that a host has done, and ``since`` when it trusts the new CA."""
+    """The last ``step`` that a host has completed, and the time ``since`` which it has trusted the new CA."""
 
     step: Step
     since: dt.datetime
 
 
 class Rotation(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the progress of a rotation.
+    """The progress of a rotation.
 
-    ``old`` and ``new`` are fingerprints; ``new`` is "" until the leader has made that CA. The old one is dropped at
-    ``drop_at`` at the earliest. ``confirmed`` and ``problems`` are by ``Participant.title``; nobody waits for the
-    names in ``shut_out``. ``finished_at`` is when the last host had dropped the old CA.
+    ``old`` and ``new`` are fingerprints; ``new`` is "" until the leader has created that CA. The old CA is dropped no
+    earlier than ``drop_at``. ``confirmed`` and ``problems`` are keyed by ``Participant.title``. The rotation does not
+    wait for the hosts in ``shut_out``. ``finished_at`` is when the last host dropped the old CA.
     """
 
     generation: int
@@ -58,7 +58,7 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Participant(NamedTuple):
-    """Name a master or a node; a host with both roles takes part twice."""
+    """A master or a node. A host with both roles is two participants."""
 
     role: str
     name: str
@@ -71,7 +71,7 @@ class Participant(NamedTuple):
 
 
 def hosts_of(view: View, members: Members, connected: Collection[str]) -> list[Participant]:
-    """Return all masters and nodes. ``connected``: the masters in touch with the one that asks, itself too."""
+    """Return all masters and nodes. ``connected`` lists this master and the masters connected to it."""
     masters = [
         Participant(MASTER, name, name in connected, each.voter) for name, each in sorted(members.members.items())
     ]
@@ -79,19 +79,19 @@ def hosts_of(view: View, members: Members, connected: Collection[str]) -> list[P
 
 
 def is_running(rotation: Rotation | None) -> bool:
-    """Tell whether masters still trust the old CA."""
+    """Return whether a rotation is in progress, so that masters still trust the old CA."""
     return rotation is not None and rotation.step < Step.DROP
 
 
 def requested(last: Rotation | None, own: Authorities, now: dt.datetime) -> Rotation:
-    """Return a rotation that follows the ``last`` one, which is not running."""
+    """Return a new rotation that follows ``last``, which must not be running."""
     generation = max(own.generation, last.generation if last is not None else 0)
     old = last.new if last is not None and last.generation > own.generation else own.newest.fingerprint
     return Rotation(generation=generation + 1, old=old, started_at=now, drop_at=now + OVERLAP)
 
 
 def restored(stored: Rotation | None, own: Authorities, now: dt.datetime) -> Rotation | None:
-    """Return the rotation that a master's disk shows, if a restored backup has put the state back behind it."""
+    """Return the stored rotation, or rebuild it from this master's CAs if a restore has reverted the record."""
     if own.version <= (stored.version if stored is not None else (0, Step.DROP)):
         return stored
     return Rotation(
@@ -105,7 +105,7 @@ def restored(stored: Rotation | None, own: Authorities, now: dt.datetime) -> Rot
 
 
 def without(rotation: Rotation, names: Collection[str], hosts: Sequence[Participant]) -> Rotation:
-    """Return a rotation that does not wait for these hosts. Raise BadRequest and Conflict."""
+    """Return a rotation that does not wait for these hosts. Raise BadRequest or Conflict."""
     for name in names:
         named = [each for each in hosts if each.name == name]
         if not named:
@@ -116,24 +116,24 @@ def without(rotation: Rotation, names: Collection[str], hosts: Sequence[Particip
 
 
 def needs_new_ca(rotation: Rotation, hosts: Sequence[Participant], holds_key: Mapping[str, bool]) -> bool:
-    """Tell whether the leader makes a CA: none was made yet, or its key was lost with the master that made it.
+    """Return whether the leader must create a CA, because none exists yet or its key was lost with its master.
 
-    ``holds_key`` has the masters that answered. After TRUST a majority had the key, and the CA has signed: then it is
-    given up only if no voter is left that could have it.
+    ``holds_key`` has an entry for each master that responded. After TRUST, a majority had the key and the CA may have
+    signed certificates. It is then abandoned only if no remaining voter could have the key.
     """
     if any(holds_key.values()) or rotation.step > Step.SIGN:
         return False
-    asked = (each for each in hosts if each.is_voter and (each.is_present or rotation.step == Step.SIGN))
-    return not rotation.new or all(each.name in holds_key for each in asked)
+    required = (each for each in hosts if each.is_voter and (each.is_present or rotation.step == Step.SIGN))
+    return not rotation.new or all(each.name in holds_key for each in required)
 
 
 def with_new_ca(rotation: Rotation, fingerprint: str) -> Rotation:
-    generation = rotation.generation + bool(rotation.new)  # a master that comes back with the lost key gives it up
+    generation = rotation.generation + bool(rotation.new)  # so that a master that returns with the lost key discards it
     return replace(rotation, generation=generation, new=fingerprint, step=Step.TRUST, confirmed={}, problems={})
 
 
 def with_answers(rotation: Rotation, answers: Mapping[str, str], now: dt.datetime) -> Rotation:
-    """Note by ``Participant.title`` what keeps hosts from the present step; "" confirms it."""
+    """Record each host's problem with the current step, by ``Participant.title``. An empty problem confirms it."""
     confirmed = dict(rotation.confirmed)
     for title in (title for title, problem in answers.items() if not problem):
         confirmed[title] = Confirmation(rotation.step, confirmed[title].since if title in confirmed else now)
@@ -142,7 +142,7 @@ def with_answers(rotation: Rotation, answers: Mapping[str, str], now: dt.datetim
 
 
 def waiting_for(rotation: Rotation, hosts: Sequence[Participant]) -> list[Participant]:
-    """Return the hosts that must confirm the present step before the next one."""
+    """Return the hosts that must confirm the current step before the next one can start."""
     behind = [each for each in hosts if not rotation.has_confirmed(each, rotation.step)]
     needs_all = rotation.step in (Step.SIGN, Step.DROP)
     needed = [each for each in behind if (each.is_present or needs_all) and each.name not in rotation.shut_out]
@@ -152,7 +152,7 @@ def waiting_for(rotation: Rotation, hosts: Sequence[Participant]) -> list[Partic
 
 
 def advanced(rotation: Rotation, hosts: Sequence[Participant], now: dt.datetime) -> Rotation:
-    """Return the rotation at its next step if that is due, else as it is."""
+    """Return the rotation at its next step if that is due, and otherwise unchanged."""
     if not rotation.new or rotation.finished_at is not None or waiting_for(rotation, hosts):
         return rotation
     if rotation.step == Step.DROP:
@@ -163,7 +163,7 @@ def advanced(rotation: Rotation, hosts: Sequence[Participant], now: dt.datetime)
 
 
 def rests(rotation: Rotation, hosts: Sequence[Participant], now: dt.datetime) -> bool:
-    """Tell whether all is done that can be done today: the overlap runs, or the old CA is dropped."""
+    """Return whether no more progress is possible for now: the overlap is running, or the old CA is dropped."""
     if rotation.finished_at is not None:
         return True
     waiting = waiting_for(rotation, hosts)
@@ -172,22 +172,22 @@ def rests(rotation: Rotation, hosts: Sequence[Participant], now: dt.datetime) ->
     return bool(waiting) if rotation.step == Step.DROP else rotation.step == Step.SIGN and now < rotation.drop_at
 
 
-_DOING = {
-    Step.TRUST: "hosts learn to trust the new CA",
-    Step.SIGN: "hosts and pods get certificates and tokens of the new CA",
-    Step.SERVE: "servers change to the new CA",
+_STEP_DESCRIPTIONS = {
+    Step.TRUST: "distributing the new CA to hosts",
+    Step.SIGN: "issuing certificates and tokens from the new CA to hosts and pods",
+    Step.SERVE: "switching servers to the new CA",
     Step.DROP: "the masters have dropped the old CA",
 }
 
 
 def describe(rotation: Rotation, hosts: Sequence[Participant]) -> str:
-    """Say in one line what the rotation does and whom it waits for."""
+    """Return one line that says what the rotation is doing and which hosts it is waiting for."""
     if rotation.finished_at is not None:
         return f"the old CA was dropped on {rotation.finished_at:%Y-%m-%d %H:%M} UTC"
     waiting = ", ".join(_with_reason(each, rotation) for each in waiting_for(rotation, hosts))
     if not waiting and rotation.step == Step.SIGN:
-        return f"both CAs are trusted, and the old one is dropped on {rotation.drop_at:%Y-%m-%d %H:%M} UTC"
-    return _DOING[rotation.step] + (f"; waiting for {waiting}" if waiting else "")
+        return f"both CAs are trusted, and the old one will be dropped on {rotation.drop_at:%Y-%m-%d %H:%M} UTC"
+    return _STEP_DESCRIPTIONS[rotation.step] + (f"; waiting for {waiting}" if waiting else "")
 
 
 def _with_reason(host: Participant, rotation: Rotation) -> str:

@@ -1,4 +1,4 @@
-"""Keep a master's own certificates, in its key folder and in the TLS contexts of its servers and clients."""
+"""A master's own certificates, in its pki directory and in the TLS contexts of its servers and clients."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ from orchestr8.rpc.service import PeerCertificate
 
 
 class MasterTls:
-    """Provide the ``trust``, the RPC ``network`` and the context of the ``api`` of the master ``name``."""
+    """The ``trust``, the RPC ``network`` and the ``api`` TLS context of the master ``name``."""
 
-    def __init__(self, folder: Path, name: str, addresses: Sequence[str], clock: Clock) -> None:
-        """Load what is in ``folder``. Raise ConfigError if the master was never set up. This blocks."""
-        own = authorities.load(folder)
+    def __init__(self, directory: Path, name: str, addresses: Sequence[str], clock: Clock) -> None:
+        """Load the files in ``directory``. Raise ConfigError if the master was never set up. This call blocks."""
+        own = authorities.load(directory)
         if own is None:
             raise ConfigError(
-                f"{folder} has no cluster CA: run `orchestr8 master init` on the first master,"
+                f"{directory} has no cluster CA: run `orchestr8 master init` on the first master,"
                 " `orchestr8 join ADDRESS TOKEN --master` on the others"
             )
         ca.check_dates(own.server, clock.now())
-        self._folder, self._name, self._addresses, self._clock = folder, name, addresses, clock
+        self._directory, self._name, self._addresses, self._clock = directory, name, addresses, clock
         self._authorities = own
         self._writing = trio.Lock()
-        self._identity = self._renewed(own)
-        self.trust = Trust(own, revocations.load(folder))
+        self._identity = self._save_and_renew(own)
+        self.trust = Trust(own, revocations.load(directory))
         self.api = tls_contexts.api_server(self._identity)
         self.network = TlsNetwork(client=self._client(), server=tls_contexts.rpc_server(self._identity))
 
@@ -45,7 +45,7 @@ class MasterTls:
         return certificates.as_peer(self._identity.certificate_pem)
 
     async def renew_when_due(self, chance: random.Random) -> None:
-        """Renew the master's certificate in time, for ever."""
+        """Renew the master's certificate whenever it is due, forever."""
 
         async def renew(_old: TlsIdentity) -> TlsIdentity:
             await self.use_authorities(self._authorities)
@@ -57,25 +57,27 @@ class MasterTls:
         """Save the authorities, and use them for new connections. Raise OSError."""
         async with self._writing:
             newest = max(wanted, self._authorities, key=lambda each: each.version)
-            self._identity = await trio.to_thread.run_sync(self._renewed, newest)
+            self._identity = await trio.to_thread.run_sync(self._save_and_renew, newest)
             self._authorities = newest
             self.network.use(client=self._client(), server=tls_contexts.rpc_server(self._identity))
-            # A context cannot forget a CA. ``Trust.check`` refuses a dropped one, and can tell the client why.
+            # A CA cannot be removed from an SSL context. ``Trust.check`` rejects a dropped CA instead, and can give the
+            # client the reason.
             self.api.load_verify_locations(cadata=newest.bundle_pem.decode("ascii"))
             tls_contexts.reload(self.api, self._identity)
 
     async def save_revocations(self, revoked: Revocations) -> None:
-        await trio.to_thread.run_sync(revocations.save, self._folder, revoked)
+        await trio.to_thread.run_sync(revocations.save, self._directory, revoked)
 
-    def _renewed(self, own: Authorities) -> TlsIdentity:
+    def _save_and_renew(self, own: Authorities) -> TlsIdentity:
         if own.generation:
-            authorities.save(self._folder, own)
-        return join.master_identity(self._folder, own, self._name, self._addresses, self._clock.now())
+            authorities.save(self._directory, own)
+        return join.master_identity(self._directory, own, self._name, self._addresses, self._clock.now())
 
     def _client(self) -> ssl.SSLContext:
         """Return the context for calls to other masters.
 
-        Its certificate is of the new CA before that of the servers is: a master that misses the drop is still let in.
+        The client certificate switches to the new CA before the server certificate does, so that a master that misses
+        DROP can still connect to its peers.
         """
         own, identity = self._authorities, self._identity
         if own.signer is not own.server:

@@ -1,1 +1,1 @@
-"""Upgrade the cluster: what is checked first, what the leader does next, and the record of how far it is."""
+"""Rolling upgrades of the cluster: preflight checks, the leader's decisions, and the progress record."""

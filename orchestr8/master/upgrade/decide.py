@@ -1,7 +1,8 @@
-"""Decide the next steps of an upgrade from its record and from what the leader sees. Pure.
+"""Decides the next steps of an upgrade from its record and the leader's observations. Pure.
 
-Every host gets the file before any is restarted. Then masters switch one at a time, the leader last, then workers a few
-at a time. A host keeps the new version only when it is confirmed here; see docs/development/design/upgrades.md.
+Every host receives the release file before any host is restarted. The masters then switch one at a time, with the
+leader last, followed by the workers in small batches. A host keeps the new version only if it is confirmed here. See
+docs/development/design/upgrades.md.
 """
 
 from __future__ import annotations
@@ -31,19 +32,21 @@ from orchestr8.raft.core.quorum import is_majority
 from orchestr8.release.manifest import version_order
 from orchestr8.upgrade.messages import MASTER, WORKER, HostReport, RootRequest
 
-SETTLE_SECONDS = 5.0  # a new version must be healthy for so long without a break
-AWAY_SECONDS = 30.0  # longer than a restart; then the others go on without that host
+SETTLE_SECONDS = 5.0  # how long a new version must be continuously healthy
+AWAY_SECONDS = 30.0  # longer than a restart; after this, the upgrade continues without the host
 COPY_SECONDS = 900.0
-PUT_BACK_SECONDS = 60.0  # beyond the host's own time, so that it can say why it failed
+PUT_BACK_SECONDS = 60.0  # added to the host's own timeout, so that it can report why it failed
 _COPIES_AT_ONCE = 4
 
 
 class HostState(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what the leader sees of one target. Durations are the leader's own, so no wall clock is trusted.
+    """The leader's observation of one target. Durations use the leader's monotonic clock.
 
-    ``healthy``: a master follows the log, a node is Ready. ``report`` is None if it does not answer or was not asked.
-    ``steady_seconds``: for how long these two and its version have been so. ``step_seconds``: for how long its step has
-    been in its state. ``refusal``: why it did not take the file or the request of its step.
+    - ``healthy`` means that a master is following the log, or that a node is Ready.
+    - ``report`` is None if the target did not respond or was not asked.
+    - ``steady_seconds`` is how long its health and version have been unchanged.
+    - ``step_seconds`` is how long its step has been in the current state.
+    - ``refusal`` is the reason why it rejected the file or the request of its step.
     """
 
     healthy: bool = False
@@ -58,7 +61,7 @@ class HostState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what the leader sees of the cluster: every master and node, and the state's feature level."""
+    """The leader's observation of the cluster: every master and node, and the state's feature level."""
 
     leader: str
     leader_version: str
@@ -68,78 +71,83 @@ class Observation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Copy(msgspec.Struct, frozen=True):
-    """Asks for the file to be copied from ``source``."""
+    """The action of copying the release file from ``source``."""
 
     source: Target
     version: str
 
 
 class NextSteps(msgspec.Struct, frozen=True):
-    """Holds the record, and what is to be done once it is stored. All of it may be done twice without harm."""
+    """The updated record, and the actions to perform once it is stored. All actions are idempotent."""
 
     upgrade: Upgrade
     actions: Mapping[Target, Copy | RootRequest] = {}
     hand_over: bool = False
 
 
-def decide(upgrade: Upgrade, seen: Observation) -> NextSteps:
-    if upgrade.state == DONE and seen.leader_version != upgrade.version:
-        return NextSteps(upgrade)  # the cluster got another version by other means: those who return keep theirs
-    upgrade = _with_state(replace(upgrade, steps=_steps(upgrade, seen)))
+def decide(upgrade: Upgrade, observation: Observation) -> NextSteps:
+    if upgrade.state == DONE and observation.leader_version != upgrade.version:
+        return NextSteps(upgrade)  # the version was changed by other means, so leave returning hosts alone
+    upgrade = _with_state(replace(upgrade, steps=_update_steps(upgrade, observation)))
     hand_over = False
     if upgrade.state == RUNNING:
-        upgrade, hand_over = _start_next(replace(upgrade, message=""), seen)
-    actions = {step.target: _action(upgrade, step, seen) for step in upgrade.steps if step.is_active}
+        upgrade, hand_over = _start_next(replace(upgrade, message=""), observation)
+    actions = {step.target: _action(upgrade, step, observation) for step in upgrade.steps if step.is_active}
     return NextSteps(upgrade, {target: each for target, each in actions.items() if each is not None}, hand_over)
 
 
 def after_restore(upgrade: Upgrade) -> Upgrade:
-    """Return an upgrade that a restored backup has brought back, stopped: its hosts may have been put back since."""
+    """Stop an upgrade whose record came from a restored backup, because its hosts may have changed since."""
     steps = tuple(HostStep(role=step.role, name=step.name) for step in upgrade.steps)
-    return replace(upgrade, state=STOPPED, message="a backup from the middle of it was restored", steps=steps)
+    return replace(
+        upgrade, state=STOPPED, message="a backup that was created during this upgrade was restored", steps=steps
+    )
 
 
 def has_arrived(upgrade: Upgrade, report: HostReport) -> bool:
-    """Tell whether the upgrade has nothing more to do on that host. Only a rollback lowers a version."""
+    """Return whether the upgrade is complete on that host. Only a rollback lowers a version."""
     beyond = not upgrade.rollback and version_order(report.version) > version_order(upgrade.version)
     return (report.version == upgrade.version or beyond) and not report.on_trial
 
 
 def level_obstacle(upgrade: Upgrade, level: int) -> str:
-    """Return why masters cannot go back to the older version, or ""."""
+    """Return the reason why the masters cannot roll back to the older version, or ""."""
     if level <= upgrade.old_level:
         return ""
     older = upgrade.version if upgrade.rollback else upgrade.from_version
     return (
-        f"the cluster's state is open to kinds of object that {older} does not know, so its masters would be kept out;"
-        f" the way back is a new cluster of that version from the backup {upgrade.backup}: orchestr8 master init"
-        " --restore"
+        f"the cluster's state now allows kinds of object that {older} does not support, so masters of that version "
+        f"would be rejected; to go back, create a new cluster of that version from the backup {upgrade.backup}: "
+        "orchestr8 master init --restore"
     )
 
 
-def quorum_obstacle(name: str, seen: Observation) -> str:
-    """Return why this master must not restart now, or "". One or two masters restart although that costs the quorum."""
-    others = [each for each in seen.voters if each != name]
-    missing = [each for each in others if not seen.hosts[Target(MASTER, each)].healthy]
-    if not missing or is_majority(len(others) - len(missing), len(seen.voters)):
+def quorum_obstacle(name: str, observation: Observation) -> str:
+    """Return the reason why this master must not restart now, or "".
+
+    In a cluster of one or two masters, a restart is allowed although it interrupts the quorum.
+    """
+    others = [each for each in observation.voters if each != name]
+    missing = [each for each in others if not observation.hosts[Target(MASTER, each)].healthy]
+    if not missing or is_majority(len(others) - len(missing), len(observation.voters)):
         return ""
     return (
-        f"without {', '.join(missing)}, a restart of another master would cost the quorum: start it, or if it is lost"
-        f" for good, orchestr8 master remove {missing[0]}"
+        f"without {', '.join(missing)}, restarting another master would lose the quorum: start it, or if it is "
+        f"permanently lost, run orchestr8 master remove {missing[0]}"
     )
 
 
-# -- what has happened -------------------------------------------------------------------------------------
+# -- updating the steps ------------------------------------------------------------------------------------
 
 
-def _steps(upgrade: Upgrade, seen: Observation) -> tuple[HostStep, ...]:
-    """Return the steps as the hosts show them, without hosts that were removed and with those that have joined."""
+def _update_steps(upgrade: Upgrade, observation: Observation) -> tuple[HostStep, ...]:
+    """Return the steps updated from the hosts' reports, dropping removed hosts and adding new ones."""
     known = {step.target: step for step in upgrade.steps}
     steps = {
-        target: _advanced(
-            upgrade, known.get(target) or HostStep(role=target.role, name=target.name), seen.hosts[target]
+        target: _advance_step(
+            upgrade, known.get(target) or HostStep(role=target.role, name=target.name), observation.hosts[target]
         )
-        for target in sorted(seen.hosts)
+        for target in sorted(observation.hosts)
         if target in known or upgrade.state == RUNNING
     }
     for step in list(steps.values()):
@@ -148,7 +156,7 @@ def _steps(upgrade: Upgrade, seen: Observation) -> tuple[HostStep, ...]:
     return tuple(steps.values())
 
 
-def _advanced(upgrade: Upgrade, step: HostStep, host: HostState) -> HostStep:
+def _advance_step(upgrade: Upgrade, step: HostStep, host: HostState) -> HostStep:
     report = host.report
     if step.state in (DONE, FAILED):
         return step
@@ -175,11 +183,13 @@ def _failure(upgrade: Upgrade, step: HostStep, host: HostState) -> str:
     if host.refusal:
         return host.refusal
     if step.state == COPYING and host.step_seconds > COPY_SECONDS:
-        return f"the file was not unpacked within {COPY_SECONDS:.0f} s: there, journalctl -u orchestr8-upgrade"
+        return (
+            f"the file was not unpacked within {COPY_SECONDS:.0f} s: on that host, see journalctl -u orchestr8-upgrade"
+        )
     if step.state == SWITCHING and host.step_seconds > upgrade.timeout_seconds + PUT_BACK_SECONDS:
         return (
-            f"it has not come back healthy within {upgrade.timeout_seconds} s, and puts the old version back by itself:"
-            " there, journalctl -u orchestr8-upgrade"
+            f"it did not become healthy within {upgrade.timeout_seconds} s, and will roll back automatically: on "
+            "that host, see journalctl -u orchestr8-upgrade"
         )
     return ""
 
@@ -196,91 +206,95 @@ def _with_state(upgrade: Upgrade) -> Upgrade:
     return upgrade
 
 
-# -- what begins now ---------------------------------------------------------------------------------------
+# -- starting steps ----------------------------------------------------------------------------------------
 
 
-def _start_next(upgrade: Upgrade, seen: Observation) -> tuple[Upgrade, bool]:
-    """Return the upgrade with the steps that begin now, and whether the leader is to hand over."""
+def _start_next(upgrade: Upgrade, observation: Observation) -> tuple[Upgrade, bool]:
+    """Return the upgrade with the next steps started, and whether the leader must transfer leadership."""
     due = upgrade.having(WAITING, COPYING) or upgrade.having(PREPARED, SWITCHING)
     role = due[0].role  # masters sort first
     active = upgrade.having(COPYING, SWITCHING)
     if any(step.role != role for step in active):
-        return upgrade, False  # the two roles of one host must not be at work together
-    ready = [step for step in due if step.role == role and not step.is_active and seen.hosts[step.target].is_there]
+        return upgrade, False  # the two roles of one host must not be upgraded concurrently
+    ready = [
+        step for step in due if step.role == role and not step.is_active and observation.hosts[step.target].is_there
+    ]
     if not ready:
-        silent = ", ".join(str(step.target) for step in due if step.role == role)
-        return (upgrade if active else replace(upgrade, message=f"waiting for {silent}")), False
+        unavailable = ", ".join(str(step.target) for step in due if step.role == role)
+        return (upgrade if active else replace(upgrade, message=f"waiting for {unavailable}")), False
     if ready[0].state == WAITING:
-        if not any(_sources(upgrade, seen)):
+        if not any(_sources(upgrade, observation)):
             return replace(upgrade, message="waiting for a master that has the file"), False
-        return _begin(upgrade, ready[: max(0, _COPIES_AT_ONCE - len(active))], COPYING), False
+        return _start_steps(upgrade, ready[: max(0, _COPIES_AT_ONCE - len(active))], COPYING), False
     if active:
-        return upgrade, False  # one that is slow may be about to fail
+        return upgrade, False  # wait for the whole batch, because a slow host may be about to fail
     if role == WORKER:
-        return _begin(upgrade, _next_workers(upgrade, ready), SWITCHING), False
-    return _next_master(upgrade, ready, seen)
+        return _start_steps(upgrade, _next_workers(upgrade, ready), SWITCHING), False
+    return _next_master(upgrade, ready, observation)
 
 
-def _next_master(upgrade: Upgrade, ready: list[HostStep], seen: Observation) -> tuple[Upgrade, bool]:
-    if upgrade.rollback and (obstacle := level_obstacle(upgrade, seen.level)):
+def _next_master(upgrade: Upgrade, ready: list[HostStep], observation: Observation) -> tuple[Upgrade, bool]:
+    if upgrade.rollback and (obstacle := level_obstacle(upgrade, observation.level)):
         return replace(upgrade, state=STOPPED, message=obstacle), False
-    step = min(ready, key=lambda each: each.name == seen.leader)
-    if obstacle := quorum_obstacle(step.name, seen):
+    step = min(ready, key=lambda each: each.name == observation.leader)
+    if obstacle := quorum_obstacle(step.name, observation):
         return replace(upgrade, message=obstacle), False
-    if step.name == seen.leader and len(seen.voters) > 1:
+    if step.name == observation.leader and len(observation.voters) > 1:
         is_last = [each for each in upgrade.having(PREPARED) if each.role == MASTER] == [step]
         return upgrade, is_last
-    return _begin(upgrade, [replace(step, node=_node_beside(step, seen))], SWITCHING), False
+    return _start_steps(upgrade, [replace(step, node=_colocated_node(step, observation))], SWITCHING), False
 
 
-def _node_beside(step: HostStep, seen: Observation) -> str:
-    """Return the healthy worker on a master's host, which has to be healthy afterwards too; or ""."""
-    own = seen.hosts[step.target].report
-    for target, host in seen.hosts.items():
+def _colocated_node(step: HostStep, observation: Observation) -> str:
+    """Return the healthy worker on a master's host, which must also be healthy after the switch, or ""."""
+    own = observation.hosts[step.target].report
+    for target, host in observation.hosts.items():
         if target.role == WORKER and host.healthy and own and host.report and host.report.host == own.host:
             return target.name
     return ""
 
 
 def _next_workers(upgrade: Upgrade, ready: list[HostStep]) -> list[HostStep]:
-    """Return the workers that switch now: one alone until one has succeeded, and none behind ``pause_after``."""
+    """Return the next batch of workers: a single canary until one has succeeded, and none after ``pause_after``."""
     has_succeeded = any(step.role == WORKER and step.request for step in upgrade.having(DONE))
     chosen = ready[: upgrade.workers_at_once if has_succeeded else 1]
     names = [step.name for step in chosen]
     return chosen[: names.index(upgrade.pause_after) + 1] if upgrade.pause_after in names else chosen
 
 
-def _begin(upgrade: Upgrade, chosen: list[HostStep], state: str) -> Upgrade:
-    begun = {
+def _start_steps(upgrade: Upgrade, chosen: list[HostStep], state: str) -> Upgrade:
+    started = {
         step.target: replace(step, state=state, request=f"{upgrade.id}-{number}")
         for number, step in enumerate(chosen, upgrade.requests + 1)
     }
-    steps = tuple(begun.get(step.target, step) for step in upgrade.steps)
-    return replace(upgrade, steps=steps, requests=upgrade.requests + len(begun))
+    steps = tuple(started.get(step.target, step) for step in upgrade.steps)
+    return replace(upgrade, steps=steps, requests=upgrade.requests + len(started))
 
 
-# -- what hosts are told -----------------------------------------------------------------------------------
+# -- actions for hosts -------------------------------------------------------------------------------------
 
 
-def _action(upgrade: Upgrade, step: HostStep, seen: Observation) -> Copy | RootRequest | None:
+def _action(upgrade: Upgrade, step: HostStep, observation: Observation) -> Copy | RootRequest | None:
     def request(action: Literal["prepare", "switch", "confirm"]) -> RootRequest:
         return RootRequest(step.request, action, upgrade.version, upgrade.timeout_seconds)
 
-    report = seen.hosts[step.target].report
+    report = observation.hosts[step.target].report
     if report is None:
         return None
     if report.outcome.id == step.request:
-        return request("confirm") if step.state == SWITCHING and _has_settled(upgrade, step, seen) else None
+        return request("confirm") if step.state == SWITCHING and _has_settled(upgrade, step, observation) else None
     if step.state == SWITCHING:
-        is_safe = step.role == WORKER or not quorum_obstacle(step.name, seen)
+        is_safe = step.role == WORKER or not quorum_obstacle(step.name, observation)
         return request("switch") if is_safe and not report.on_trial else None
     if report.received == upgrade.version:
         return request("prepare")
-    return next((Copy(source, upgrade.version) for source in _sources(upgrade, seen)), None)
+    return next((Copy(source, upgrade.version) for source in _sources(upgrade, observation)), None)
 
 
-def _has_settled(upgrade: Upgrade, step: HostStep, seen: Observation) -> bool:
-    hosts = [seen.hosts[target] for target in (step.target, Target(WORKER, step.node)) if target in seen.hosts]
+def _has_settled(upgrade: Upgrade, step: HostStep, observation: Observation) -> bool:
+    hosts = [
+        observation.hosts[target] for target in (step.target, Target(WORKER, step.node)) if target in observation.hosts
+    ]
     return all(
         host.healthy
         and host.report is not None
@@ -290,9 +304,9 @@ def _has_settled(upgrade: Upgrade, step: HostStep, seen: Observation) -> bool:
     )
 
 
-def _sources(upgrade: Upgrade, seen: Observation) -> Iterator[Target]:
+def _sources(upgrade: Upgrade, observation: Observation) -> Iterator[Target]:
     """Yield the masters that have the file, the leader first."""
-    for target in sorted(seen.hosts, key=lambda each: each.name != seen.leader):
-        report = seen.hosts[target].report
+    for target in sorted(observation.hosts, key=lambda each: each.name != observation.leader):
+        report = observation.hosts[target].report
         if target.role == MASTER and report is not None and report.has_file(upgrade.version):
             yield target

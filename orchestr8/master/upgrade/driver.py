@@ -1,4 +1,4 @@
-"""Run an upgrade while this master leads: look, decide (decide.py), store the record, then tell the hosts."""
+"""Runs an upgrade on the leader: observes the hosts, decides (decide.py), stores the record, then acts."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.upgrade.messages import MASTER, RootRequest
 
-_LOOK_SECONDS = 1.0
-_RETURN_SECONDS = 5.0  # while only hosts that are away are left
+_POLL_SECONDS = 1.0
+_AWAY_POLL_SECONDS = 5.0  # poll interval when only unreachable hosts remain
 
 
 class Stopwatches:
-    """Tells for how long a value has been the same, from when it was first seen here."""
+    """Measures how long each value has been unchanged since this leader first observed it."""
 
     def __init__(self) -> None:
         self._since: dict[Hashable, tuple[object, float]] = {}
@@ -34,8 +34,8 @@ class Stopwatches:
             self._since[key] = (value, now)
         return now - self._since[key][1]
 
-    def timed(self, seen: Observation, upgrade: Upgrade, now: float) -> Observation:
-        """Return the observation with its durations."""
+    def timed(self, observation: Observation, upgrade: Upgrade, now: float) -> Observation:
+        """Return the observation with its durations filled in."""
         steps = {step.target: (step.state, step.request) for step in upgrade.steps}
         hosts = {
             target: replace(
@@ -43,18 +43,18 @@ class Stopwatches:
                 steady_seconds=self.seconds((target, "host"), (host.healthy, host.report and host.report.version), now),
                 step_seconds=self.seconds((target, "step"), steps.get(target), now),
             )
-            for target, host in seen.hosts.items()
+            for target, host in observation.hosts.items()
         }
-        return replace(seen, hosts=hosts)
+        return replace(observation, hosts=hosts)
 
 
 async def drive_upgrades(store: ReplicatedStore, hosts: ClusterHosts, names: NameGenerator) -> None:
-    """Drive upgrades whenever this master leads; never returns."""
+    """Drive upgrades whenever this master is the leader. Never return."""
     await store.while_leading(lambda leadership: _Driver(leadership, store, hosts, names).run())
 
 
 class _Driver:
-    """Drives upgrades for one term of leadership. Without one under way it only waits for a change of the record."""
+    """Drives upgrades for one term of leadership. When idle, it only waits for the record to change."""
 
     def __init__(
         self, leadership: Leadership, store: ReplicatedStore, hosts: ClusterHosts, names: NameGenerator
@@ -64,70 +64,70 @@ class _Driver:
         self._hosts = hosts
         self._names = names
         self._stopwatches = Stopwatches()
-        self._being_told: set[Target] = set()
-        self._refusals: dict[Target, tuple[str, str]] = {}  # the id of the request, and why
+        self._in_flight: set[Target] = set()
+        self._refusals: dict[Target, tuple[str, str]] = {}  # the id of the rejected request, and the reason
 
     async def run(self) -> None:
-        """Drive every upgrade that is begun; never returns."""
+        """Drive each upgrade that is started. Never return."""
         newest = 0
         async with trio.open_nursery() as nursery:
             while True:
                 upgrade, revision = record.read(self._store.view())
-                looked_at = self._store.revision
+                checked_revision = self._store.revision
                 if upgrade is None or not (upgrade.is_busy or (upgrade.state == DONE and upgrade.having(AWAY))):
                     newest = revision
                     self._stopwatches, self._refusals = Stopwatches(), {}
-                    await watching.wait_changed(self._store, record.KEY, looked_at)
+                    await watching.wait_changed(self._store, record.KEY, checked_revision)
                     continue
                 try:
-                    if revision < newest and upgrade.is_busy:  # only a restore takes a revision back
+                    if revision < newest and upgrade.is_busy:  # only a restore can lower a revision
                         await self._store_record(after_restore(upgrade), revision)
                         continue
                     newest = revision
                     await self._step(upgrade, revision, nursery)
                 except Orchestr8Error as error:
-                    get_logger().info("a step of the upgrade is repeated", why=error.message)
-                with trio.move_on_after(_LOOK_SECONDS if upgrade.is_busy else _RETURN_SECONDS):
-                    await watching.wait_changed(self._store, record.KEY, looked_at)
+                    get_logger().info("retrying a step of the upgrade", why=error.message)
+                with trio.move_on_after(_POLL_SECONDS if upgrade.is_busy else _AWAY_POLL_SECONDS):
+                    await watching.wait_changed(self._store, record.KEY, checked_revision)
 
     async def _step(self, upgrade: Upgrade, revision: int, nursery: trio.Nursery) -> None:
-        being_told = set(self._being_told)  # what these report may be from before they were told
+        in_flight = set(self._in_flight)  # the reports of these targets may predate their actions
         decision = decide(upgrade, await self._observe(upgrade))
         if decision.upgrade != upgrade:
             await self._store_record(decision.upgrade, revision)
         elif record.read(self._store.view())[1] == revision:
-            await self._act(decision, being_told, nursery)
+            await self._act(decision, in_flight, nursery)
 
     async def _observe(self, upgrade: Upgrade) -> Observation:
         done = {step.target for step in upgrade.having(DONE)}
-        seen = await self._hosts.observe(
+        observation = await self._hosts.observe(
             lambda target: target not in done or (target.role == MASTER and upgrade.is_busy)
         )
-        seen = self._stopwatches.timed(seen, upgrade, trio.current_time())
-        hosts = dict(seen.hosts)
+        observation = self._stopwatches.timed(observation, upgrade, trio.current_time())
+        hosts = dict(observation.hosts)
         for step in upgrade.steps:
             request, why = self._refusals.get(step.target, ("", ""))
             if request == step.request and step.target in hosts:
                 hosts[step.target] = replace(hosts[step.target], refusal=why)
-        return replace(seen, hosts=hosts)
+        return replace(observation, hosts=hosts)
 
-    async def _act(self, decision: NextSteps, being_told: set[Target], nursery: trio.Nursery) -> None:
+    async def _act(self, decision: NextSteps, in_flight: set[Target], nursery: trio.Nursery) -> None:
         for step in decision.upgrade.steps:
-            if step.target in decision.actions and step.target not in being_told:
-                self._being_told.add(step.target)
-                nursery.start_soon(self._tell, step.target, step.request, decision.actions[step.target])
+            if step.target in decision.actions and step.target not in in_flight:
+                self._in_flight.add(step.target)
+                nursery.start_soon(self._perform_action, step.target, step.request, decision.actions[step.target])
         if decision.hand_over:
             await self._store.transfer_leadership()
 
-    async def _tell(self, target: Target, request: str, action: Copy | RootRequest) -> None:
+    async def _perform_action(self, target: Target, request: str, action: Copy | RootRequest) -> None:
         try:
             await (self._hosts.copy(target, action) if isinstance(action, Copy) else self._hosts.ask(target, action))
         except (Unavailable, OutcomeUnknown, DeadlineExceeded) as error:
-            get_logger().info("a host is told again", host=str(target), why=error.message)
+            get_logger().info("retrying a request to a host", host=str(target), why=error.message)
         except Orchestr8Error as error:
             self._refusals[target] = (request, error.message)
         finally:
-            self._being_told.discard(target)
+            self._in_flight.discard(target)
 
     async def _store_record(self, upgrade: Upgrade, revision: int) -> None:
         await self._leadership.propose(record.write(self._store.view(), upgrade, revision, self._names.uid()))

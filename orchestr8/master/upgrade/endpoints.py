@@ -1,14 +1,15 @@
-"""Serve upgrades at /orchestr8/v1/upgrade, for administrators only. Any master answers; the leader does the work.
+"""The upgrade API at /orchestr8/v1/upgrade, for administrators. Any master serves it; the leader does the work.
 
-    GET    upgrade                                   {upgrade}: the last one, or null
+    GET    upgrade                                   {upgrade}: the last upgrade, or null
     GET    upgrade/hosts                             {obstacles, byHand}: the hosts that cannot upgrade themselves
-    PUT    upgrade/file?version=V&offset=N   bytes   the next piece of a release's file; an empty one ends it
-    DELETE upgrade/file                              forget it
-    POST   upgrade/start      {version, ...}         check the file and the hosts, make a backup, and begin
-    POST   upgrade/rollback, .../resume   {...}      go back to the version before; go on after a pause or a failure
-    POST   upgrade/pause                             begin with no further host
+    PUT    upgrade/file?version=V&offset=N   bytes   the next chunk of a release file; an empty chunk completes it
+    DELETE upgrade/file                              discard the file
+    POST   upgrade/start      {version, ...}         check the file and the hosts, create a backup, and start
+    POST   upgrade/rollback   {...}                  roll back to the previous version
+    POST   upgrade/resume     {...}                  resume after a pause or a failure
+    POST   upgrade/pause                             do not start on any more hosts
 
-A POST answers {upgrade, obstacles, byHand}. With an obstacle, or with ``dryRun``, it has changed nothing.
+A POST returns {upgrade, obstacles, byHand}. If there is an obstacle, or with ``dryRun``, nothing is changed.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class _Params(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_
 
 
 class UpgradeHandler:
-    """Answers for upgrades. Without ``backups`` none is made first."""
+    """Handles upgrade requests. If ``backups`` is None, no backup is created before an upgrade."""
 
     def __init__(
         self,
@@ -64,7 +65,7 @@ class UpgradeHandler:
         self._clock = clock
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response:
-        """Answer a request; ``rest`` is the path behind /orchestr8/v1/upgrade."""
+        """Handle a request. ``rest`` is the path after /orchestr8/v1/upgrade."""
         if not is_admin(identity, self._store.view()):
             raise Forbidden(f'User "{identity.user}" may not upgrade the cluster: only its administrators may')
         return json_response(await self._answer(request, rest))
@@ -75,14 +76,14 @@ class UpgradeHandler:
                 last, _ = await self._last()
                 return {"upgrade": last and record.as_json(last)}
             case "GET", ["hosts"]:
-                seen = await self._hosts.observe()
-                return {"obstacles": checks.by_hand_obstacles(seen), "byHand": checks.by_hand(seen)}
+                observation = await self._hosts.observe()
+                return {"obstacles": checks.by_hand_obstacles(observation), "byHand": checks.by_hand(observation)}
             case "PUT", ["file"]:
-                _refuse_if_busy(record.read(self._store.view())[0])
-                await self._hosts.own.answer(_piece(request))
+                _reject_if_busy(record.read(self._store.view())[0])
+                await self._hosts.own.answer(_parse_chunk(request))
                 return {}
             case "DELETE", ["file"]:
-                _refuse_if_busy((await self._last())[0])
+                _reject_if_busy((await self._last())[0])
                 await self._hosts.own.discard()
                 return {}
             case "POST", ["start"]:
@@ -99,43 +100,45 @@ class UpgradeHandler:
 
     async def _start(self, params: _Params) -> dict[str, Any]:
         if params.version is None:
-            raise BadRequest("version is missing: name the one whose file was sent")
+            raise BadRequest("version is required: specify the version of the uploaded file")
         last, revision = await self._last()
-        _refuse_if_busy(last)
+        _reject_if_busy(last)
         manifest = await self._hosts.own.verify(params.version)
-        seen = await self._hosts.observe()
+        observation = await self._hosts.observe()
         upgrade = Upgrade(
             id="",
             version=manifest.version,
-            from_version=checks.oldest_version(seen),
+            from_version=checks.oldest_version(observation),
             old_level=kinds.LEVEL,
             started_at=to_seconds(self._clock.now()),
             workers_at_once=_WORKERS_AT_ONCE,
             timeout_seconds=_TIMEOUT_SECONDS,
         )
         if last is not None and not last.rollback:
-            if last.version == upgrade.version:  # typed again: the way back stays the same
+            if last.version == upgrade.version:  # a repeated command keeps the same rollback target
                 upgrade = last
-            elif last.from_version == upgrade.from_version:  # this master may know more than that version does
+            elif last.from_version == upgrade.from_version:  # this master may support a higher level than that version
                 upgrade = replace(upgrade, old_level=last.old_level, backup=last.backup)
-        upgrade = self._planned(upgrade, params, seen)
-        return await self._begin(upgrade, revision, params, seen, checks.upgrade_obstacles(upgrade, seen, manifest))
+        upgrade = self._plan(upgrade, params, observation)
+        return await self._begin(
+            upgrade, revision, params, observation, checks.upgrade_obstacles(upgrade, observation, manifest)
+        )
 
     async def _continue(self, params: _Params, *, back: bool) -> dict[str, Any]:
         last, revision = await self._last()
         if last is None:
-            raise NotFound(
-                "`orchestr8 upgrade` has not upgraded this cluster: there is nothing to go on with or back from"
-            )
+            raise NotFound("`orchestr8 upgrade` has not upgraded this cluster: there is nothing to resume or roll back")
         if not back and last.state == RUNNING and params == _Params():
             return _answer(last)
-        _refuse_if_busy(last)
+        _reject_if_busy(last)
         if back and not last.rollback:
             now = to_seconds(self._clock.now())
             last = replace(last, rollback=True, version=last.from_version, from_version=last.version, started_at=now)
-        seen = await self._hosts.observe()
-        upgrade = self._planned(last, params, seen)
-        return await self._begin(upgrade, revision, params, seen, checks.continuing_obstacles(upgrade, seen))
+        observation = await self._hosts.observe()
+        upgrade = self._plan(last, params, observation)
+        return await self._begin(
+            upgrade, revision, params, observation, checks.continuing_obstacles(upgrade, observation)
+        )
 
     async def _pause(self) -> dict[str, Any]:
         for _ in range(_ATTEMPTS):
@@ -146,11 +149,11 @@ class UpgradeHandler:
             try:
                 await self._write(paused, revision)
             except Conflict:
-                continue  # the leader has stored a step meanwhile
+                continue  # the leader updated the record concurrently
             return _answer(paused)
-        raise Conflict("the upgrade goes on faster than it can be paused: try again")
+        raise Conflict("the upgrade is progressing too quickly to be paused: try again")
 
-    def _planned(self, upgrade: Upgrade, params: _Params, seen: Observation) -> Upgrade:
+    def _plan(self, upgrade: Upgrade, params: _Params, observation: Observation) -> Upgrade:
         upgrade = replace(
             upgrade,
             id=self._names.uid(),
@@ -159,20 +162,25 @@ class UpgradeHandler:
             workers_at_once=params.workers_at_once or upgrade.workers_at_once,
             timeout_seconds=params.timeout_seconds or upgrade.timeout_seconds,
         )
-        upgrade = checks.with_steps(upgrade, seen)
+        upgrade = checks.with_steps(upgrade, observation)
         return replace(upgrade, state=RUNNING if upgrade.having(WAITING) else DONE)
 
     async def _begin(
-        self, upgrade: Upgrade, revision: int, params: _Params, seen: Observation, obstacles: list[str]
+        self, upgrade: Upgrade, revision: int, params: _Params, observation: Observation, obstacles: list[str]
     ) -> dict[str, Any]:
-        # A record of an upgrade that changes no host would only replace the way back.
-        is_needless = upgrade.version == upgrade.from_version and not upgrade.having(WAITING, AWAY)
-        if not (obstacles or params.dry_run or is_needless):
+        # Do not record an upgrade that changes no host, because that would only overwrite the rollback target.
+        is_no_op = upgrade.version == upgrade.from_version and not upgrade.having(WAITING, AWAY)
+        if not (obstacles or params.dry_run or is_no_op):
             if params.version is not None and upgrade.having(WAITING) and self._backups is not None:
-                made = await self._backups.create("before upgrade")
-                upgrade = replace(upgrade, backup=upgrade.backup or made.name)
+                created = await self._backups.create("before upgrade")
+                upgrade = replace(upgrade, backup=upgrade.backup or created.name)
             await self._write(upgrade, revision)
-        return {**_answer(upgrade), "obstacles": obstacles, "byHand": checks.by_hand(seen), "leader": seen.leader}
+        return {
+            **_answer(upgrade),
+            "obstacles": obstacles,
+            "byHand": checks.by_hand(observation),
+            "leader": observation.leader,
+        }
 
     async def _write(self, upgrade: Upgrade, revision: int) -> None:
         await self._store.propose(record.write(self._store.view(), upgrade, revision, self._names.uid()))
@@ -182,17 +190,17 @@ def _answer(upgrade: Upgrade) -> dict[str, Any]:
     return {"upgrade": record.as_json(upgrade), "obstacles": [], "byHand": []}
 
 
-def _refuse_if_busy(last: Upgrade | None) -> None:
+def _reject_if_busy(last: Upgrade | None) -> None:
     if last is not None and last.is_busy:
         raise Conflict(
-            f"an upgrade is under way, {record.summary(last)}: follow it with `orchestr8 upgrade`, or halt it with"
-            " `orchestr8 upgrade --pause`"
+            f"an upgrade is in progress, {record.summary(last)}: follow it with `orchestr8 upgrade`, or pause it "
+            "with `orchestr8 upgrade --pause`"
         )
 
 
-def _piece(request: Request) -> WritePiece:
+def _parse_chunk(request: Request) -> WritePiece:
     piece = {"version": request.query.text("version"), "offset": request.query.number("offset"), "data": request.body}
     try:
         return msgspec.convert(piece, WritePiece)
     except msgspec.ValidationError as error:
-        raise BadRequest(f"give version=VERSION&offset=BYTES: {error}") from error
+        raise BadRequest(f"specify version=VERSION&offset=BYTES: {error}") from error

@@ -1,4 +1,4 @@
-"""Ask the masters and workers of the cluster about an upgrade, over the connections that it has anyway."""
+"""Sends upgrade requests to masters and workers, over the cluster's existing connections."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from orchestr8.raft.store import ReplicatedStore
 from orchestr8.upgrade.inbox import HostEnd
 from orchestr8.upgrade.messages import MASTER, STREAM, WORKER, AskReport, HostReport, Question, ReadPiece, WritePiece
 
-_ANSWER_SECONDS = 60.0
+_RESPONSE_TIMEOUT_SECONDS = 60.0
 _REPORT_SECONDS = 5.0
 _LAG_ENTRIES = 100  # a master that is further behind is still catching up
 _TOO_OLD = HostReport(version="", obstacle="its version has no `orchestr8 upgrade`")
 
 
 class ClusterHosts:
-    """Reaches every host from this master; ``own`` is its own host."""
+    """Client for all hosts of the cluster. ``own`` is this master's own host."""
 
     def __init__(self, store: ReplicatedStore, sessions: WorkerSessions, own: HostEnd) -> None:
         self.own = own
@@ -33,31 +33,31 @@ class ClusterHosts:
         self._sessions = sessions
 
     async def ask(self, target: Target, question: Question) -> Any:
-        """Return the host's answer. Raises what it raises, and Unavailable."""
+        """Return the host's response. Raise the host's error, or Unavailable."""
         if target == (MASTER, self._store.node_id):
             return await self.own.answer(question)
         open_stream = self._sessions.open_master_stream if target.role == MASTER else self._sessions.open_stream
         params = msgspec.to_builtins(question, builtin_types=(bytes,))
-        with trio.move_on_after(_ANSWER_SECONDS), contextlib.suppress(trio.EndOfChannel):
+        with trio.move_on_after(_RESPONSE_TIMEOUT_SECONDS), contextlib.suppress(trio.EndOfChannel):
             async with open_stream(target.name, STREAM, params) as stream:
                 return await stream.receive()
-        raise Unavailable(f"{target} does not answer")
+        raise Unavailable(f"{target} is not responding")
 
     async def copy(self, target: Target, copy: Copy) -> None:
-        """Pass a release's file on, a piece at a time. Raises what ``ask`` does; for the source only Unavailable."""
+        """Copy a release file chunk by chunk. Raise the target's errors, or Unavailable if the source fails."""
         offset = 0
         while True:
             try:
                 data = msgspec.convert(await self.ask(copy.source, ReadPiece(copy.version, offset)), bytes)
             except (Orchestr8Error, msgspec.ValidationError) as error:
-                raise Unavailable(f"{copy.source} does not send the file: {error}") from error
+                raise Unavailable(f"cannot read the file from {copy.source}: {error}") from error
             await self.ask(target, WritePiece(copy.version, offset, data))
             if not data:
                 return
             offset += len(data)
 
     async def observe(self, is_asked: Callable[[Target], bool] = lambda target: True) -> Observation:
-        """Return what can be seen of the cluster now, without durations. Raises Unavailable without a leader."""
+        """Return the current observation of the cluster, without durations. Raise Unavailable without a leader."""
         reports: dict[Target, HostReport] = {}
 
         async def ask(target: Target) -> None:
@@ -93,6 +93,9 @@ class ClusterHosts:
 
 
 def _is_ready(node: Node, report: HostReport | None) -> bool:
-    """Tell whether the node is Ready by the word of the version that runs now: it stays so during a restart."""
-    said_by = node.status.node_info.kubelet_version if node.status.node_info else ""
-    return node.is_ready and (report is None or not report.version or said_by == f"v{report.version}")
+    """Return whether the running version has reported the node as Ready.
+
+    The version matters because a node stays Ready while its worker restarts.
+    """
+    reported_version = node.status.node_info.kubelet_version if node.status.node_info else ""
+    return node.is_ready and (report is None or not report.version or reported_version == f"v{report.version}")

@@ -1,7 +1,7 @@
-"""Define the record of an upgrade, from which any master that comes to lead goes on. Pure.
+"""The progress record of an upgrade, from which any new leader can resume it. Pure.
 
-It is JSON in a ConfigMap. A kind of its own would need a feature level, and its first object would end the way back to
-the version before. Masters of two versions read and write it: add fields, but change none.
+The record is JSON in a ConfigMap. A dedicated kind would need a new feature level, and creating its first object would
+prevent a rollback. Masters of two versions read and write the record, so fields may be added but never changed.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ WAITING, COPYING, PREPARED, SWITCHING, FAILED, AWAY = "Waiting", "Copying", "Pre
 
 
 class Target(NamedTuple):
-    """Names a master or a worker. A host with both roles is two targets, and the second finds the work done."""
+    """A master or a worker. A host with both roles is two targets, and upgrading the first upgrades both."""
 
     role: str
     name: str
@@ -35,9 +35,9 @@ class Target(NamedTuple):
 
 
 class HostStep(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Says how far one target is: Waiting, Copying, Prepared, Switching, Done; or Failed, or Away.
+    """The progress of one target: Waiting, Copying, Prepared, Switching and Done, or else Failed or Away.
 
-    ``request`` is the id of what its host was asked last. ``node`` is the worker that restarts with this master.
+    ``request`` is the id of the last request to its host. ``node`` is the worker that restarts with this master.
     """
 
     role: str
@@ -57,10 +57,10 @@ class HostStep(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Holds an upgrade, or a rollback, to ``version``: Running, Paused, Stopped or Done.
+    """An upgrade or rollback to ``version``. Its state is Running, Paused, Stopped or Done.
 
-    ``old_level`` is the feature level that the older of the two versions knows. ``requests`` counts what hosts were
-    asked. ``message`` says why it has stopped, or what it waits for.
+    ``old_level`` is the feature level of the older of the two versions. ``requests`` counts the requests to hosts.
+    ``message`` says why it has stopped, or what it is waiting for.
     """
 
     id: str
@@ -83,12 +83,12 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def is_busy(self) -> bool:
-        """Tell whether hosts are being changed, or soon will be."""
+        """Return whether hosts are being changed, or are about to be."""
         return self.state == RUNNING or bool(self.having(COPYING, SWITCHING))
 
 
 def read(view: View) -> tuple[Upgrade | None, int]:
-    """Return the last upgrade and the revision of its record. One that somebody has garbled counts as none."""
+    """Return the last upgrade and the revision of its record. An unreadable record counts as no upgrade."""
     stored, config_map = view.stored(*KEY), view.get(ConfigMap, KEY.namespace, KEY.name)
     if stored is None or config_map is None:
         return None, ABSENT

@@ -98,7 +98,7 @@ def test_a_changed_header_does_not_open_even_with_a_checksum_that_fits(path: Pat
     content = path.read_bytes()[:-32].replace(b'"master":"m1"', b'"master":"m2"')
     scratch.write_bytes(resealed(content))
     assert archive.check(scratch).master == "m2"
-    with pytest.raises(CorruptState, match="does not open"):
+    with pytest.raises(CorruptState, match="cannot be decrypted"):
         archive.verify(scratch, [KEY])
 
 
@@ -154,7 +154,7 @@ def test_segments_out_of_their_places_do_not_open(scratch: Path, harm: str) -> N
             segments.append(segments[-1])
         case "of another file":
             segments[1] = list(encryption.seal(KEY.secret, b"t" * 32, b"header", [bytes(450)]))[2]
-    with pytest.raises(CorruptState, match="does not open"):
+    with pytest.raises(CorruptState, match="cannot be decrypted"):
         opened(scratch, resealed(front + b"".join(segments)))
 
 

@@ -168,7 +168,7 @@ async def test_a_backup_from_the_future_neither_drives_new_ones_out_nor_stands_f
         made = await mine.create("by hand")
         assert made.name in mine.folder.names()
         assert mine.status.newest == made
-        await mine._do_what_is_due()
+        await mine._run_due_tasks()
         assert mine.status.newest == made, "it was due at every look"
         nursery.cancel_scope.cancel()
 
@@ -223,7 +223,7 @@ async def test_a_disk_that_is_full_is_a_warning_and_leaves_nothing_half_written(
             with pytest.raises(Unavailable, match="No space left"):
                 await mine.create("by hand")
         (warning,) = warnings(mine.status, build.NOW)
-        assert "m1 cannot make a backup" in warning and "No space left" in warning
+        assert "m1 cannot create a backup" in warning and "No space left" in warning
         await mine.create("by hand")
         assert warnings(mine.status, build.NOW) == []
         nursery.cancel_scope.cancel()
@@ -240,10 +240,10 @@ async def test_a_backup_never_takes_the_room_that_the_log_may_need(
         nursery.start_soon(mine.key_sync.run)
         size = (await mine.create("by hand")).bytes
         free[0] = limits.DISK_RESERVE_BYTES + size - 1
-        with pytest.raises(Unavailable, match="no room for a backup"):
+        with pytest.raises(Unavailable, match="not enough space for a backup"):
             await mine.create("by hand")
         (warning,) = warnings(mine.status, build.NOW)
-        assert "m1 cannot make a backup" in warning
+        assert "m1 cannot create a backup" in warning
         assert [each.name for each in mine.folder.path.iterdir()] == mine.folder.names(), "a part was left"
         free[0] += 1
         await mine.create("by hand")
@@ -293,7 +293,7 @@ async def test_backups_may_be_switched_off_and_then_that_is_said(tmp_path: Path)
         await until(lambda: mine.key_sync.keys)
         await trio.testing.wait_all_tasks_blocked()
     assert mine.folder.names() == []
-    assert "makes no backups" in warnings(mine.status, build.NOW)[0]
+    assert "backups are disabled" in warnings(mine.status, build.NOW)[0]
 
 
 def warnings(report: manager.BackupStatus, now: dt.datetime) -> list[str]:

@@ -81,7 +81,7 @@ async def test_a_new_address_takes_the_place_of_the_old_one(tmp_path: Path) -> N
     assert done.members["m2"] == "10.9.9.9:7443" and done.members["m1"] == "10.0.0.1:7443"
     done = await begin(backup(tmp_path), tmp_path / "b", "fresh", "10.0.0.3:7443")
     assert sorted(done.members) == ["fresh", "m1", "m2"], "the host at this address is this one now"
-    with pytest.raises(BadRequest, match="knows no master 'other'"):
+    with pytest.raises(BadRequest, match="has no master 'other'"):
         await begin(backup(tmp_path), tmp_path / "c", "other")
 
 

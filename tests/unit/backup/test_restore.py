@@ -49,7 +49,7 @@ class Stand:
             check_masters=check,
             before=lambda: self.keeper.before_restore(path.name),
             names=self.names,
-            tell=tell,
+            report=tell,
         )
         return done.before
 
@@ -73,8 +73,8 @@ async def test_it_brings_back_what_was_and_keeps_what_is(stand: Stand) -> None:
     await stand.restore(stand.keeper.folder.find(before))
     assert stand.objects() == ["c0", "c1", "c2", "late"]
     assert [step.doing for step in stand.told if not step.of][:3] == [
-        "reading the backup to its end",
-        "making a backup of the present state",
+        "verifying the backup",
+        "backing up the current state",
         "swapping",
     ]
 
@@ -139,7 +139,7 @@ async def test_a_restore_that_was_interrupted_is_repeated_with_the_same_backup(s
         await stand.restore(stand.keeper.folder.find("latest"))
         assert stand.objects() == ["c0", "c1", "c2"]
     stand.keeper.folder.remove([wanted.name])
-    with pytest.raises(NotFound, match="name one"):
+    with pytest.raises(NotFound, match="specify one by name"):
         stand.keeper.folder.find("latest")
 
 
@@ -172,7 +172,7 @@ CAN, CANNOT = MasterFeatures("0.2", frozenset({"restore"})), MasterFeatures("0.1
         ({"m2": CAN, "m3": CANNOT}, {}, ["m3 runs version 0.1"]),
         ({"m2": False, "m3": CAN}, {"m2": {"restore"}}, ["m2 runs an older version"]),
         ({"m2": None, "m3": CAN}, {"m2": {"restore"}}, []),
-        ({"m2": None, "m3": False}, {}, ["m2 is out of reach", "m3 runs an older version"]),
+        ({"m2": None, "m3": False}, {}, ["m2 is unreachable", "m3 runs an older version"]),
     ],
 )
 def test_every_master_must_know_what_a_restore_writes(answers: dict, recorded: dict, complaints: list[str]) -> None:

@@ -110,7 +110,7 @@ def test_a_store_that_fails_or_is_gone_says_why(store: Store, settings: BackupSe
     file.write_bytes(b"body")
     target = bucket(store, settings)
     store.answer_with = (503, "SlowDown")
-    with pytest.raises(TargetFailed, match="PUT was answered 503 SlowDown"):
+    with pytest.raises(TargetFailed, match="PUT failed with status 503 SlowDown"):
         target.put(file)
     store.server_close()
     store.shutdown()

@@ -45,7 +45,7 @@ def test_no_byte_can_be_changed_cut_off_or_added(release):
 
 @pytest.mark.parametrize("trusted", [[], [keys.SigningKey.generate().public_key()]], ids=["no key", "another key"])
 def test_the_key_inside_a_file_does_not_vouch_for_it(release, trusted):
-    with pytest.raises(BadRelease, match=r"no signature of a trusted key.*/etc/orchestr8/trusted-keys/"):
+    with pytest.raises(BadRelease, match=r"not signed by a trusted key.*/etc/orchestr8/trusted-keys/"):
         file.load(release, trusted)
 
 
@@ -54,7 +54,7 @@ def test_other_files_are_named_for_what_they_are(release):
     with pytest.raises(BadRelease, match="copied as text"):
         file.read_manifest(release)
     release.write_text("<html>404</html>")
-    with pytest.raises(BadRelease, match="is no release"):
+    with pytest.raises(BadRelease, match="is not an orchestr8 release"):
         file.read_manifest(release)
 
 
@@ -122,9 +122,9 @@ def test_keys_are_those_of_openssl(tmp_path):
     assert file.load(signed, keys.trusted_keys(trusted)).manifest.version == "0.2.0"
 
     (trusted / "wrong.pem").write_bytes(KEY.private_pem())
-    with pytest.raises(ConfigError, match=r"wrong\.pem is no Ed25519 public key"):
+    with pytest.raises(ConfigError, match=r"wrong\.pem is not an Ed25519 public key"):
         keys.trusted_keys(trusted)
-    with pytest.raises(ConfigError, match="is no Ed25519 private key"):
+    with pytest.raises(ConfigError, match="is not an unencrypted Ed25519 private key"):
         keys.SigningKey.read(trusted / "theirs.pem")
 
 

@@ -83,7 +83,7 @@ def test_a_full_disk_and_a_crash_leave_nothing_behind(versions, release, monkeyp
         (folder / "half").touch()
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    with monkeypatch.context() as patch, pytest.raises(StorageFull, match="make room"):
+    with monkeypatch.context() as patch, pytest.raises(StorageFull, match="free some space"):
         patch.setattr(file.Release, "unpack", fill)
         versions.place(release("0.2.0"))
     assert os.listdir(versions.folder) == [".lock"]

@@ -142,7 +142,7 @@ def test_the_old_version_is_put_back_for_what_was_restarted(
 ) -> None:
     prepared.broken = broken
     prepared.meanwhile = lambda: prepared.ask(RootRequest("of another trial", "confirm", NEW))
-    assert prepared.root(SWITCH) == f"{reason}; 1.0 was put back"
+    assert prepared.root(SWITCH) == f"{reason}; rolled back to 1.0"
     assert prepared.done == [f"{what} {version}" for version in (NEW, OLD) for what in ("units", *restarted)]
     assert (prepared.versions.current(), prepared.report().on_trial) == (OLD, False)
 
@@ -156,16 +156,16 @@ def test_after_a_power_cut_the_old_program_puts_itself_back(prepared: Host) -> N
         prepared.root(SWITCH)
     prepared.places.outcome.unlink()
     assert (prepared.versions.current(), prepared.places.known_good.resolve().name) == (NEW, OLD)
-    assert prepared.root() == "the host went down before the new version was confirmed; 1.0 was put back"
+    assert prepared.root() == "the host went down before the new version was confirmed; rolled back to 1.0"
     assert (prepared.report().outcome.id, prepared.done[-2:]) == (SWITCH.id, ["worker 1.0", "master 1.0"])
 
 
 @pytest.mark.parametrize(
     ("sent", "words"),
     [
-        ({"key": SigningKey.generate()}, "no signature of a trusted key"),
+        ({"key": SigningKey.generate()}, "not signed by a trusted key"),
         ({"version": "0.9"}, "0.9 is older than 1.0"),
-        ({"version": "0.9", "named": NEW}, "is of version 0.9, not 2.0"),
+        ({"version": "0.9", "named": NEW}, "has version 0.9, not 2.0"),
         ({"upgrades_from": "1.5"}, "1.0 is too old for 2.0"),
         ({"architecture": "s390x"}, "is for s390x"),
     ],
@@ -223,7 +223,7 @@ def test_pieces_come_in_order_and_a_full_disk_keeps_none(host: Host, monkeypatch
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(Path, "open", full)
-    with pytest.raises(StorageFull, match="make room there"):
+    with pytest.raises(StorageFull, match="free some space"):
         host.ask(WritePiece(NEW, 3, b"d"))
     assert left() == []
 

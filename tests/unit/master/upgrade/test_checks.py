@@ -23,11 +23,14 @@ def reporting(model: Model, *names: str, **fields: object) -> Observation:
 @pytest.mark.parametrize(
     ("fields", "words"),
     [
-        ({"obstacle": "it is old"}, "cannot upgrade itself, as it is old: `orchestr8 cluster upgrade` does it by ssh"),
-        ({"version": "0.9"}, "0.9 is too old for 2.0, which upgrades from 1.0 on"),
+        (
+            {"obstacle": "it is old"},
+            "cannot upgrade itself because it is old: use `orchestr8 cluster upgrade`, which upgrades over SSH",
+        ),
+        ({"version": "0.9"}, "0.9 is too old for 2.0, which requires 1.0 or later"),
         ({"version": "10.0"}, "the file's version 2.0 is older than 10.0"),
         ({"architecture": "aarch64"}, "the file is for x86_64, not aarch64"),
-        ({"free_bytes": 499_000_000}, "the disk has 499 MB free, and 501 MB are needed"),
+        ({"free_bytes": 499_000_000}, "the disk has 499 MB free, but 501 MB are needed"),
         ({"on_trial": True}, "a version is still on trial"),
     ],
 )
@@ -43,13 +46,13 @@ def test_a_master_that_is_away_refuses_it_and_a_node_does_not() -> None:
     model.off = {"m3", "w1"}
     model.begin()
     (line,) = checks.upgrade_obstacles(model.upgrade, model.observe(), manifest_of(NEW))
-    assert line.startswith("without m3, a restart of another master would cost the quorum")
+    assert line.startswith("without m3, restarting another master would lose the quorum")
 
 
 def test_a_pause_after_a_host_that_does_not_change_is_refused() -> None:
     model = Model("m1", "w1", pause_after="w9")
     (line,) = checks.upgrade_obstacles(model.upgrade, model.observe(), manifest_of(NEW))
-    assert line == "--pause-after w9: give one of the hosts that change: m1, w1"
+    assert line == "--pause-after w9: specify one of the hosts that will change: m1, w1"
 
 
 def test_a_rollback_needs_the_old_version_on_each_host_and_the_old_feature_level() -> None:
@@ -60,7 +63,7 @@ def test_a_rollback_needs_the_old_version_on_each_host_and_the_old_feature_level
     model.hosts["w1"].placed.remove(OLD)
     model.level = 2
     missing, too_late = checks.continuing_obstacles(model.upgrade, model.observe())
-    assert missing.startswith("w1: 1.0 is not on the host")
+    assert missing.startswith("w1: 1.0 is not installed on the host")
     assert "from the backup the-backup.o8b" in too_late
 
 
@@ -68,4 +71,4 @@ def test_an_upgrade_whose_file_is_gone_cannot_go_on() -> None:
     model = Model()
     model.hosts["m1"].received.clear()
     (line,) = checks.continuing_obstacles(model.upgrade, model.observe())
-    assert line == "no master has the file of 2.0 any more: orchestr8 upgrade FILE"
+    assert line == "no master has the release file of 2.0 any more: run orchestr8 upgrade FILE"

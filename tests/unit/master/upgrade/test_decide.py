@@ -47,7 +47,7 @@ def test_the_first_unhealthy_host_stops_it_and_is_put_back(sick: str, upgraded: 
     model = Model()
     model.sick.add(sick)
     assert model.run(300) == STOPPED
-    assert model.upgrade.message.endswith(f" {sick}: it was not healthy in time; 1.0 was put back")
+    assert model.upgrade.message.endswith(f" {sick}: it was not healthy in time; rolled back to 1.0")
     assert (model.hosts[sick].history, on(model, NEW)) == ([OLD, NEW, OLD], upgraded)
     model.roll_back()
     assert (model.run(), on(model, NEW)) == (DONE, [])
@@ -116,7 +116,7 @@ def test_a_host_that_falls_silent_on_trial_stops_it_and_puts_itself_back_when_it
     model.run_until(lambda: model.hosts["w1"].trial)
     model.off.add("w1")
     assert model.run() == STOPPED
-    assert "worker w1: it has not come back healthy within 60 s" in model.upgrade.message
+    assert "worker w1: it did not become healthy within 60 s" in model.upgrade.message
     model.switch_on("w1")
     assert on(model, NEW) == ["m1", "m2", "m3"]
 
@@ -139,7 +139,7 @@ def test_no_master_goes_back_once_the_feature_level_has_risen() -> None:
     model.roll_back()
     model.level = 2
     assert (model.run(), on(model, OLD)) == (STOPPED, [])
-    assert "kinds of object that 1.0 does not know" in model.upgrade.message
+    assert "kinds of object that 1.0 does not support" in model.upgrade.message
 
 
 def test_an_upgrade_out_of_a_restored_backup_does_not_go_on_by_itself() -> None:
