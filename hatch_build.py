@@ -1,11 +1,12 @@
-"""Gives every build a version that says which it is, both to pip and to the program.
+"""Build hook that gives every build a unique version, both in the package metadata and in the program.
 
-    0.1.20261223025252+g443078d8                     from a clone: the commit's time (UTC) and name
-    0.1.20261223025252+g443078d8.changed.5f1c09ab    with changes that are not committed: and what the files hold
-    0.1.20261223031503+files.5f1c09ab                without git: the newest file's time, and what the files hold
+    0.1.20261223025252+g443078d8                     from a clone: the commit's time (UTC) and hash
+    0.1.20261223025252+g443078d8.changed.5f1c09ab    with uncommitted changes: also a hash of the files
+    0.1.20261223031503+files.5f1c09ab                without git: the newest file's time, and a hash of the files
 
-Later builds sort above earlier ones, also from a clone without history or tags. The form is one that PEP 440 (pip)
-and Semantic Versioning (those who read a node's or a server's version) share. An sdist brings its version along.
+Later builds sort after earlier ones, even in a clone without history or tags. The format is valid both for PEP 440
+(pip) and for Semantic Versioning (clients that parse a node's or a server's version). An sdist keeps the version that
+it was built with.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ def version(root: Path = ROOT) -> str:
 
 
 def commit(root: Path = ROOT) -> str:
-    """Return the whole name of the commit that is built, or "" without git."""
+    """Return the full hash of the commit being built, or "" without git."""
     stamped: dict[str, str] = {}
     exec((root / STAMP).read_text(), stamped)
     if not stamped["VERSION"].endswith("+source") or not (root / ".git").exists():
@@ -49,7 +50,7 @@ def commit(root: Path = ROOT) -> str:
 
 
 class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
-    """Puts the version into what is built; the source tree stays as it is."""
+    """Stamps the version into the built package, without modifying the source tree."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if version == "editable":
@@ -60,17 +61,17 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         build_data["force_include"][str(stamp)] = STAMP
 
 
-def _git(root: Path, *words: str) -> str:
-    """Nothing where there is no git, or where it refuses (a clone of somebody else's)."""
+def _git(root: Path, *arguments: str) -> str:
+    """Return git's output, or "" if git is missing or fails, as it does in another user's clone."""
     try:
-        return subprocess.run(["git", "-C", root, *words], check=True, capture_output=True, text=True).stdout
+        return subprocess.run(["git", "-C", root, *arguments], check=True, capture_output=True, text=True).stdout
     except (OSError, subprocess.CalledProcessError):
         return ""
 
 
 def _files(root: Path) -> list[Path]:
     found = [root / name for name in _BUILT_FROM]
-    found += [file for folder in found for file in folder.rglob("*")]
+    found += [file for directory in found for file in directory.rglob("*")]
     return sorted(file for file in found if file.is_file() and "__pycache__" not in file.parts)
 
 

@@ -1,1 +1,1 @@
-"""Build what is released (`make dist`): the one file, a .deb, a wheel, checksums, signature and list of contents."""
+"""Builds the release artefacts (`make dist`): the binary, a .deb, a wheel, checksums, a signature and an SBOM."""

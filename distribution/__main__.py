@@ -1,4 +1,4 @@
-"""Build everything that is released into one folder: ``python -m distribution``, which `make dist` runs."""
+"""Builds all release artefacts into one directory. `make dist` runs this as ``python -m distribution``."""
 
 from __future__ import annotations
 
@@ -24,11 +24,15 @@ _PRODUCTS = ("orchestr8", "orchestr8_*.deb", "orchestr8-*.whl", "contents.cdx.js
 
 @click.command()
 @click.option("--architecture", type=click.Choice(list(downloads.DEBIAN_ARCHITECTURES)), default=own_architecture())
-@click.option("--signing-key", type=_PATH, help=f"Ed25519 key in PEM form; default: {signing.DEFAULT_KEY}, made once.")
-@click.option("--output", type=_PATH, help="Folder; default: dist, and for another architecture a folder in it.")
-@click.option("--downloads", "kept", type=_PATH, help="Use the packages in this cache rather than Debian's newest.")
+@click.option(
+    "--signing-key",
+    type=_PATH,
+    help=f"Ed25519 key in PEM format. Default: {signing.DEFAULT_KEY}, created on first use.",
+)
+@click.option("--output", type=_PATH, help="Output directory. Default: dist, or dist/ARCHITECTURE when cross-building.")
+@click.option("--downloads", "kept", type=_PATH, help="Use the packages in this cache instead of Debian's latest.")
 def main(architecture: str, signing_key: Path | None, output: Path | None, kept: Path | None) -> None:
-    """Build the one file, the .deb, the wheel, the list of contents, their checksums and its signature."""
+    """Build the binary, the .deb, the wheel, the bill of materials, and their signed checksums."""
     output = output or SOURCE / "dist" / ("" if architecture == own_architecture() else architecture)
     cache = Cache((kept or _CACHE / "downloads").absolute(), _CACHE / "results", refresh=kept is None)
     key_file = (signing_key or signing.DEFAULT_KEY).expanduser()
@@ -44,20 +48,23 @@ def main(architecture: str, signing_key: Path | None, output: Path | None, kept:
                 click.echo(f"{path.stat().st_size:>12,}  {shutil.move(path, output)}")
     except (BuildError, Orchestr8Error, OSError) as error:
         raise click.ClickException(str(error)) from error
-    click.echo(f"signed with {key_file} ({key_id(key.public_key())}): keep it, hosts take upgrades of this key only")
+    click.echo(
+        f"signed with {key_file} ({key_id(key.public_key())}): keep this key, because hosts accept only upgrades "
+        "signed with it"
+    )
 
 
-def _build(folder: Path, cache: Cache, architecture: str, key: SigningKey) -> None:
-    wheel = one_file.build_wheel(folder)
+def _build(directory: Path, cache: Cache, architecture: str, key: SigningKey) -> None:
+    wheel = one_file.build_wheel(directory)
     version, commit = one_file.version_of(wheel)
-    click.echo(f"building {version} for {architecture}; a minute, the first time")
+    click.echo(f"building {version} for {architecture}; the first build takes about a minute")
     parts = one_file.build_parts(cache, wheel, architecture)
     naming = one_file.naming_files(version, commit, key)
-    one_file.write(folder / "orchestr8", parts, naming, key, version=version, commit=commit)
-    release = file.load(folder / "orchestr8", [key.public_key()])
-    deb.write(folder, release, int(dt.datetime.fromisoformat(build_info.date(version)).timestamp()))
-    (folder / "contents.cdx.json").write_text(contents.cyclonedx(release, parts.components))
-    signing.write_checksums(folder, list(folder.iterdir()), key)
+    one_file.write(directory / "orchestr8", parts, naming, key, version=version, commit=commit)
+    release = file.load(directory / "orchestr8", [key.public_key()])
+    deb.write(directory, release, int(dt.datetime.fromisoformat(build_info.date(version)).timestamp()))
+    (directory / "contents.cdx.json").write_text(contents.cyclonedx(release, parts.components))
+    signing.write_checksums(directory, list(directory.iterdir()), key)
 
 
 if __name__ == "__main__":

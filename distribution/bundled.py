@@ -1,6 +1,6 @@
-"""Choose the files of others that go into the tree, and describe each package that they come from.
+"""Selects the third-party files for the tree, and describes the packages that they come from.
 
-The tree has its own C library and loader, so it asks nothing of a host but a kernel and /bin/sh. No binary is changed.
+The tree has its own C library and loader, so it needs only a kernel and /bin/sh on the host. No binary is modified.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ GATEWAY_DEFINITIONS = "orchestr8/master/controllers/gateway/standard_channel/"
 BROWSER_LIBRARIES = "orchestr8/master/dashboard/static/vendor/"
 
 _GCC = "GPL-3.0-or-later WITH GCC-exception-3.1"
-# Debian's package -> (licence, the libraries taken from it). Nothing but texts of licences is taken from the last two.
+# Debian package -> (licence, the libraries to bundle). The last two packages provide only licence texts.
 DEBIAN_PACKAGES = {
     "python3.11-minimal": ("Python-2.0", ""),
     "libpython3.11-minimal": ("Python-2.0", ""),
@@ -55,7 +55,7 @@ _UNUSED = (
 
 
 class Component(NamedTuple):
-    """Describe a package of which the release holds files. ``sha256`` is that of the package as it was fetched."""
+    """A package with files in the release. ``sha256`` is the hash of the downloaded package."""
 
     name: str
     version: str
@@ -65,14 +65,14 @@ class Component(NamedTuple):
 
 
 class Bundle(NamedTuple):
-    """Hold files by their names in the tree, and where they come from."""
+    """Files by their path in the tree, and the packages that they come from."""
 
     files: dict[str, Entry]
     components: list[Component]
 
 
 def interpreter(packages: list[Path]) -> Bundle:
-    """Return Python, its standard library and the C libraries, out of Debian's packages."""
+    """Extract Python, its standard library and the C libraries from Debian's packages."""
     bundle = Bundle({}, [])
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
@@ -98,7 +98,7 @@ def interpreter(packages: list[Path]) -> Bundle:
 
 
 def python_package(package: Path) -> Bundle:
-    """Return the files of a wheel, or of a source archive that holds one package of plain Python."""
+    """Return the files of a wheel, or of a source archive with one pure Python package."""
     if package.suffix == ".whl":
         files = wheel_files(package)
         (described,) = (content for name, content in files.items() if fnmatch.fnmatch(name, "*.dist-info/METADATA"))
@@ -111,7 +111,7 @@ def python_package(package: Path) -> Bundle:
     metadata = email.message_from_bytes(described)
     name, version = metadata["Name"].lower().replace("_", "-"), metadata["Version"]
     if not licenses:
-        raise BuildError(f"{package.name} holds no text of its licence, which a release must pass on")
+        raise BuildError(f"{package.name} contains no licence text, which a release must include")
     classified = [each.rpartition(" :: ")[2] for each in metadata.get_all("Classifier", []) if "License ::" in each]
     license_ = metadata["License-Expression"] or " or ".join(classified) or metadata["License"].splitlines()[0]
     return Bundle(
@@ -122,16 +122,18 @@ def python_package(package: Path) -> Bundle:
 
 
 def browser_libraries(own_files: Mapping[str, bytes]) -> Bundle:
-    """Return the licences of the npm packages among orchestr8's own files.
+    """Return the licences of the npm packages that are vendored in orchestr8.
 
-    Each has a folder with its LICENSE, and a package.json that gives name, version, license and the package's sha256.
+    Each has a directory with its LICENSE, and a package.json with its name, version, license and sha256.
     """
     bundle = Bundle({}, [])
     inside = (each.removeprefix(BROWSER_LIBRARIES) for each in own_files if each.startswith(BROWSER_LIBRARIES))
     for name in sorted({each.partition("/")[0] for each in inside}):
         text, described = (own_files.get(f"{BROWSER_LIBRARIES}{name}/{each}") for each in ("LICENSE", "package.json"))
         if text is None or described is None:
-            raise BuildError(f"{BROWSER_LIBRARIES}{name} needs a LICENSE and a package.json, which a release passes on")
+            raise BuildError(
+                f"{BROWSER_LIBRARIES}{name} needs a LICENSE and a package.json, which a release must include"
+            )
         package = json.loads(described)
         purl = f"pkg:npm/{quote(package['name'])}@{package['version']}"
         bundle.components.append(Component(name, package["version"], purl, package["license"], package["sha256"]))
@@ -140,7 +142,7 @@ def browser_libraries(own_files: Mapping[str, bytes]) -> Bundle:
 
 
 def gateway_definitions(own_files: Mapping[str, bytes]) -> Bundle:
-    """Return the licence of Gateway API's definitions, which are among orchestr8's own files."""
+    """Return the licence of the Gateway API definitions that are vendored in orchestr8."""
     purl = f"pkg:github/kubernetes-sigs/gateway-api@{installation.VERSION}"
     digest = sha256(own_files[f"{GATEWAY_DEFINITIONS}{installation.PACKED.name}"])
     files = {
@@ -155,7 +157,7 @@ def wheel_files(wheel: Path) -> dict[str, bytes]:
 
 
 def kubectl(package: Path) -> Bundle:
-    """Return kubectl and its licences, out of conda-forge's package or Debian's."""
+    """Extract kubectl and its licences from conda-forge's or Debian's package."""
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         if package.suffix == ".deb":
@@ -190,8 +192,8 @@ def _entry(path: Path) -> Entry:
     return Entry(path.read_bytes(), bool(path.stat().st_mode & 0o100))
 
 
-def _files_in(folder: Path) -> Iterator[tuple[str, Path]]:
-    """Yield name and path of each file. A link that leads out of the folder would lead to this host's files."""
-    for path in folder.rglob("*"):
-        if path.is_file() and path.resolve().is_relative_to(folder.resolve()):
-            yield str(path.relative_to(folder)), path
+def _files_in(directory: Path) -> Iterator[tuple[str, Path]]:
+    """Yield the name and path of each file, skipping symlinks that point outside, to the build host's files."""
+    for path in directory.rglob("*"):
+        if path.is_file() and path.resolve().is_relative_to(directory.resolve()):
+            yield str(path.relative_to(directory)), path

@@ -1,4 +1,4 @@
-"""Write the list of what a release holds, as a software bill of materials. Source: CycloneDX 1.6, JSON."""
+"""Writes the software bill of materials of a release. Source: CycloneDX 1.6, JSON."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def cyclonedx(release: Release, components: Sequence[Component]) -> str:
 
 
 def _component(component: Component) -> dict[str, Any]:
-    # Older Python packages name their licence in words of their own; SPDX has capitals between its names.
+    # Older Python packages name their licence in free text. An SPDX expression has upper-case operators between ids.
     is_spdx = all(word in ("AND", "OR", "WITH") for word in component.license.split()[1::2])
     return {
         "type": "application" if component.name in ("orchestr8", "kubectl") else "library",

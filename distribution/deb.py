@@ -1,7 +1,7 @@
-"""Make the .deb: the tree in /usr/lib/orchestr8, the command, manual pages and completion.
+"""Builds the .deb: the tree in /usr/lib/orchestr8, the command, manual pages and shell completion.
 
-It has no units and no scripts. `orchestr8 install` copies the tree to the host's versions like any other release, so
-apt never changes the code under a running master or worker.
+The package has no systemd units and no maintainer scripts. `orchestr8 install` copies the tree to the host's installed
+versions like any other release, so apt never changes the code of a running master or worker.
 """
 
 from __future__ import annotations
@@ -50,10 +50,10 @@ The licences of what it bundles are in /{_TREE}/{LICENSES}.
 """
 
 
-def write(folder: Path, release: Release, built_at: int) -> Path:
-    """Write the package into the folder. ``built_at``, in seconds since 1970, becomes the time of every file."""
+def write(directory: Path, release: Release, built_at: int) -> Path:
+    """Write the package into the directory. ``built_at``, in Unix time, becomes the timestamp of every file."""
     version, architecture = release.manifest.version, DEBIAN_ARCHITECTURES[release.manifest.architecture]
-    package = folder / f"orchestr8_{version}_{architecture}.deb"
+    package = directory / f"orchestr8_{version}_{architecture}.deb"
     with tempfile.TemporaryDirectory() as name:
         root = Path(name, "root")
         make_open_folder(root / _TREE)
@@ -80,7 +80,7 @@ def write(folder: Path, release: Release, built_at: int) -> Path:
 
 
 def _shared_files() -> dict[str, bytes]:
-    """Return the files below /usr/share, where and as Debian wants them."""
+    """Return the files under /usr/share, in the locations and formats that Debian expects."""
     scripts = {path: completion.script(main, shell).encode() for shell, path in _SCRIPTS.items()}
     pages = {f"man/man1/{name}.gz": compressed(text.encode()) for name, text in manual.pages(main).items()}
     return {"doc/orchestr8/copyright": _COPYRIGHT.encode(), **scripts, **pages}

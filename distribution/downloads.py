@@ -1,6 +1,7 @@
-"""Fetch what a release bundles: Debian's packages, the locked Python packages, and kubectl. Nothing is installed.
+"""Downloads what a release bundles: Debian packages, the locked Python packages and kubectl. Installs nothing.
 
-Debian's packages are checked by apt against the archive's signature, everything else against a hash in the source.
+apt verifies Debian's packages against the archive's signature. Everything else is verified against a hash in the source
+tree.
 """
 
 from __future__ import annotations
@@ -35,16 +36,16 @@ def own_release() -> str:
 
 
 def debian_sources(release: str) -> list[str]:
-    """Return the lines of sources.list by which this host gets Debian's packages, for any release."""
+    """Return this host's sources.list lines for Debian, rewritten for ``release``."""
     form = "deb $(REPO_URI) $(CODENAME) $(COMPONENT)"
-    ask = ["apt-get", "indextargets", "--format", form, "Created-By: Packages", "Origin: Debian", "Component: main"]
-    if not run(*ask):  # apt knows the origins only from lists that it has fetched
+    query = ["apt-get", "indextargets", "--format", form, "Created-By: Packages", "Origin: Debian", "Component: main"]
+    if not run(*query):  # apt knows the origins only after it has fetched the package lists
         run("apt-get", "-qq", "update")
-    return sorted({line.replace(f" {own_release()}", f" {release}") for line in run(*ask).splitlines()})
+    return sorted({line.replace(f" {own_release()}", f" {release}") for line in run(*query).splitlines()})
 
 
 def debian_packages(cache: Cache, release: str, architecture: str, names: Sequence[str]) -> list[Path]:
-    """Return the .deb files of a Debian release, whichever release and architecture this host has."""
+    """Return the .deb files of a Debian release and architecture, regardless of this host's own."""
 
     def fetch(folder: Path) -> None:
         state = cache.downloads / f"apt-{release}-{architecture}"
@@ -65,7 +66,7 @@ def debian_packages(cache: Cache, release: str, architecture: str, names: Sequen
             "APT::Update::Error-Mode": "any",
             "Acquire::Languages": "none",
         }
-        # The host's hooks are for its own lists. Its other settings, such as a proxy, stay.
+        # Disable the host's update hooks, which are meant for its own lists. Keep its other settings, such as a proxy.
         (state / "apt.conf").write_text("#clear APT::Update;\n#clear Acquire::IndexTargets::deb::DEP-11;\n")
         apt = ["apt-get", "-qq", f"-c={state}/apt.conf", *(f"-o{name}={value}" for name, value in settings.items())]
         run(*apt, "update")
@@ -76,7 +77,7 @@ def debian_packages(cache: Cache, release: str, architecture: str, names: Sequen
 
 
 def python_packages(cache: Cache, architecture: str) -> list[Path]:
-    """Return the wheels (or, without one, the source archives) of constraints.txt, with requirements.lock's hashes."""
+    """Return the wheels (or source archives) in constraints.txt, verified with the hashes in requirements.lock."""
     wanted = _requirements(architecture)
 
     def fetch(folder: Path) -> None:
@@ -91,15 +92,15 @@ def python_packages(cache: Cache, architecture: str) -> list[Path]:
 
 
 def kubectl_package(cache: Cache, architecture: str) -> Path:
-    """Return the package with kubectl: conda-forge's for x86-64, else the somewhat older one of Debian 13."""
+    """Return the kubectl package: conda-forge's for x86-64, and otherwise Debian 13's, which is somewhat older."""
     if architecture != "x86_64":
         return debian_packages(cache, "trixie", architecture, ["kubectl"])[0]
     url = f"{Channel('conda-forge').base_url.rstrip('/')}/linux-64/{_KUBECTL_PACKAGE}"
 
     def fetch(folder: Path) -> None:
         try:
-            with urllib.request.urlopen(url, timeout=_DOWNLOAD_SECONDS) as answer:
-                content = answer.read()
+            with urllib.request.urlopen(url, timeout=_DOWNLOAD_SECONDS) as response:
+                content = response.read()
         except OSError as error:
             raise BuildError(f"{url}: {error}; the first build needs the network") from error
         if sha256(content) != _KUBECTL_SHA256:

@@ -1,4 +1,4 @@
-"""``python -m distribution.gateway_definitions CHECKOUT``: pack the standard channel of a checkout of Gateway API."""
+"""Packs the standard channel of a Gateway API checkout: ``python -m distribution.gateway_definitions CHECKOUT``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orchestr8.master.controllers.gateway.installation import PACKED
 
 
 def packed(checkout: Path) -> bytes:
-    """Return the definitions as one list in JSON, compressed, without the empty status that their files have."""
+    """Return the definitions as one compressed JSON list, without their empty status fields."""
     documents = [
         {field: value for field, value in document.items() if field != "status"}
         for path in sorted(checkout.glob("config/crd/standard/*.yaml"))

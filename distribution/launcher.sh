@@ -3,7 +3,7 @@
 # keeps its tree when another version becomes the current one.
 o8_tree=$(command -p readlink -f -- "$0") || exit
 o8_tree=${o8_tree%/bin/*}
-# OpenSSL is Debian's and looks where Debian keeps the authorities that a host trusts.
+# The bundled OpenSSL is Debian's, so on other distributions it must be pointed at the host's CA bundle.
 if [ -z "${SSL_CERT_FILE-}" ] && [ ! -d /usr/lib/ssl/certs ]; then
   for o8_file in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt \
     /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem /etc/ssl/ca-bundle.pem /etc/ssl/cert.pem; do

@@ -1,6 +1,6 @@
-"""Put the one file together, from three parts: what is bundled, orchestr8's code, and what names this release.
+"""Assembles the binary from three parts: third-party files, orchestr8's code, and the release's identity.
 
-The first two are compiled and compressed once and kept, so that only the first build is slow.
+The first two parts are compiled, compressed and cached, so only the first build is slow.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from orchestr8.release.archive import Entry, Tarball, join_parts, pack_part
 from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture
 
-UPGRADES_FROM = "0.1.0"  # the oldest version whose state and wire this one understands
+UPGRADES_FROM = "0.1.0"  # the oldest version whose state and wire protocol this version supports
 
 _VERSION_FILE = "orchestr8/version.py"
-_PYTHON = "bin/python3"  # what sys.executable names
-# Its compiled files are never compared with their sources, which saves a look at each at every start.
+_PYTHON = "bin/python3"  # the value of sys.executable
+# The bytecode is never checked against its source, which saves a stat call per module at every start.
 _COMPILE = ("-m", "compileall", "-q", "-f", "--invalidation-mode=unchecked-hash")
 
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """Hold all of a release that does not depend on its version and key."""
+    """The parts of a release that do not depend on its version or signing key."""
 
     architecture: str
     archives: list[Tarball]
@@ -38,14 +38,14 @@ class Parts:
 
 
 def build_wheel(folder: Path) -> Path:
-    """Build the wheel into a folder that holds no other. Its name has the version."""
+    """Build the wheel into a directory that contains no other wheel. Its file name has the version."""
     run(sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={folder}", folder=SOURCE)
     (wheel,) = folder.glob("*.whl")
     return wheel
 
 
 def version_of(wheel: Path) -> tuple[str, str]:
-    """Return version and commit."""
+    """Return the version and commit of a wheel."""
     stamped: dict[str, str] = {}
     exec(bundled.wheel_files(wheel)[_VERSION_FILE], stamped)
     return stamped["VERSION"], stamped["COMMIT"]
@@ -65,24 +65,26 @@ def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
     for_browsers, definitions = bundled.browser_libraries(own_files), bundled.gateway_definitions(own_files)
     code |= for_browsers.files | definitions.files
 
-    def pack_bundled(folder: Path) -> None:
+    def pack_bundled(directory: Path) -> None:
         bundles = [bundled.interpreter(debian), *map(bundled.python_package, python), bundled.kubectl(kubectl)]
         files = {name: entry for bundle in bundles for name, entry in bundle.files.items()}
-        _keep(folder, Bundle(_compiled(cache, files), [each for bundle in bundles for each in bundle.components]))
+        _save_part(
+            directory, Bundle(_with_bytecode(cache, files), [each for bundle in bundles for each in bundle.components])
+        )
 
-    def pack_code(folder: Path) -> None:
-        _keep(folder, Bundle(_compiled(cache, code), []))
+    def pack_code(directory: Path) -> None:
+        _save_part(directory, Bundle(_with_bytecode(cache, code), []))
 
     debian_contents = [each.read_bytes() for each in debian]
     fetched = [*debian_contents, *(each.read_bytes() for each in (*python, kubectl))]
-    others, components = _kept(cache.result(f"bundled-{architecture}", fetched, pack_bundled))
+    others, components = _load_part(cache.result(f"bundled-{architecture}", fetched, pack_bundled))
     own_inputs = [*debian_contents, *(name.encode() + b"\0" + entry.content for name, entry in code.items())]
-    own, _ = _kept(cache.result("code", own_inputs, pack_code))
+    own, _ = _load_part(cache.result("code", own_inputs, pack_code))
     return Parts(architecture, [others, own], [*components, *for_browsers.components, *definitions.components])
 
 
 def naming_files(version: str, commit: str, key: SigningKey) -> dict[str, Entry]:
-    """Return the commands, the version, and the key by which this release knows the next."""
+    """Return the launchers, the version file, and the public key with which this release verifies the next."""
     stamp = f'"""Name this build."""\n\nVERSION = "{version}"\nCOMMIT = "{commit}"\n'
     return {
         **_commands(),
@@ -108,7 +110,7 @@ def write(
 
 
 def _commands() -> dict[str, Entry]:
-    """Return the scripts that start programs. The caller's PYTHON variables and folder mean nothing to orchestr8."""
+    """Return the launcher scripts. orchestr8 ignores the caller's PYTHON variables and working directory."""
     return {
         tree.COMMAND: _launcher(_PYTHON, tree.INTERPRETER, "-I -S -B -m orchestr8"),
         _PYTHON: _launcher(_PYTHON, tree.INTERPRETER, "-S -B"),
@@ -128,8 +130,8 @@ def _debian_packages(cache: Cache, architecture: str) -> list[Path]:
     return downloads.debian_packages(cache, "bookworm", architecture, list(bundled.DEBIAN_PACKAGES))
 
 
-def _compiled(cache: Cache, files: Mapping[str, Entry]) -> dict[str, Entry]:
-    """Return the files with their bytecode. It suits every architecture, so the Python for this host's makes it."""
+def _with_bytecode(cache: Cache, files: Mapping[str, Entry]) -> dict[str, Entry]:
+    """Return the files with their bytecode, which is portable, so the build host's architecture compiles it."""
     with tempfile.TemporaryDirectory() as name:
         compiler, sources = Path(name, "compiler"), Path(name, "sources")
         _write_all(compiler, {**bundled.interpreter(_debian_packages(cache, own_architecture())).files, **_commands()})
@@ -142,19 +144,19 @@ def _compiled(cache: Cache, files: Mapping[str, Entry]) -> dict[str, Entry]:
         }
 
 
-def _write_all(folder: Path, files: Mapping[str, Entry]) -> None:
+def _write_all(directory: Path, files: Mapping[str, Entry]) -> None:
     for name, entry in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_bytes(entry.content)
-        (folder / name).chmod(0o755 if entry.executable else 0o644)
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_bytes(entry.content)
+        (directory / name).chmod(0o755 if entry.executable else 0o644)
 
 
-def _keep(folder: Path, bundle: Bundle) -> None:
+def _save_part(directory: Path, bundle: Bundle) -> None:
     part = pack_part(bundle.files)
-    (folder / "part.gz").write_bytes(part.content)
-    (folder / "part.json").write_text(json.dumps([part.tree_bytes, bundle.components]))
+    (directory / "part.gz").write_bytes(part.content)
+    (directory / "part.json").write_text(json.dumps([part.tree_bytes, bundle.components]))
 
 
-def _kept(folder: Path) -> tuple[Tarball, list[Component]]:
-    tree_bytes, components = json.loads((folder / "part.json").read_text())
-    return Tarball((folder / "part.gz").read_bytes(), tree_bytes), [Component(*each) for each in components]
+def _load_part(directory: Path) -> tuple[Tarball, list[Component]]:
+    tree_bytes, components = json.loads((directory / "part.json").read_text())
+    return Tarball((directory / "part.gz").read_bytes(), tree_bytes), [Component(*each) for each in components]

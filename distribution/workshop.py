@@ -1,4 +1,4 @@
-"""Hold what every step of a build needs: the source, a cache, and a way to run programs."""
+"""Shared helpers of all build steps: the source directory, a cache, and running programs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[1]
 
-_KEPT = 4  # results of each kind in the cache
+_CACHE_ENTRIES = 4  # cached results of each kind
 _PACKING = (
     *("distribution/bundled.py", "distribution/one_file.py"),
     *("orchestr8/release/archive.py", "orchestr8/release/tree.py"),
@@ -21,28 +21,28 @@ _PACKING = (
 
 
 class BuildError(Exception):
-    """Raised with a message that says what failed and what to do."""
+    """A build step failed. The message says what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class Cache:
-    """Keep downloads and the results of slow steps. With ``refresh``, Debian is asked for its newest packages."""
+    """Cache of downloads and of the results of slow steps. ``refresh`` fetches Debian's latest packages."""
 
     downloads: Path
     results: Path
     refresh: bool = False
 
     def download(self, kind: str, inputs: Iterable[bytes], make: Callable[[Path], None]) -> Path:
-        """Return the folder that ``make`` has filled for these inputs, now or earlier."""
+        """Return the cached directory for these inputs, calling ``make`` to fill it if there is none."""
         return _cached(self.downloads / kind, inputs, make)
 
     def result(self, kind: str, inputs: Iterable[bytes], make: Callable[[Path], None]) -> Path:
-        """Do as ``download``, and anew whenever the code that packs has changed."""
+        """Like ``download``, but the cache is also invalidated when the packing code changes."""
         return _cached(self.results / kind, [*inputs, *((SOURCE / each).read_bytes() for each in _PACKING)], make)
 
 
 def run(*command: str | Path, folder: Path | None = None, environment: Mapping[str, str] | None = None) -> str:
-    """Run a program and return its output. ``environment`` is added to this process's. Raises BuildError."""
+    """Run a program and return its output. ``environment`` extends this process's. Raise BuildError."""
     whole = {**os.environ, **(environment or {})}
     try:
         done = subprocess.run(command, cwd=folder, env=whole, capture_output=True, text=True, umask=0o022, check=False)
@@ -57,18 +57,18 @@ def sha256(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
-def _cached(folder: Path, inputs: Iterable[bytes], make: Callable[[Path], None]) -> Path:
-    done = folder / sha256("".join(map(sha256, inputs)).encode())[:16]
-    folder.mkdir(parents=True, exist_ok=True)
-    with folder.with_suffix(".lock").open("w") as lock:
+def _cached(directory: Path, inputs: Iterable[bytes], make: Callable[[Path], None]) -> Path:
+    done = directory / sha256("".join(map(sha256, inputs)).encode())[:16]
+    directory.mkdir(parents=True, exist_ok=True)
+    with directory.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not done.exists():
-            new = folder / "new"
+            new = directory / "new"
             shutil.rmtree(new, ignore_errors=True)
             new.mkdir()
             make(new)
             new.rename(done)
         os.utime(done)
-        for old in sorted(folder.iterdir(), key=lambda each: each.stat().st_mtime)[:-_KEPT]:
+        for old in sorted(directory.iterdir(), key=lambda each: each.stat().st_mtime)[:-_CACHE_ENTRIES]:
             shutil.rmtree(old)
     return done

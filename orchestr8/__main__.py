@@ -1,13 +1,14 @@
-"""Start the command line, for ``orchestr8`` and for ``python -m orchestr8``."""
+"""Entry point of ``orchestr8`` and ``python -m orchestr8``."""
 
 from __future__ import annotations
 
 import gc
 import sys
 
-# A command loads its code and ends: collecting meanwhile is a tenth of its time. Daemons set a threshold of their own.
+# A command mostly imports code and exits, and garbage collection would take a tenth of that time. Daemons set their own
+# threshold.
 gc.set_threshold(100_000)
-# structlog and podman load rich wherever it is installed. Nothing here uses it, and it takes megabytes.
+# structlog and podman import rich if it is installed. We do not use it, and it costs megabytes of memory.
 sys.modules.setdefault("rich", None)  # type: ignore[arg-type]
 
 from orchestr8.cli.main import run as main  # noqa: E402

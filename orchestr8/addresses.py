@@ -1,7 +1,7 @@
-"""Parse IP addresses and networks that have no zone.
+"""Parses IP addresses and networks, rejecting IPv6 zones.
 
-Python takes any text behind the ``%`` of an IPv6 address, line ends too; where the address is written next, into a rule
-set or a resolv.conf, that text would be obeyed. Kubernetes takes no zones either.
+Python accepts any text after the ``%`` of an IPv6 address, including newlines. That text could inject directives when
+the address is written to a rule set or a resolv.conf. Kubernetes rejects zones too.
 """
 
 from __future__ import annotations
@@ -13,21 +13,21 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 def parse_address(text: str) -> Address:
-    """Parse an IP address. Raises ValueError."""
+    """Parse an IP address. Raise ValueError."""
     return ipaddress.ip_address(_without_zone(text))
 
 
 def parse_network(text: str, *, strict: bool = True) -> Network:
-    """Parse a network with its prefix length. Raises ValueError."""
+    """Parse a network in CIDR notation. Raise ValueError."""
     return ipaddress.ip_network(_without_zone(text), strict=strict)
 
 
 def is_of_one_host(address: Address) -> bool:
-    """Return whether the address can belong to a single host by which others reach it."""
+    """Return whether this is a unicast address that other hosts can use to reach a host."""
     return not (address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified)
 
 
 def _without_zone(text: str) -> str:
     if "%" in text:
-        raise ValueError(f"{text!r} has a zone: write the address alone")
+        raise ValueError(f"{text!r} has a zone: write the address without it")
     return text

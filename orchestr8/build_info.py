@@ -1,4 +1,4 @@
-"""Tell from which commit this program was built, and when, for ``/version``."""
+"""The commit and date of this build, for ``/version``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _TIME = re.compile(r"\.(\d{4})(\d\d)(\d\d)(\d\d)(\d\d)(\d\d)\+")
 
 @cache
 def commit() -> str:
-    """Return the commit's whole name, or "" if it is unknown. A program that runs from a clone asks git, once."""
+    """Return the full commit hash, or "" if it is unknown. When running from a clone, query git once."""
     clone = Path(__file__).resolve().parents[1]
     if COMMIT or not (clone / ".git").exists():
         return COMMIT
@@ -27,6 +27,6 @@ def commit() -> str:
 
 
 def date(version: str) -> str:
-    """Return the time in a build's version as RFC 3339; without one the epoch, as Kubernetes' unstamped builds do."""
+    """Return the time in a build's version as RFC 3339, or the Unix epoch like an unstamped Kubernetes build."""
     match = _TIME.search(version)
     return "{}-{}-{}T{}:{}:{}Z".format(*match.groups()) if match else "1970-01-01T00:00:00Z"

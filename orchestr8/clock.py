@@ -1,6 +1,6 @@
-"""Read the wall time by trio's clock, so that a virtual clock moves both.
+"""A clock that can derive the wall time from trio's clock, so that a simulation controls both.
 
-Durations always come from ``monotonic_seconds()``; wall time is only for what people and other hosts read
+Durations always come from ``monotonic_seconds()``. Wall time is only for values that people and other hosts read
 (timestamps, certificates, cron). A step of the host's clock therefore never moves a timer.
 """
 
@@ -13,17 +13,17 @@ import trio
 
 
 class Clock:
-    """Read the time from trio's clock. It works only inside trio's loop."""
+    """Source of monotonic and wall time. Methods that read trio's clock work only inside trio's event loop."""
 
     def __init__(self, epoch_seconds: float | None = None) -> None:
-        """Begin at ``epoch_seconds``, the wall time of trio's time 0 in a simulation. None follows the host's clock."""
+        """``epoch_seconds`` is the wall time at trio's time 0 in a simulation. None uses the host's clock."""
         self._epoch_seconds = epoch_seconds
 
     def monotonic_seconds(self) -> float:
         return trio.current_time()
 
     def processor_seconds(self) -> float:
-        """Return the processor time of this thread; in a simulation trio's time, so that a seed replays."""
+        """Return this thread's CPU time. In a simulation, return trio's time, so that runs are reproducible."""
         return time.thread_time() if self._epoch_seconds is None else trio.current_time()
 
     def now(self) -> dt.datetime:
@@ -38,5 +38,5 @@ class Clock:
 
 
 def to_seconds(moment: dt.datetime) -> dt.datetime:
-    """Cut a time to whole seconds: Kubernetes' ``Time`` has no fraction, ``MicroTime`` keeps it."""
+    """Truncate a time to whole seconds, the precision of Kubernetes' ``Time`` (unlike ``MicroTime``)."""
     return moment.replace(microsecond=0)

@@ -1,9 +1,9 @@
-"""Load the settings of each role. They are frozen, and parsed and checked once, before anything starts.
+"""The settings of each role. They are immutable, and are parsed and validated once before anything starts.
 
-Precedence: built-in < /etc/orchestr8/ROLE.toml < ROLE.d/*.toml < ORCHESTR8_SECTION_KEY < flags. A file holds only what
-is true of this host; what is true of the cluster lives in the store. An unknown key, a wrong type or a value that
-contradicts another is refused with its origin and the nearest known name (settings_sources.py). This is the only module
-that reads environment variables.
+Precedence: defaults < /etc/orchestr8/ROLE.toml < ROLE.d/*.toml < ORCHESTR8_SECTION_KEY < flags. The files contain only
+host-specific settings; cluster-wide settings are in the store. An unknown key, a wrong type or contradictory values are
+rejected, with the origin of the value and the closest known name (settings_sources.py). This is the only module that
+reads environment variables.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from orchestr8.settings_sources import ENVIRONMENT_PREFIX, Settings, load, read_
 
 CONFIG_DIR = Path("/etc/orchestr8")
 STATE_DIR = Path("/var/lib/orchestr8")
-SYSTEMD_DIR = Path("/run/systemd/system")  # is there while systemd runs: sd_booted(3)
-UP_FILE = "up.toml"  # in each role's state directory while `orchestr8 up` runs it: what it runs with
+SYSTEMD_DIR = Path("/run/systemd/system")  # exists while systemd is running: sd_booted(3)
+UP_FILE = "up.toml"  # the effective settings of `orchestr8 up`, in each role's state directory
 
-_FIRST_KEPT = 3  # SD_LISTEN_FDS_START
+_FIRST_LISTEN_FD = 3  # SD_LISTEN_FDS_START
 HOST_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 
 
 class LogSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold the settings of the log.
+    """The [log] section.
 
-    ``level`` is debug, info, warning or error. ``format`` is console, json, or auto: console on a terminal and else
-    json.
+    ``level`` is debug, info, warning or error. ``format`` is console, json, or auto, which means console on a terminal
+    and json otherwise.
     """
 
     level: str = "info"
@@ -45,9 +45,9 @@ class LogSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class NetworkSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold the cluster's address ranges, which must be the same on every master.
+    """The [network] section: the cluster's address ranges, which must be the same on every master.
 
-    Nodes get /24 parts of ``cluster_cidr``.
+    Each node gets a /24 subnet of ``cluster_cidr``.
     """
 
     cluster_cidr: str = "10.70.0.0/16"
@@ -56,11 +56,11 @@ class NetworkSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class MasterSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold the settings of a master.
+    """The [master] section.
 
-    ``name`` is this host's by default. ``address`` is where others reach this master, ``listen`` the address that its
-    sockets bind to. ``audit`` says where the record of who changed what goes: file (in the state directory), journal or
-    off.
+    ``name`` defaults to the host name. ``address`` is where other hosts reach this master, and ``listen`` is the
+    address that its sockets bind to. ``audit`` is the destination of the audit log: file (in the state directory),
+    journal or off.
     """
 
     name: str = ""
@@ -75,13 +75,16 @@ class MasterSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold the settings of a worker.
+    """The [worker] section.
 
-    ``name`` is this host's by default. An empty ``address`` follows the route to the first master, also when it
-    changes; ``joined_address`` is preferred while the host has it. Without ``podman_socket`` the worker starts Podman's
-    service. ``wireguard_program`` makes WireGuard links on hosts whose kernel cannot (wireguard-go), slowly.
-    ``reserved_...`` values that are unset come from the cluster's settings (spec.nodes.systemReserved), or else from
-    the size of the host. With ``kubelet_port`` 0 the kubelet's API is reached only through the masters.
+    - ``name`` defaults to the host name.
+    - If ``address`` is empty, the worker uses the source address of its route to the first master, and follows changes
+      to it. ``joined_address`` is preferred as long as the host has that address.
+    - Without ``podman_socket``, the worker starts its own Podman service.
+    - ``wireguard_program`` is a slower userspace implementation (wireguard-go) for kernels without WireGuard.
+    - Unset ``reserved_...`` values come from the cluster's settings (spec.nodes.systemReserved), or else from the size
+      of the host.
+    - With ``kubelet_port`` 0, the kubelet API is reachable only through the masters.
     """
 
     name: str = ""
@@ -104,11 +107,11 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class BackupSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold the settings of backups.
+    """The [backup] section.
 
-    ``hour`` is an hour of the day in UTC. Without ``folder`` backups go to ``backups`` in the state directory.
-    ``targets`` say where copies go: ``file:///mnt/x`` or ``s3://bucket/prefix?endpoint=https://host``. ``credentials``
-    is the file that ``s3_credentials`` reads.
+    ``hour`` is an hour of the day in UTC. ``folder`` defaults to ``backups`` in the state directory. ``targets`` are
+    the destinations for copies: ``file:///mnt/x`` or ``s3://bucket/prefix?endpoint=https://host``. ``credentials`` is
+    the file that ``s3_credentials`` reads.
     """
 
     enabled: bool = True
@@ -120,7 +123,7 @@ class BackupSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class S3Credentials(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold the keys for S3 targets. Its text shows only the id."""
+    """The credentials for S3 targets. ``repr`` shows only the key id."""
 
     access_key_id: str
     secret_access_key: str
@@ -131,10 +134,10 @@ class S3Credentials(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class MasterSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold all settings of a master.
+    """All settings of a master.
 
-    ``members`` maps the name of every master, this one included, to ``host:port`` of its RPC port. It is the same on
-    all of them.
+    ``members`` maps the name of every master, including this one, to its RPC ``host:port``. It is the same on all
+    masters.
     """
 
     master: MasterSection = MasterSection()
@@ -145,17 +148,17 @@ class MasterSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class WorkerSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hold all settings of a worker."""
+    """All settings of a worker."""
 
     worker: WorkerSection = WorkerSection()
     log: LogSection = LogSection()
 
 
 class SystemdEnvironment(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold what systemd has told this process.
+    """The environment that systemd passed to this process.
 
-    ``watchdog_seconds`` is 0 without a watchdog. ``sockets`` maps the names of the sockets that systemd kept for this
-    unit while no process ran to their file descriptors.
+    ``watchdog_seconds`` is 0 without a watchdog. ``sockets`` maps names to the file descriptors that systemd stored for
+    this unit across a restart.
     """
 
     notify_socket: str = ""
@@ -180,9 +183,9 @@ def home_kubeconfigs() -> list[Path]:
 def load_master(
     path: Path | None = None, *, flags: Mapping[str, Any] | None = None, environ: Mapping[str, str] = os.environ
 ) -> MasterSettings:
-    """Load the settings of a master. Raises ConfigError.
+    """Load the settings of a master. Raise ConfigError.
 
-    ``flags`` is such as ``{"master.name": "m1"}``; None values are ignored.
+    ``flags`` has the form ``{"master.name": "m1"}``. None values are ignored.
     """
     settings = _load(MasterSettings, "master", path, flags, environ)
     _check_master(settings)
@@ -197,10 +200,11 @@ def _load(
 
 
 def own_rpc_address(settings: MasterSettings) -> str:
-    """Return ``host:port`` under which the other masters reach this one.
+    """Return the ``host:port`` at which the other masters reach this master.
 
-    [members] says so when the cluster is made. An address of master.address that differs from it is newer, unless it is
-    the default or [members] has a name, which stays right when addresses change.
+    Normally this is its entry in [members], written when the cluster was created. A different master.address means that
+    the host has moved and takes precedence, unless it is a loopback address (the default) or the entry is a host name,
+    which stays valid when addresses change.
     """
     master = settings.master
     own, listed = host_port(master.address, master.rpc_port), settings.members.get(master.name, "")
@@ -219,18 +223,19 @@ def load_worker(
         if text := getattr(settings.worker, key):
             _check_address(f"worker.{key}", text)
     if not 1 <= settings.worker.max_pods <= 1000:
-        raise ConfigError(f"worker.max_pods is {settings.worker.max_pods}: give a number from 1 to 1000")
+        raise ConfigError(f"worker.max_pods is {settings.worker.max_pods}: specify a number from 1 to 1000")
     if not 0 <= settings.worker.kubelet_port <= 65535:
-        raise ConfigError(f"worker.kubelet_port is {settings.worker.kubelet_port}: give a port, or 0 for none")
+        raise ConfigError(f"worker.kubelet_port is {settings.worker.kubelet_port}: specify a port, or 0 for none")
     _check_log(settings.log)
     return settings
 
 
 def s3_credentials(backup: BackupSection, environ: Mapping[str, str] = os.environ) -> S3Credentials:
-    """Return the keys for S3 targets. Raises ConfigError.
+    """Return the credentials for S3 targets. Raise ConfigError.
 
     They come from ORCHESTR8_S3_ACCESS_KEY_ID and ORCHESTR8_S3_SECRET_ACCESS_KEY (and _SESSION_TOKEN), or else from the
-    file ``backup.credentials``: TOML with these names in lower case, readable only by its owner.
+    file ``backup.credentials``. That file is TOML with the same names in lower case, and must be readable only by its
+    owner.
     """
     prefix = f"{ENVIRONMENT_PREFIX}S3_"
     keys: dict[str, Any] = {
@@ -256,7 +261,7 @@ def s3_credentials(backup: BackupSection, environ: Mapping[str, str] = os.enviro
 
 
 class ProxyEnvironment(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the values of HTTP_PROXY, HTTPS_PROXY and NO_PROXY."""
+    """The values of HTTP_PROXY, HTTPS_PROXY and NO_PROXY."""
 
     http_proxy: str = ""
     https_proxy: str = ""
@@ -274,22 +279,22 @@ def proxy_environment(environ: Mapping[str, str] = os.environ) -> ProxyEnvironme
 
 def systemd_environment(environ: Mapping[str, str] = os.environ) -> SystemdEnvironment:
     microseconds = environ.get("WATCHDOG_USEC", "0")
-    mine = environ.get("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())
+    is_for_this_process = environ.get("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())
     return SystemdEnvironment(
         notify_socket=environ.get("NOTIFY_SOCKET", ""),
-        watchdog_seconds=int(microseconds) / 1e6 if mine and microseconds.isdigit() else 0.0,
+        watchdog_seconds=int(microseconds) / 1e6 if is_for_this_process and microseconds.isdigit() else 0.0,
         journal="JOURNAL_STREAM" in environ,
-        sockets=_kept_sockets(environ),
+        sockets=_inherited_sockets(environ),
     )
 
 
-def _kept_sockets(environ: Mapping[str, str]) -> dict[str, int]:
-    """Return the sockets that systemd passes on. As sd_listen_fds(3) says, they begin at 3."""
+def _inherited_sockets(environ: Mapping[str, str]) -> dict[str, int]:
+    """Return the sockets that systemd passed to this process. Their descriptors start at 3: sd_listen_fds(3)."""
     count = environ.get("LISTEN_FDS", "")
     if environ.get("LISTEN_PID") != str(os.getpid()) or not count.isdigit():
         return {}
     names = environ.get("LISTEN_FDNAMES", "").split(":")
-    return {name: _FIRST_KEPT + index for index, name in enumerate(names[: int(count)]) if name}
+    return {name: _FIRST_LISTEN_FD + index for index, name in enumerate(names[: int(count)]) if name}
 
 
 # -- checks across keys -----------------------------------------------------------------------------------
@@ -314,14 +319,16 @@ def _check_master(settings: MasterSettings) -> None:
     cluster = _check_cidr("network.cluster_cidr", network.cluster_cidr)
     service = _check_cidr("network.service_cidr", network.service_cidr)
     if cluster.overlaps(service):
-        raise ConfigError(f"network.cluster_cidr {cluster} and network.service_cidr {service} overlap: move one")
+        raise ConfigError(
+            f"network.cluster_cidr {cluster} and network.service_cidr {service} overlap: change one of them"
+        )
     if cluster.prefixlen > 24:
         raise ConfigError(f"network.cluster_cidr {cluster} is too small: nodes need a /24 each")
     backup = settings.backup
     if not 0 <= backup.hour <= 23:
-        raise ConfigError(f"backup.hour is {backup.hour}: give an hour of the day (UTC), 0 to 23")
+        raise ConfigError(f"backup.hour is {backup.hour}: specify an hour of the day (UTC), 0 to 23")
     if not 1 <= backup.keep <= 1000:
-        raise ConfigError(f"backup.keep is {backup.keep}: give how many backups to keep, 1 to 1000")
+        raise ConfigError(f"backup.keep is {backup.keep}: specify how many backups to keep, 1 to 1000")
     first, _, last = network.node_port_range.partition("-")
     if not (first.isdigit() and last.isdigit() and 1 <= int(first) <= int(last) <= 65535):
         raise ConfigError(f"network.node_port_range is {network.node_port_range!r}: write 30000-32767")
@@ -344,7 +351,7 @@ def _check_address(key: str, text: str) -> None:
     try:
         ipaddress.ip_address(text)
     except ValueError as error:
-        raise ConfigError(f"{key} is {text!r}: give an IP address that the other hosts reach") from error
+        raise ConfigError(f"{key} is {text!r}: specify an IP address that the other hosts can reach") from error
 
 
 def _check_cidr(key: str, text: str) -> ipaddress.IPv4Network:

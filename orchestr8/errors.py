@@ -1,7 +1,7 @@
-"""Define every error that may cross a package boundary or the wire, with one stable code each.
+"""All errors that may cross a package boundary or the network, each with a stable code.
 
-A code is a promise: the RPC sends it, the API server maps it to a Kubernetes Status reason and an HTTP
-status, the command line maps it to an exit code. Messages say what the reader can do next.
+The codes are a compatibility promise: RPC transmits them, the API server maps them to a Kubernetes Status reason and an
+HTTP status, and the CLI maps them to exit codes. A message should say what the reader can do next.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import ClassVar
 
 
 class Orchestr8Error(Exception):
-    """Serve as base of all errors. ``code`` is stable and unique to each class."""
+    """Base class of all orchestr8 errors. ``code`` is stable and identifies the class."""
 
     code: ClassVar[str] = "Internal"
 
@@ -21,48 +21,48 @@ class Orchestr8Error(Exception):
 
 
 class Unavailable(Orchestr8Error):
-    """Raised when nothing was done and the same request may be sent again: no leader, or the peer is gone."""
+    """Nothing was done, and the request can be retried: there is no leader, or the peer is unreachable."""
 
     code = "Unavailable"
 
 
 class NoQuorum(Unavailable):
-    """Raised when most masters cannot be reached.
+    """A majority of the masters is unreachable.
 
-    Retrying at once is in vain; the message says what an operator can do.
+    Retrying immediately will not help. The message says what an operator can do.
     """
 
     code = "NoQuorum"
 
 
 class MasterReplaced(NoQuorum):
-    """Raised by a master whose cluster was recovered or restored without it. Send the request to another master.
+    """The cluster was recovered or restored without this master. Send the request to another master.
 
-    RPC peers receive it as NoQuorum, which older versions know.
+    RPC peers receive this error as NoQuorum, which older versions know.
     """
 
 
 class CertificateRefused(Unavailable):
-    """Raised when the other side rejects this one's certificate, as a host with a wrong clock does.
+    """The peer rejected this side's certificate, for example because its clock is wrong.
 
-    Others learn of it as Unavailable.
+    RPC peers receive this error as Unavailable.
     """
 
 
 class OlderMasters(Unavailable):
-    """Raised when some masters do not know this kind of object yet. The message says which, and what to do."""
+    """Some masters do not support this kind of object yet. The message names them and the fix."""
 
     code = "OlderMasters"
 
 
 class OlderWorker(Unavailable):
-    """Raised when a worker, or the master that it is connected to, does not know a stream."""
+    """A worker, or the master that it is connected to, runs a version that does not support a stream."""
 
     code = "OlderWorker"
 
 
 class NotLeader(Unavailable):
-    """Raised by a master that does not lead. ``leader`` names the leader, if it is known. It never leaves raft/."""
+    """This master is not the leader. ``leader`` names the leader, if known. This error never leaves raft/."""
 
     code = "NotLeader"
 
@@ -72,25 +72,25 @@ class NotLeader(Unavailable):
 
 
 class OutcomeUnknown(Orchestr8Error):
-    """Raised when a command may or may not have been applied. Only a retry with the same request id is safe."""
+    """A command may or may not have been applied. Only a retry with the same request id is safe."""
 
     code = "OutcomeUnknown"
 
 
 class DeadlineExceeded(Orchestr8Error):
-    """Raised when the caller's deadline has passed before an answer came."""
+    """The caller's deadline expired before a response arrived."""
 
     code = "DeadlineExceeded"
 
 
 class LimitExceeded(Orchestr8Error):
-    """Raised when a bound of limits.py would be exceeded. Nothing was done."""
+    """A limit in limits.py would be exceeded. Nothing was done."""
 
     code = "LimitExceeded"
 
 
 class StorageFull(LimitExceeded):
-    """Raised when the disks of the masters are full. Nothing was done; deletes still pass."""
+    """The masters' disks are full. Nothing was done, but deletes are still accepted."""
 
     code = "StorageFull"
 
@@ -104,9 +104,9 @@ class AlreadyExists(Orchestr8Error):
 
 
 class Expired(Orchestr8Error):
-    """Raised when the requested revision is older than the history. List again and watch from there.
+    """The requested revision is older than the history. List again and watch from the new revision.
 
-    With ``continue_token`` an interrupted list goes on where it was, though in a newer state.
+    With ``continue_token``, an interrupted list can resume at the same position, but in a newer state.
     """
 
     code = "Expired"
@@ -117,14 +117,14 @@ class Expired(Orchestr8Error):
 
 
 class BadRequest(Orchestr8Error):
-    """Raised for a request that cannot be understood: malformed JSON, an unknown parameter or a wrong type."""
+    """The request cannot be parsed: malformed JSON, an unknown parameter or a wrong type."""
 
     code = "BadRequest"
 
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """Describe what is wrong with one field. ``reason`` is a Kubernetes CauseType such as FieldValueInvalid."""
+    """The problem with one field. ``reason`` is a Kubernetes CauseType such as FieldValueInvalid."""
 
     field: str
     message: str
@@ -132,9 +132,9 @@ class Cause:
 
 
 class TooManyRequests(Orchestr8Error):
-    """Raised when a bounded queue is full or a budget is spent. Nothing was done.
+    """A bounded queue is full or a budget is exhausted. Nothing was done.
 
-    Try again after ``retry_after_seconds``, or at any time when that is None.
+    Retry after ``retry_after_seconds``, or at any time if that is None.
     """
 
     code = "TooManyRequests"
@@ -146,9 +146,9 @@ class TooManyRequests(Orchestr8Error):
 
 
 class Conflict(Orchestr8Error):
-    """Raised when a precondition (revision, uid) does not hold: read the object again and decide again.
+    """A precondition (revision, uid) does not hold. Read the object again and redo the change.
 
-    ``causes`` names the fields that others manage.
+    ``causes`` lists the conflicting fields that other managers own.
     """
 
     code = "Conflict"
@@ -159,7 +159,7 @@ class Conflict(Orchestr8Error):
 
 
 class Invalid(Orchestr8Error):
-    """Raised for an object that is well formed but breaks rules. There is one cause for each broken rule."""
+    """The object is well formed but fails validation. There is one cause for each violated rule."""
 
     code = "Invalid"
 
@@ -177,58 +177,58 @@ class Forbidden(Orchestr8Error):
 
 
 class Superseded(Forbidden):
-    """Raised by a cluster that was founded anew without this master, whose state is now history."""
+    """The cluster was recovered or restored without this master, so the master's state is obsolete."""
 
     code = "Superseded"
 
 
 class RemoteProtocolError(Orchestr8Error):
-    """Raised when the other side has violated the wire protocol. Its connection is closed."""
+    """The peer violated the wire protocol. Its connection is closed."""
 
     code = "RemoteProtocolError"
 
 
 class LocalProtocolError(Orchestr8Error):
-    """Raised when our own code uses the wire protocol wrongly, which is a bug here."""
+    """Our own code violated the wire protocol, which is a bug."""
 
     code = "LocalProtocolError"
 
 
 class ConfigError(Orchestr8Error):
-    """Raised when a setting is unknown, has a wrong type or contradicts another.
+    """A setting is unknown, has the wrong type or contradicts another setting.
 
-    The message names file, line and key.
+    The message names the file, line and key.
     """
 
     code = "ConfigError"
 
 
 class CorruptState(Orchestr8Error):
-    """Raised when data on disk fails its checksum: to start would invent or lose history."""
+    """Data on disk is damaged. Starting from it could invent or lose history."""
 
     code = "CorruptState"
 
 
 class Diverged(CorruptState):
-    """Raised when this master's state differs from the majority's at the same index. It must not go on with it."""
+    """This master's state differs from the majority's at the same index, and must not be used any more."""
 
     code = "Diverged"
 
 
-def _tree(cls: type[Orchestr8Error]) -> list[type[Orchestr8Error]]:
-    return [cls, *(each for sub in cls.__subclasses__() for each in _tree(sub))]
+def _class_tree(cls: type[Orchestr8Error]) -> list[type[Orchestr8Error]]:
+    return [cls, *(each for sub in cls.__subclasses__() for each in _class_tree(sub))]
 
 
-BY_CODE: dict[str, type[Orchestr8Error]] = {cls.code: cls for cls in _tree(Orchestr8Error) if "code" in vars(cls)}
+BY_CODE: dict[str, type[Orchestr8Error]] = {cls.code: cls for cls in _class_tree(Orchestr8Error) if "code" in vars(cls)}
 
 
 def from_code(code: str, message: str) -> Orchestr8Error:
-    """Return the error that a peer has named by ``code``. An unknown code, of a newer peer, stays readable."""
+    """Return the error for a ``code`` from a peer. An unknown code from a newer peer is kept in the message."""
     cls = BY_CODE.get(code)
     return cls(message) if cls is not None else Orchestr8Error(f"{code}: {message}")
 
 
 def says_disk_is_full(message: str) -> bool:
-    """Return whether a message of the kernel, Podman or a registry's client says that a disk is full."""
+    """Return whether a message from the kernel, Podman or a registry client reports a full disk."""
     lower = message.lower()
     return "no space left" in lower or "disk quota exceeded" in lower

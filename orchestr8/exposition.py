@@ -1,4 +1,4 @@
-"""Write series in Prometheus' text format, for masters and workers. Pure."""
+"""Writes metrics in Prometheus' text format, for masters and workers. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Labels = Mapping[str, str | None]
 
 
 class Histogram:
-    """Counts durations. ``counts`` has one number for each bound, and a last one for what was longer than all."""
+    """Histogram of durations. ``counts`` has one bucket per bound, and a final bucket for larger values."""
 
     def __init__(self, bounds_seconds: tuple[float, ...]) -> None:
         self.bounds_seconds = bounds_seconds
@@ -25,10 +25,10 @@ class Histogram:
 
 
 class Exposition:
-    """Collects samples by family. Of two with the same labels the later one counts.
+    """Collects samples by metric family. A later sample replaces an earlier one with the same labels.
 
-    ``source`` is the program whose names these are; a family that is not described refers to it. With ``at`` each
-    sample carries that time, which metrics-server requires.
+    ``source`` is the program whose metric names are used; the default help text refers to it. With ``at``, each sample
+    carries that timestamp, which metrics-server requires.
     """
 
     def __init__(self, source: str, at: dt.datetime | None = None) -> None:
@@ -48,11 +48,11 @@ class Exposition:
             self.put(name, pairs, value)
 
     def put(self, name: str, pairs: str, value: float) -> None:
-        """Add one sample with the ``label_pairs`` that the caller has made once for many."""
+        """Add one sample with precomputed ``label_pairs``, which saves work when many samples share labels."""
         self._families[name][f"{{{pairs}}}" if pairs else ""] = value
 
     def add_counter(self, labels: Labels, name: str, count: int) -> None:
-        """Add a sample of a counter whose name does not say so."""
+        """Add a sample of a counter whose name does not end in ``_total``."""
         self._types[name] = "counter"
         self.put(name, label_pairs(labels), count)
 
@@ -67,7 +67,7 @@ class Exposition:
         samples[f"_count{alone}"] = sum(histogram.counts)
 
     def families(self) -> Iterator[bytes]:
-        """Yield the text of one family after the other, and forget it."""
+        """Yield the text of each family, and discard its samples to free memory."""
         for name in sorted(self._families):
             type_ = self._types.get(name, "counter" if name.endswith("_total") else "gauge")
             help_ = self._helps.get(name) or f"Means the same as in {self._source}."
@@ -79,7 +79,7 @@ class Exposition:
 
 
 def label_pairs(labels: Labels) -> str:
-    """Return ``a="x",b="y"``. To Prometheus an empty label is the same as none."""
+    """Return ``a="x",b="y"``. Prometheus treats an empty label as a missing label."""
     return ",".join([f'{name}="{_escaped(labels[name] or "")}"' for name in sorted(labels)])
 
 

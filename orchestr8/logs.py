@@ -1,7 +1,8 @@
-"""Set up the log: one structlog processor chain for every role, a console on a terminal and JSON lines otherwise.
+"""Logging setup: one structlog processor chain for all roles, with console output on a terminal and JSON otherwise.
 
-Under systemd each line starts with ``<N>``, the priority that the journal reads. Keys bound for a whole role: role,
-node; per use: pod, uid, term, revision. The same message is let through ten times a minute, the rest is counted.
+Under systemd, each line starts with ``<N>``, the priority that the journal reads. The keys role and node are bound for
+a whole role; pod, uid, term and revision are added where they apply. Each message is logged at most ten times a minute,
+and further occurrences are only counted.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ import structlog
 from orchestr8.terminal_text import sanitized, with_colours
 
 SAME_MESSAGE_PER_MINUTE = 10
-_LONGEST_TEXT = 4_000
-_MESSAGES_REMEMBERED = 1_000
+_VALUE_CHARS_MAX = 4_000
+_TRACKED_MESSAGES_MAX = 1_000
 
 _LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40}
 _JOURNAL_PRIORITY = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2}
@@ -31,7 +32,7 @@ def configure(*, level: str, format: str, journal: bool, **bound: str) -> None:
     console = format == "console" or (format == "auto" and sys.stderr.isatty())
     render: list[Any]
     if console:
-        render = [_harmless, structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty()), _with_colours]
+        render = [_sanitize_values, structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty()), _with_colours]
     else:
         render = [structlog.processors.format_exc_info, structlog.processors.JSONRenderer()]
         if journal:
@@ -41,7 +42,7 @@ def configure(*, level: str, format: str, journal: bool, **bound: str) -> None:
             structlog.contextvars.merge_contextvars,
             structlog.processors.add_log_level,
             RateLimit(time.monotonic),
-            _within_bounds,
+            _truncate_values,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             *render,
         ],
@@ -64,15 +65,15 @@ def get_logger(**bound: Any) -> structlog.typing.FilteringBoundLogger:
     return logger
 
 
-def _within_bounds(logger: Any, method: str, event: Event) -> Event:
-    """Shorten long values: strangers who connect to a port choose some of the words in our log."""
+def _truncate_values(logger: Any, method: str, event: Event) -> Event:
+    """Truncate long values, because unauthenticated clients control some of the text that is logged."""
     for key, value in event.items():
-        if isinstance(value, str) and len(value) > _LONGEST_TEXT:
-            event[key] = f"{value[:_LONGEST_TEXT]}... ({len(value)} characters)"
+        if isinstance(value, str) and len(value) > _VALUE_CHARS_MAX:
+            event[key] = f"{value[:_VALUE_CHARS_MAX]}... ({len(value)} characters)"
     return event
 
 
-def _harmless(logger: Any, method: str, event: Event) -> Event:
+def _sanitize_values(logger: Any, method: str, event: Event) -> Event:
     return {key: sanitized(value) if isinstance(value, str) else value for key, value in event.items()}
 
 
@@ -81,9 +82,9 @@ def _with_colours(logger: Any, method: str, text: str) -> str:
 
 
 class RateLimit:
-    """Drop a message that repeats more than ``SAME_MESSAGE_PER_MINUTE`` times.
+    """Drops a message that repeats more than ``SAME_MESSAGE_PER_MINUTE`` times in a minute.
 
-    A later one says how many were dropped.
+    Its next logged occurrence reports how many were dropped.
     """
 
     def __init__(self, monotonic_seconds: Callable[[], float]) -> None:
@@ -98,7 +99,7 @@ class RateLimit:
             if count > SAME_MESSAGE_PER_MINUTE:
                 event["suppressed"] = count - SAME_MESSAGE_PER_MINUTE
             started, count = now, 0
-        if len(self._seen) >= _MESSAGES_REMEMBERED:
+        if len(self._seen) >= _TRACKED_MESSAGES_MAX:
             self._seen.clear()
         self._seen[key] = (started, count + 1)
         if count >= SAME_MESSAGE_PER_MINUTE:

@@ -1,4 +1,4 @@
-"""Generate uids and name suffixes from an injected random source, and write addresses of hosts with ports."""
+"""Generates uids and name suffixes from an injected random source, and formats host:port addresses."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 import random
 import socket
 
-# The alphabet of Kubernetes' generateName: no vowels (no words) and no look-alikes.
+# The alphabet of Kubernetes' generateName: no vowels, so that it cannot form words, and no look-alike characters.
 _SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _UUID_MASK = 0xF000_C000_0000_0000_0000  # version and variant (RFC 9562, 5.4)
 _UUID_4 = 0x4000_8000_0000_0000_0000
@@ -14,7 +14,7 @@ _FETCHED_BYTES = 4096
 
 
 class NameGenerator:
-    """Generate uids and name suffixes from a source of randomness. The same seed gives the same names."""
+    """Generates uids and name suffixes from a random source. The same seed gives the same names."""
 
     def __init__(self, source: random.Random) -> None:
         self._source = source
@@ -39,7 +39,7 @@ def host_port(host: str, port: int) -> str:
 
 
 def with_port(text: str, port: int) -> str:
-    """Complete an address that a person wrote, with or without a port and brackets, to ``host:port``."""
+    """Normalise a user-supplied address, with or without a port and brackets, to ``host:port``."""
     if text.count(":") > 1 and not text.startswith("["):
         return host_port(text, port)
     host, _, port_text = text.rpartition(":")
@@ -47,7 +47,7 @@ def with_port(text: str, port: int) -> str:
 
 
 class _Entropy(random.SystemRandom):
-    """Read the operating system's randomness for many names at once: each read costs more than the rest."""
+    """Buffered system randomness. A system call per name would cost more than the rest of generating it."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -62,5 +62,5 @@ class _Entropy(random.SystemRandom):
 
 
 def system_name_generator() -> NameGenerator:
-    """Return a generator of names for a daemon, seeded by the operating system."""
+    """Return a name generator for production, which uses the operating system's randomness."""
     return NameGenerator(_Entropy())

@@ -1,6 +1,6 @@
-"""Merge the sources of settings: files, environment variables and flags. ``config.py`` says which sections there are.
+"""Merges settings from files, environment variables and flags. ``config.py`` defines the sections.
 
-An unknown key or a wrong type is refused with its origin and the nearest known name.
+An unknown key or a wrong type is rejected, with its origin and the closest known name.
 """
 
 from __future__ import annotations
@@ -20,13 +20,14 @@ from orchestr8.errors import ConfigError
 
 Settings = TypeVar("Settings", bound=msgspec.Struct)
 
-# The first line of what `join` writes. Release 40eb196 wrote the address of that day below the first of them, whether
-# the owner had chosen it or not.
+# The first line of a file that `join` writes. Under the first of these headers, release 40eb196 wrote the host's
+# address at the time of the join, whether or not the operator had chosen it.
 WRITTEN_BY_JOIN = "# Written by `orchestr8 join`."
 WRITTEN_BY_JOIN_WITH_ADDRESS = "# Written by `orchestr8 join`, with its address."
 
 ENVIRONMENT_PREFIX = "ORCHESTR8_"
-_WORDS = (("log", "level"), ("log", "format"), ("master", "audit"))  # whose letter case says nothing
+# settings whose values are case-insensitive
+_CASE_INSENSITIVE = (("log", "level"), ("log", "format"), ("master", "audit"))
 
 
 def load(
@@ -38,15 +39,15 @@ def load(
     defaults: Mapping[str, Mapping[str, Any]],
     required: bool,
 ) -> Settings:
-    """Return the settings that all sources give together. Raises ConfigError.
+    """Return the merged settings of all sources. Raise ConfigError.
 
-    ``defaults`` holds what only this host can tell. A ``required`` file must exist.
+    ``defaults`` has the host-specific defaults. If ``required`` is set, the file must exist.
     """
     merged = {section: dict(values) for section, values in defaults.items()}
     if required and not path.is_file():
-        raise ConfigError(f"{path}: no such file; give an existing one with --config")
+        raise ConfigError(f"{path}: no such file; specify an existing file with --config")
     for file in _files(path):
-        _merge(merged, cls, read_file(file), functools.partial(_place, file))
+        _merge(merged, cls, read_file(file), functools.partial(_locate_key, file))
     _merge(merged, cls, _from_environment(cls, environ), lambda key: f"environment, {key}")
     nested: dict[str, dict[str, Any]] = {}
     for dotted, value in flags.items():
@@ -54,11 +55,11 @@ def load(
             section, _, key = dotted.partition(".")
             nested.setdefault(section, {})[key] = value
     _merge(merged, cls, nested, lambda key: f"command line, {key}")
-    for section, key in _WORDS:
+    for section, key in _CASE_INSENSITIVE:
         if isinstance(word := merged.get(section, {}).get(key), str):
             merged[section][key] = word.lower()
     try:
-        return msgspec.convert(merged, cls, strict=False)  # "7443" in quotes is that number, too
+        return msgspec.convert(merged, cls, strict=False)  # accept a quoted number such as "7443"
     except msgspec.ValidationError as error:
         reason, _, key_path = str(error).partition(" - at `$.")
         raise ConfigError(f"{path}: {key_path.rstrip('`')}: {reason}" if key_path else f"{path}: {error}") from error
@@ -67,13 +68,13 @@ def load(
 def _files(path: Path) -> Iterator[Path]:
     if path.is_file():
         yield path
-    folder = path.with_suffix(".d")
-    if folder.is_dir():
-        yield from sorted(folder.glob("*.toml"))
+    directory = path.with_suffix(".d")
+    if directory.is_dir():
+        yield from sorted(directory.glob("*.toml"))
 
 
 def read_file(file: Path) -> dict[str, Any]:
-    """Return the sections of a TOML file. Raises ConfigError, which names the line and what to write there."""
+    """Return the sections of a TOML file. Raise ConfigError with the line number and a suggested fix."""
     try:
         text = text_files.decode(file.read_bytes())
     except ValueError as error:
@@ -108,8 +109,8 @@ def _toml_value(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False)  # JSON's strings, numbers and lists are valid in TOML
 
 
-def _place(file: Path, key: str) -> str:
-    """Return FILE:LINE of the first line that begins with the key, or line 1 when no line does."""
+def _locate_key(file: Path, key: str) -> str:
+    """Return FILE:LINE of the first line that starts with the key, or line 1 if there is none."""
     for number, line in enumerate(text_files.decode(file.read_bytes()).splitlines(), start=1):
         if line.strip().lstrip("[").split("=")[0].strip().rstrip("]").strip('"') == key:
             return f"{file}:{number}"
@@ -136,7 +137,7 @@ def _parse(key: str, text: str, kind: Any) -> Any:
 
 
 def _sections(cls: type[msgspec.Struct]) -> dict[str, dict[str, Any] | None]:
-    """Map each section to its keys and their types, or to None when its keys are free (members)."""
+    """Map each section to its keys and their types, or to None if it accepts any key (members)."""
     sections: dict[str, dict[str, Any] | None] = {}
     for field in msgspec.structs.fields(cls):
         is_section = isinstance(field.type, type) and issubclass(field.type, msgspec.Struct)
@@ -148,16 +149,16 @@ def _merge(into: dict[str, dict[str, Any]], cls: type[msgspec.Struct], layer: Ma
     sections = _sections(cls)
     for section, values in layer.items():
         if section not in sections:
-            raise ConfigError(f"{origin(section)}: unknown section [{section}]{_nearest(section, sections)}")
+            raise ConfigError(f"{origin(section)}: unknown section [{section}]{_suggestion(section, sections)}")
         if not isinstance(values, Mapping):
             raise ConfigError(f"{origin(section)}: {section} must be a section: write [{section}] on a line of its own")
         keys = sections[section]
         for key, value in values.items():
             if keys is not None and key not in keys:
-                raise ConfigError(f"{origin(key)}: unknown key {section}.{key}{_nearest(key, keys)}")
+                raise ConfigError(f"{origin(key)}: unknown key {section}.{key}{_suggestion(key, keys)}")
             into.setdefault(section, {})[key] = value
 
 
-def _nearest(name: str, known: Mapping[str, Any]) -> str:
+def _suggestion(name: str, known: Mapping[str, Any]) -> str:
     close = difflib.get_close_matches(name, known, n=1)
     return f"; did you mean {close[0]}?" if close else f"; known: {', '.join(sorted(known))}"

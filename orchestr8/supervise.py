@@ -1,9 +1,9 @@
-"""Run a role as a process: signals, readiness for systemd, watchdog and a grace period at the end.
+"""Runs a role as a process: signal handling, systemd readiness and watchdog, and graceful shutdown.
 
-A role is one async function. It runs until it ends, fails, or is asked to stop by SIGTERM or SIGINT. On such a signal
-``Lifetime.stopping`` is set and the role has ``grace_seconds`` to end by itself; then it is cancelled. A second signal
-cancels at once. SIGHUP reads the settings again, and a mistake in them changes nothing. Any error that leaves the role
-ends the process with its cause logged, and systemd starts it again. Protocol of readiness and reload: sd_notify(3).
+A role is one async function. It runs until it returns, fails, or receives SIGTERM or SIGINT. Such a signal sets
+``Lifetime.stopping``, after which the role has ``grace_seconds`` to exit before it is cancelled. A second signal
+cancels it immediately. SIGHUP reloads the settings, and invalid settings are ignored. An unhandled error is logged and
+terminates the process, and systemd restarts it. For the readiness and reload protocol, see sd_notify(3).
 """
 
 from __future__ import annotations
@@ -25,12 +25,13 @@ from orchestr8.config import SystemdEnvironment
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 
-_SWITCH_SECONDS = 0.001  # how long a computing thread may keep the others waiting; Python's own limit is 5 ms
-# New objects between two garbage collections. With Python's 700, those of requests under way are walked repeatedly.
+_SWITCH_SECONDS = 0.001  # how long a CPU-bound thread may hold the GIL; Python's default is 5 ms
+# Allocations between garbage collections. With Python's default of 700, the objects of requests in progress would be
+# scanned repeatedly.
 _YOUNG_OBJECTS = 5_000
 _START_CHECK_SECONDS, _START_CHECKS_MAX = 5.0, 360
 _START_EXTENSION_SECONDS = 60
-_WORKING_CPU_SECONDS = 0.05  # between two checks; a process that only waits uses less
+_WORKING_CPU_SECONDS = 0.05  # between two checks; a process that is only waiting uses less
 
 
 class Notify(Protocol):
@@ -38,9 +39,9 @@ class Notify(Protocol):
 
 
 class KeptSockets:
-    """Keep sockets open in systemd while this process is replaced. What arrives meanwhile waits for the next process.
+    """Stores sockets in systemd across a restart. Traffic that arrives meanwhile is queued for the next process.
 
-    Without systemd nothing is kept. Source: FileDescriptorStoreMax= in systemd.service(5).
+    Without systemd, nothing is stored. Source: FileDescriptorStoreMax= in systemd.service(5).
     """
 
     def __init__(self, notify_socket: str = "", kept: Mapping[str, int] | None = None) -> None:
@@ -48,7 +49,7 @@ class KeptSockets:
         self._kept = dict(kept or {})
 
     def take(self, name: str) -> socket.socket | None:
-        """Return the socket that the previous process stored under this name, once."""
+        """Return the socket that the previous process stored under this name. Each socket is returned only once."""
         fileno = self._kept.pop(name, None)
         if fileno is None:
             return None
@@ -63,7 +64,7 @@ class KeptSockets:
 
 
 class Lifetime:
-    """Let a role report to the service manager, and tell it when to stop. ``sockets`` are kept across restarts."""
+    """A role's link to the service manager: status reports, the stop signal, and ``sockets`` that survive restarts."""
 
     def __init__(
         self, notify: Notify, at_ready: Callable[[], object] = lambda: None, sockets: KeptSockets | None = None
@@ -76,7 +77,7 @@ class Lifetime:
         self._is_ready = False
 
     def ready(self, status: str) -> None:
-        """Report that the role serves requests. systemd then starts the units that wait for it."""
+        """Report that the role is serving requests. systemd then starts the units that are waiting for it."""
         self._is_ready = True
         self._at_ready()
         self._notify(READY="1", STATUS=status)
@@ -85,7 +86,7 @@ class Lifetime:
         self._notify(STATUS=line)
 
     def extend_stop(self, seconds: float) -> None:
-        """Take this much longer to stop, from now. Neither systemd nor ``run_role`` ends the role before."""
+        """Extend the shutdown deadline to ``seconds`` from now, both in systemd and in ``run_role``."""
         self._notify(EXTEND_TIMEOUT_USEC=str(int(seconds * 1e6)))
         self.on_extend(seconds)
 
@@ -94,9 +95,11 @@ class Lifetime:
         self.stopping.set()
 
     def reloading(self) -> None:
-        """Report a reload, but not before ``ready``: the READY=1 at its end would be taken for readiness."""
+        """Report a reload, but only after ``ready``: the READY=1 that ends a reload would otherwise signal
+        readiness.
+        """
         if self._is_ready:
-            # Newer versions of systemd ignore a reload without the time at which it began.
+            # Newer versions of systemd ignore a reload notification without its start time.
             self._notify(RELOADING="1", MONOTONIC_USEC=str(time.monotonic_ns() // 1000))
 
     def reloaded(self) -> None:
@@ -111,11 +114,12 @@ async def run_role(
     grace_seconds: float,
     reload: Callable[[], None] | None = None,
 ) -> None:
-    """Run the role to its end. Returns after a clean stop, and raises whatever the role raised.
+    """Run the role. Return after a clean shutdown, or raise the role's exception.
 
-    ``reload`` is called in a thread on SIGHUP. Without it SIGHUP stops the role, as when its terminal has gone.
+    ``reload`` is called in a thread on SIGHUP. Without it, SIGHUP stops the role, as it should when its terminal is
+    closed.
     """
-    # While a thread writes a snapshot, the event loop must not wait long for its turn after each system call.
+    # While a thread is writing a snapshot, the event loop must not wait long for the GIL after each system call.
     sys.setswitchinterval(_SWITCH_SECONDS)
     gc.set_threshold(_YOUNG_OBJECTS, 3)
     sockets = KeptSockets(environment.notify_socket, environment.sockets)
@@ -123,11 +127,11 @@ async def run_role(
 
         def at_ready() -> None:
             started.set()
-            gc.freeze()  # code and a master's state stay for good, so the garbage collector need not scan them again
+            gc.freeze()  # code and a master's state are long-lived, so the garbage collector need not scan them again
 
         lifetime = Lifetime(notifier(environment.notify_socket), at_ready, sockets)
         async with trio.open_nursery() as nursery:
-            await nursery.start(_obey_signals, lifetime, grace_seconds, reload, nursery.cancel_scope)
+            await nursery.start(_handle_signals, lifetime, grace_seconds, reload, nursery.cancel_scope)
             if environment.watchdog_seconds:
                 nursery.start_soon(_feed_watchdog, lifetime, environment.watchdog_seconds / 3)
             await role(lifetime)
@@ -155,7 +159,7 @@ def extend_while_working(
     cpu_seconds: Callable[[], float] = time.process_time,
     check_seconds: float = _START_CHECK_SECONDS,
 ) -> None:
-    """Send the extensions. A process that only waits gets none, and one that spins gets none after half an hour."""
+    """Extend the start timeout while the process uses CPU. Stop after half an hour, in case it is spinning."""
     used = cpu_seconds()
     for _ in range(_START_CHECKS_MAX):
         if started.wait(check_seconds):
@@ -166,9 +170,9 @@ def extend_while_working(
 
 
 def notifier(notify_socket: str) -> Notify:
-    """Return a function that sends to systemd's socket, a path or ``@`` for an abstract one.
+    """Return a function that sends to systemd's notify socket, which is a path or an abstract ``@`` name.
 
-    Without one it does nothing.
+    If there is no socket, the function does nothing.
     """
     if not notify_socket:
         return lambda **fields: None
@@ -186,7 +190,7 @@ def _address(notify_socket: str) -> str:
     return "\0" + notify_socket[1:] if notify_socket.startswith("@") else notify_socket
 
 
-async def _obey_signals(
+async def _handle_signals(
     lifetime: Lifetime,
     grace_seconds: float,
     reload: Callable[[], None] | None,
@@ -217,16 +221,16 @@ async def _reload(lifetime: Lifetime, reload: Callable[[], None]) -> None:
     try:
         await trio.to_thread.run_sync(reload)
     except (ConfigError, OSError) as error:
-        get_logger().error("settings not read again: the old ones hold", reason=str(error))
+        get_logger().error("cannot reload the settings; keeping the previous ones", reason=str(error))
     else:
-        get_logger().info("settings read again")
+        get_logger().info("settings reloaded")
     lifetime.reloaded()
 
 
 async def _feed_watchdog(lifetime: Lifetime, period_seconds: float) -> None:
     """Feed the watchdog.
 
-    A stuck event loop or an exhausted thread pool stops this, and systemd restarts the process.
+    A blocked event loop or an exhausted thread pool stops the notifications, and systemd then restarts the process.
     """
     while True:
         await trio.to_thread.run_sync(lambda: None)

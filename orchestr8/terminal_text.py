@@ -1,8 +1,8 @@
-"""Make text harmless for a terminal, which obeys some characters: anybody who may write objects can put them there.
+"""Sanitises terminal output, because any user who can write objects can put escape sequences into them.
 
-``guard_terminals`` puts one filter below standard output and standard error, so that nothing passes it by; a pipe or
-file gets every byte as it is. Colours of ours bear a number that is drawn anew in each process: nobody else can write
-them.
+``guard_terminals`` installs a filter beneath standard output and standard error, so that no output can bypass it.
+Output to a pipe or file is not filtered. Our own escape sequences contain a random number that differs in each process,
+so untrusted text cannot forge them.
 """
 
 from __future__ import annotations
@@ -16,44 +16,44 @@ from typing import BinaryIO, TextIO
 
 _NUMBER = int.from_bytes(os.urandom(4), "big") | 1 << 32
 _MARK = f"\x1b[{_NUMBER};"
-_OWN = re.compile(rf"({re.escape(_MARK)}[0-9;]*[mGHJK])")
+_OWN_SEQUENCE = re.compile(rf"({re.escape(_MARK)}[0-9;]*[mGHJK])")
 _COLOURS = re.compile(r"\x1b\[([0-9;]*m)")
-# Control characters, and those that let text appear in another order than it has.
-_OBEYED = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
-_ENDLESS = re.compile(r"(?<!\S)\S{10000,}")  # a name, for one, may have as many characters as a request
+# Control characters, and the bidirectional overrides that reorder text.
+_CONTROL_CHARACTERS = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+_OVERLONG_WORD = re.compile(r"(?<!\S)\S{10000,}")  # a name, for example, can be as long as a whole request
 _SHOWN = 200
 _SGR = {"bold": "1", "red": "31", "green": "32", "yellow": "33", "cyan": "36"}
 
-WIPED_LINE = f"{_MARK}G{_MARK}K"  # back to the first column, and nothing is left on the line
+WIPED_LINE = f"{_MARK}G{_MARK}K"  # move to the first column and clear the line
 WIPED_SCREEN = f"{_MARK}H{_MARK}J"
 
 
 def sanitized(text: str) -> str:
-    """Return ``text`` without control characters. Lines, tabs and our own colours stay.
+    """Return ``text`` without control characters. Newlines, tabs and our own colours are preserved.
 
-    A single carriage return begins a new line.
+    A lone carriage return becomes a newline.
     """
-    parts = _OWN.split(text)  # text, one of ours, text, ...
-    parts[::2] = (_OBEYED.sub(_instead, part) for part in parts[::2])
+    parts = _OWN_SEQUENCE.split(text)  # text, our own sequence, text, ...
+    parts[::2] = (_CONTROL_CHARACTERS.sub(_replacement, part) for part in parts[::2])
     return "".join(parts)
 
 
 def visible_length(text: str) -> int:
     """Return the number of characters without our own colours."""
-    return len(_OWN.sub("", text))
+    return len(_OWN_SEQUENCE.sub("", text))
 
 
 def styled(text: str, *styles: str) -> str:
     """Colour a text.
 
-    The styles are bold, red, green, yellow and cyan; click removes them where the output is no terminal.
+    The styles are bold, red, green, yellow and cyan. click removes them if the output is not a terminal.
     """
     codes = ";".join(_SGR[style] for style in styles)
     return f"{_MARK}{codes}m{text}{_MARK}0m"
 
 
 def with_colours(text: str) -> str:
-    """Let the colours of ``text`` pass as ours do: in the output of programs and of our libraries."""
+    """Mark the colours in ``text`` as allowed. Use this for the output of containers and of our libraries."""
     return _COLOURS.sub(lambda match: _MARK + match[1], text)
 
 
@@ -63,9 +63,9 @@ def guard_terminals() -> None:
 
 
 def program_output(stream: TextIO, *, raw: bool = False) -> BinaryIO:
-    """Return the stream for the bytes that a container prints.
+    """Return the stream for a container's output.
 
-    With ``raw`` the terminal belongs to the container for the moment, and nothing is filtered.
+    With ``raw``, the container controls the terminal and nothing is filtered.
     """
     stream.flush()
     guard = stream.buffer
@@ -74,12 +74,12 @@ def program_output(stream: TextIO, *, raw: bool = False) -> BinaryIO:
     return guard.terminal if raw else _ProgramOutput(guard)
 
 
-def _instead(match: re.Match[str]) -> str:
+def _replacement(match: re.Match[str]) -> str:
     return "\n" if match[0] == "\r" else "?"
 
 
-def _cut(match: re.Match[str]) -> str:
-    return f"{match[0][:_SHOWN]}...({len(match[0])} characters, whole in a pipe or file)"
+def _truncate(match: re.Match[str]) -> str:
+    return f"{match[0][:_SHOWN]}...({len(match[0])} characters; redirect the output to see all)"
 
 
 def _guarded(stream: TextIO) -> TextIO:
@@ -90,7 +90,7 @@ def _guarded(stream: TextIO) -> TextIO:
 
 
 class _Guard(io.BufferedIOBase):
-    """Filter what a text stream writes to its terminal."""
+    """Filters the output of a text stream to its terminal."""
 
     def __init__(self, terminal: BinaryIO, encoding: str) -> None:
         self.terminal = terminal
@@ -102,7 +102,7 @@ class _Guard(io.BufferedIOBase):
         return len(data)
 
     def show(self, text: str) -> None:
-        shown = _ENDLESS.sub(_cut, sanitized(text)).replace(_MARK, "\x1b[")
+        shown = _OVERLONG_WORD.sub(_truncate, sanitized(text)).replace(_MARK, "\x1b[")
         self.terminal.write(shown.encode(self.encoding, errors="replace"))
 
     def flush(self) -> None:
@@ -120,7 +120,7 @@ class _Guard(io.BufferedIOBase):
 
 
 class _ProgramOutput(io.BufferedIOBase):
-    """Pass a program's output on, with its colours, through the terminal's filter."""
+    """Passes a program's output through the terminal's filter, preserving its colours."""
 
     def __init__(self, guard: _Guard) -> None:
         self._guard = guard

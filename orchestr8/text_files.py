@@ -1,7 +1,7 @@
-"""Decode text files as people's editors save them. Pure.
+"""Decodes text files in the encodings that common editors use. Pure.
 
-UTF-8 with or without a byte-order mark, UTF-16 with one ("Unicode" on Windows), every kind of line end. Anything else
-is refused with its cause: a wrong guess would change names and passwords without a word.
+UTF-8 with or without a byte-order mark, UTF-16 with one ("Unicode" on Windows), and all line endings are accepted.
+Anything else is rejected with the reason, because a wrong guess would silently change names and passwords.
 """
 
 from __future__ import annotations
@@ -9,50 +9,55 @@ from __future__ import annotations
 import codecs
 import re
 
-_MARK = "\ufeff"
-_STRAY_MARKS = f"(?m)^{_MARK}+"
-_SLIPS = (
-    (r"^```", "``` is Markdown's mark around code: take these lines out"),
+_BOM = "\ufeff"
+_STRAY_BOMS = f"(?m)^{_BOM}+"
+_COMMON_MISTAKES = (
+    (r"^```", "``` is a Markdown code fence: remove these lines"),
     (
         r"""^[ \t-]*+(?:["'\w./-]++[^\S\n]*+[:=][ \t-]*+)?(?=[^\S\n\t ])""",
-        "a space that only looks like one, as web pages have them: type it anew",
+        "a non-breaking or other special space, as copied from web pages: retype it",
     ),
-    (r"^[^#=\n]*=\s*[\u2018-\u201f]", "quotation marks as in a book: use straight ones"),
+    (r"^[^#=\n]*=\s*[\u2018-\u201f]", "curly quotation marks: use straight ones"),
 )
 
 
 def decode(data: bytes) -> str:
-    r"""Return the text of a file, its lines ended by ``\n``. Raises ValueError, which says what to do.
+    r"""Return the text of a file with ``\n`` line endings. Raise ValueError with a suggested fix.
 
-    Byte-order marks are removed wherever a line begins: files that were joined on Windows have them in the middle.
+    Byte-order marks are removed at the start of every line, because files that were concatenated on Windows have them
+    in the middle.
     """
-    text = _text(data)
+    text = _decode_bytes(data)
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
-    return re.sub(_STRAY_MARKS, "", text) if _MARK in text else text
+    return re.sub(_STRAY_BOMS, "", text) if _BOM in text else text
 
 
 def likely_mistake(text: str) -> tuple[int, str] | None:
-    """Return the line of a likely typing error and its remedy, or None.
+    """Return the line number of a likely copy-and-paste error and its fix, or None.
 
-    Ask this when a text cannot be read: web pages and word processors replace spaces and quotation marks.
+    Call this when a text cannot be parsed: web pages and word processors replace spaces and quotation marks.
     """
-    for pattern, remedy in _SLIPS:
+    for pattern, remedy in _COMMON_MISTAKES:
         if match := re.search(pattern, text, re.MULTILINE):
             return text.count("\n", 0, match.end()) + 1, remedy
     return None
 
 
-def _text(data: bytes) -> str:
+def _decode_bytes(data: bytes) -> str:
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         try:
             return data.decode("utf-16")
         except UnicodeDecodeError as error:
-            raise ValueError("it begins as UTF-16 and does not go on so: save it as UTF-8") from error
+            raise ValueError(
+                "it starts with a UTF-16 byte-order mark but is not valid UTF-16: save it as UTF-8"
+            ) from error
     if b"\0" in data[:4]:
-        raise ValueError("this is no UTF-8 text, but UTF-16, UTF-32 or no text at all: save it as UTF-8")
+        raise ValueError("this is UTF-16, UTF-32 or binary data, not UTF-8 text: save it as UTF-8")
     try:
         return data.decode()
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"line {line} is no UTF-8 text (byte 0x{data[error.start]:02x}): save it as UTF-8") from error
+        raise ValueError(
+            f"line {line} is not valid UTF-8 (byte 0x{data[error.start]:02x}): save it as UTF-8"
+        ) from error

@@ -1,7 +1,7 @@
-"""Run master and worker side by side in one process, a cluster of one host, for ``orchestr8 up``.
+"""``orchestr8 up``: a single-host cluster, with the master and the worker in one process.
 
-The first start makes the cluster's CA, an identity for the worker and a context in root's kubeconfig; later starts find
-them. The two roles talk over loopback with the same mutual TLS as between hosts.
+The first start creates the cluster's CA, an identity for the worker and a context in root's kubeconfig. Later starts
+reuse them. The two roles communicate over loopback, with the same mutual TLS as between hosts.
 """
 
 from __future__ import annotations
@@ -36,69 +36,71 @@ async def run_up(
 ) -> None:
     """Run both roles until ``lifetime`` stops them.
 
-    ``before_start`` is called once the CA exists. ``at_ready`` receives the kubeconfig that has the cluster.
+    ``before_start`` is called once the CA exists. ``at_ready`` receives the kubeconfig that contains the cluster.
     """
     local_master = f"127.0.0.1:{master.master.rpc_port}"
     worker = msgspec.structs.replace(worker, worker=msgspec.structs.replace(worker.worker, masters=(local_master,)))
     worker_address = worker.worker.address
-    follows = not worker_address and master.master.address == MasterSection().address
+    follows_host_address = not worker_address and master.master.address == MasterSection().address
     if master.master.address == MasterSection().address:
-        master = _at(master, worker_address or await host_address.initial_node_ip("", host_address.TEST_NET_IP))
+        master = _with_address(
+            master, worker_address or await host_address.initial_node_ip("", host_address.TEST_NET_IP)
+        )
 
     async def prepared(master: MasterSettings) -> MergedKubeconfig:
         return await trio.to_thread.run_sync(prepare, master, worker, kubeconfig_path, dt.datetime.now(dt.UTC))
 
     added = await prepared(master)
     before_start(master)
-    parts = _Roles(lifetime, ("master", "worker"), lambda: at_ready(added))
+    roles = _Roles(lifetime, ("master", "worker"), lambda: at_ready(added))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_worker, worker, parts.lifetime("worker"))
-        if follows:
-            await _run_moving_master(master, parts, prepared)
+        nursery.start_soon(run_worker, worker, roles.lifetime("worker"))
+        if follows_host_address:
+            await _run_moving_master(master, roles, prepared)
         else:
-            await run_master(master, parts.lifetime("master"))
+            await run_master(master, roles.lifetime("master"))
 
 
 async def _run_moving_master(
-    master: MasterSettings, parts: _Roles, prepare: Callable[[MasterSettings], Awaitable[object]]
+    master: MasterSettings, roles: _Roles, prepare: Callable[[MasterSettings], Awaitable[object]]
 ) -> None:
-    """Run the master, and restart it when the host gets another address.
+    """Run the master, and restart it whenever the host's address changes.
 
-    Its certificate contains the address, and pods reach it there. A restart takes a second, in which pods run on.
+    Its certificate contains the address, and pods connect to it there. A restart takes a second, and pods keep running.
     """
     while True:
         moved_to: list[str] = []
-        part = parts.lifetime("master")
-        part.stopping = trio.Event()
+        role_lifetime = roles.lifetime("master")
+        role_lifetime.stopping = trio.Event()
 
-        async def follow(before: str, part: Lifetime = part, moved_to: list[str] = moved_to) -> None:
+        async def follow(before: str, role_lifetime: Lifetime = role_lifetime, moved_to: list[str] = moved_to) -> None:
             moved_to.append(await host_address.wait_for_new_node_ip(before))
-            part.stopping.set()
+            role_lifetime.stopping.set()
 
-        async def stop(part: Lifetime = part) -> None:
-            await parts.stopping.wait()
-            part.stopping.set()
+        async def stop(role_lifetime: Lifetime = role_lifetime) -> None:
+            await roles.stopping.wait()
+            role_lifetime.stopping.set()
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(follow, master.master.address)
             nursery.start_soon(stop)
-            await run_master(master, part)
+            await run_master(master, role_lifetime)
             nursery.cancel_scope.cancel()
-        if parts.stopping.is_set() or not moved_to:
+        if roles.stopping.is_set() or not moved_to:
             return
-        get_logger().warning("this host has another address", before=master.master.address, now=moved_to[0])
-        master = _at(master, moved_to[0])
+        get_logger().warning("this host's address has changed", before=master.master.address, now=moved_to[0])
+        master = _with_address(master, moved_to[0])
         await prepare(master)
 
 
-def _at(master: MasterSettings, address: str) -> MasterSettings:
+def _with_address(master: MasterSettings, address: str) -> MasterSettings:
     return msgspec.structs.replace(master, master=msgspec.structs.replace(master.master, address=address))
 
 
 def prepare(
     master: MasterSettings, worker: WorkerSettings, kubeconfig_path: Path, now: dt.datetime
 ) -> MergedKubeconfig:
-    """Make the CA and the worker's identity if they are missing, and write what other verbs on this host read."""
+    """Create the CA and the worker's identity if they are missing, and write the files that other commands read."""
     master_pki, worker_pki = Path(master.master.data_dir) / "pki", Path(worker.worker.data_dir) / "pki"
     own = authorities.load(master_pki)
     if own is None:
@@ -137,7 +139,7 @@ def _save_settings(data_dir: str, settings: MasterSettings | WorkerSettings) -> 
 
 
 class _Roles:
-    """Report readiness when every role is ready. One stop ends all of them."""
+    """Combines the lifetimes of the roles: ready when all are ready, and one stop signal stops them all."""
 
     def __init__(self, lifetime: Lifetime, names: tuple[str, ...], at_ready: Callable[[], None]) -> None:
         self._lifetime = lifetime
@@ -157,7 +159,7 @@ class _Roles:
                 else:
                     self._lifetime.status(line)
 
-        part = Lifetime(notify)
-        part.stopping = self._lifetime.stopping
-        part.on_extend = self._lifetime.extend_stop
-        return part
+        role_lifetime = Lifetime(notify)
+        role_lifetime.stopping = self._lifetime.stopping
+        role_lifetime.on_extend = self._lifetime.extend_stop
+        return role_lifetime

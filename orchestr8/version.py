@@ -1,4 +1,4 @@
-"""Name this build. A build replaces this file (hatch_build.py)."""
+"""The version of this build. The build replaces this file (hatch_build.py)."""
 
 VERSION = "0.1.1+source"
 COMMIT = ""

@@ -1,4 +1,4 @@
-"""Wake tasks: one that waits for work, and periodic ones together."""
+"""Helpers for waking tasks: a reusable event, and aligned timers for periodic tasks."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import trio
 
 
 def next_tick(period_seconds: float) -> float:
-    """Return the next multiple of a whole number of seconds on trio's clock, whose zero differs between processes.
+    """Return the next multiple of the period on trio's clock, whose origin differs between processes.
 
-    To wake an idle process costs more than most of what it then does, so its periodic tasks share their wake-ups.
+    Waking an idle process costs more than most of its periodic work, so periodic tasks align their wakeups.
     """
     return (trio.current_time() // period_seconds + 1) * period_seconds
 
 
 class Wakeup:
-    """``wait`` returns once ``set`` has been called since it last returned, so that nothing in between is missed."""
+    """An auto-resetting event. ``wait`` returns if ``set`` was called since its last return, so no signal is lost."""
 
     def __init__(self) -> None:
         self._event = trio.Event()

@@ -1,7 +1,8 @@
-"""Queue work that may be requested again while it is under way. Pure.
+"""A queue for work that may be requested again while it is in progress. Pure.
 
-Who notes "done" when the work ends forgets what was asked since it began. Here each request has a number, as the
-``generation`` of an object in Kubernetes: the work says with which it began, and only that much is done.
+A simple "done" flag would lose any request that arrived after the work started. Each request therefore has a number,
+like the ``generation`` of a Kubernetes object. Finished work reports the number that it started with, and only the
+requests up to that number count as done.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ K = TypeVar("K", bound=Hashable)
 
 
 class Generation(msgspec.Struct, frozen=True):
-    """Count the requests for one piece of work. ``current`` is the newest, ``observed`` the newest that is done."""
+    """Request counter for one unit of work. ``current`` is the latest request, ``observed`` the latest completed."""
 
     current: int = 1
     observed: int = 0
@@ -30,12 +31,12 @@ class Generation(msgspec.Struct, frozen=True):
         return Generation(self.current + 1, self.observed)
 
     def done(self, began: Generation) -> Generation:
-        """Return the generation after work that began with ``began`` has ended."""
+        """Return the generation after the work that started at ``began`` has finished."""
         return Generation(self.current, max(self.observed, began.current))
 
 
 class WorkQueue(Generic[K]):
-    """Hold the keys whose work is pending, those that have waited longest first."""
+    """The keys with pending work, longest waiting first."""
 
     def __init__(self) -> None:
         self._generations: dict[K, int] = {}
@@ -53,7 +54,7 @@ class WorkQueue(Generic[K]):
         self._generations.pop(key, None)
 
     def get(self, most: int) -> Mapping[K, int]:
-        """Return the next keys with the numbers that ``done`` needs. Work that fails just stays pending."""
+        """Return the next keys with the numbers to pass to ``done``. Work that fails simply stays pending."""
         return dict(islice(self._generations.items(), most))
 
     def done(self, began: Mapping[K, int]) -> None:

@@ -64,7 +64,7 @@ def test_quotes_around_numbers_and_capitals_of_words_change_nothing(tmp_path: Pa
 def test_a_file_in_an_old_encoding_says_what_to_do(tmp_path: Path) -> None:
     file = write(tmp_path / "worker.toml", "")
     file.write_bytes('[worker]\nname = "köln"\n'.encode("latin1"))
-    with pytest.raises(ConfigError, match=r"worker\.toml: line 2 is no UTF-8 text .* save it as UTF-8"):
+    with pytest.raises(ConfigError, match=r"worker\.toml: line 2 is not valid UTF-8 .* save it as UTF-8"):
         load_worker(file, environ={})
 
 
@@ -89,9 +89,9 @@ def test_a_list_in_the_environment_is_json() -> None:
         ('[master]\nname = "m1"\n[network]\nnode_port_range = "5"\n', "node_port_range"),
         ('[master]\nname = "m1"\n[log]\nlevel = "loud"\n', "log.level is 'loud'"),
         ("[master\n", "not valid TOML"),
-        ("```toml\n[master]\n```\n", "master.toml:1: ``` is Markdown's"),
-        ('[master]\nname =\u00a0"m1"\n', "master.toml:2: a space that only looks like one"),
-        ("[master]\nname = “m1”\n", "master.toml:2: quotation marks as in a book"),
+        ("```toml\n[master]\n```\n", "master.toml:1: ``` is a Markdown code fence"),
+        ('[master]\nname =\u00a0"m1"\n', "master.toml:2: a non-breaking or other special space"),
+        ("[master]\nname = “m1”\n", "master.toml:2: curly quotation marks"),
         ('master = "m1"\n', "must be a section"),
     ],
 )
