@@ -120,7 +120,8 @@ def by_name(name: str) -> Kind:
     """Return the kind with this name, such as "Pod". A custom kind is derived from its name. Raises NotFound."""
     kind = _custom_kind(name) if is_custom(name) else _BY_NAME.get(name)
     if kind is None:
-        raise NotFound(f"the server does not serve the kind {name!r}")
+        # The wording is part of the replicated state (store/state.py) and must not change.
+        raise NotFound(f"no kind {name!r} is served here")
     return kind
 
 

@@ -60,7 +60,8 @@ def decode(name: str, data: bytes) -> CustomObject:
     """Decode a custom object from JSON. Raises msgspec.DecodeError and BadRequest."""
     head = _head.decode(data)
     if kind_name(head.kind, head.api_version) != name:
-        raise BadRequest(f"{name}: the object has kind {head.kind} and apiVersion {head.api_version}")
+        # The wording is part of the replicated state (store/state.py) and must not change.
+        raise BadRequest(f"{name}: the object says {head.kind} of {head.api_version}")
     content = {field: value for field, value in _content.decode(data).items() if field not in _HEAD}
     return CustomObject(api_version=head.api_version, kind=head.kind, metadata=head.metadata, content=content)
 

@@ -196,7 +196,7 @@ def test_unknown_fields_are_named_wherever_they_are() -> None:
 
 
 def test_a_kind_that_is_not_served_is_not_found() -> None:
-    with pytest.raises(NotFound, match="does not serve the kind 'Gadget'"):
+    with pytest.raises(NotFound, match="no kind 'Gadget' is served here"):
         codec.read("Gadget", {})
 
 
