@@ -1,6 +1,6 @@
-"""Provide the command line: one module for each family of verbs in verbs/, and here what they share.
+"""The command line. verbs/ has one module per command family, and this package has their shared code.
 
-`orchestr8 get` imports click and ssl, but neither yaml nor anything of the daemons: a command that a person waits for
-starts in a tenth of a second (tests/unit/cli/test_startup.py). For the same reason its modules leave patterns that it
-seldom needs uncompiled.
+`orchestr8 get` imports click and ssl, but not yaml or any daemon code, so that it starts in a tenth of a second
+(tests/unit/cli/test_startup.py). For the same reason, its modules do not precompile regular expressions that are rarely
+used.
 """

@@ -1,4 +1,4 @@
-"""Spell out commands so that they work when the user types them, with the program's real path and with sudo."""
+"""Commands to suggest to the user, with the program's real path and with sudo where needed."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from orchestr8.release import tree
 
 _NAME = "orchestr8"
 _SUDO_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Debian's secure_path
-_HEAD_BYTES = 8192  # the start of a release file contains the checksum of the rest
+_HEAD_BYTES = 8192  # the header of a release binary contains the checksum of the rest
 _SECRET_OPTION = "--recovery-key"
 
 
 def program() -> str:
-    """Return the words that start this program in the current directory, with or without sudo."""
+    """Return the command that runs this program from the current directory, with or without sudo."""
     installed = shutil.which(_NAME, path=_SUDO_PATH)
     if release := tree.running_file():
         if installed and _is_same_release(Path(installed).resolve().parent.parent / tree.FILE, release):
             return _NAME
-        # The release file runs an unpacked copy of itself, so sys.argv does not show how the user called it.
+        # The binary runs an unpacked copy of itself, so sys.argv does not show how the user invoked it.
         called = (os.environ.get("_", ""), os.environ.get("SUDO_COMMAND", "").partition(" ")[0], f"./{_NAME}")
         paths = (path for path in called if "/" in path and _is_same_release(Path(path), release))
         return shlex.quote(next(paths, str(release)))
@@ -34,13 +34,13 @@ def program() -> str:
 
 
 def repeat_with_sudo(verb: str = "") -> str:
-    """Return the current command line with sudo. In another program's process only ``verb`` is known."""
+    """Return the current command line with sudo. When embedded in another program, only ``verb`` is known."""
     arguments = shlex.join(_without_recovery_key(sys.argv[1:])) if _is_own_process() else verb
     return f"sudo {program()} {arguments}".rstrip()
 
 
 def as_root(command: str) -> str:
-    """Return a command that needs root, prefixed with sudo if that is how this user becomes root."""
+    """Prefix a command with sudo unless the user is logged in as root."""
     return f"sudo {command}" if os.geteuid() or os.environ.get("SUDO_UID", "0") != "0" else command
 
 

@@ -1,4 +1,4 @@
-"""Send changes as --dry-run says, and show each result as -o says."""
+"""Shared handling of --dry-run and -o for commands that change objects."""
 
 from __future__ import annotations
 
@@ -15,36 +15,37 @@ from orchestr8.client.resources import with_query
 from orchestr8.errors import Conflict
 
 Document = dict[str, Any]
-_TRIES = 5
-_DRY = {"client": " (dry run)", "server": " (server dry run)"}
+_MAX_ATTEMPTS = 5
+_DRY_RUN_SUFFIXES = {"client": " (dry run)", "server": " (server dry run)"}
 
 
 class ChangeSender:
-    """Send changes and print what became of each object.
+    """A sender of changes that prints the result for each object.
 
-    ``dry_run`` is none; client, which does not even send new objects; or server, which checks changes and keeps none.
+    ``dry_run`` is "none", "client" (new objects are not sent at all) or "server" (changes are validated but not
+    stored).
     """
 
     def __init__(self, output_format: OutputFormat | None, dry_run: str) -> None:
         self._format = output_format or OutputFormat()
         self._shown = 0
         self.is_local = dry_run == "client"
-        self.is_checked_only = dry_run == "server"
+        self.is_server_dry_run = dry_run == "server"
         self.is_dry = dry_run != "none"
         self._dry_run = dry_run
 
     def send(
         self, cluster: Cluster, method: str, path: str, body: Any, *, content_type: str = JSON, **query: Any
     ) -> Document:
-        """Send a change and return the object that the server made of it. Warnings are printed."""
+        """Send a change, print any warnings and return the resulting object."""
         full_query = {**query, "dryRun": "" if self._dry_run == "none" else "All"}
-        answer = cluster.api.request(method, with_query(path, full_query), body, content_type=content_type)
-        output.print_warnings(answer.warnings)
-        result: Document = answer.json()
+        response = cluster.api.request(method, with_query(path, full_query), body, content_type=content_type)
+        output.print_warnings(response.warnings)
+        result: Document = response.json()
         return result
 
     def show(self, item: ResourceRef, document: Document, done: str) -> None:
-        """Print a line such as ``deployment.apps/web created``, or the object in the format that was asked for."""
+        """Print a line such as ``deployment.apps/web created``, or the object in the requested format."""
         self._shown += 1
         if self._format.name == "name":
             click.echo(item.text)
@@ -53,22 +54,20 @@ class ChangeSender:
                 click.echo("---")
             self._format.show(document)
         else:
-            click.echo(f"{item.text} {done}{_DRY.get(self._dry_run, '')}")
+            click.echo(f"{item.text} {done}{_DRY_RUN_SUFFIXES.get(self._dry_run, '')}")
 
 
 def with_change_options(command: F) -> F:
     """Add -o and --dry-run to a command, and pass it a ChangeSender as ``sender``."""
 
-    @click.option(
-        "-o", "--output", "output_format", type=OutputFormatType(), help="Print the objects instead of a line for each."
-    )
+    @click.option("-o", "--output", "output_format", type=OutputFormatType(), help="Print the objects in this format.")
     @click.option(
         "--dry-run",
         type=click.Choice(("none", "client", "server")),
         is_flag=False,
         flag_value="client",
         default="none",
-        help="Change nothing: client only prints what would be sent, server also checks it.",
+        help="Do not change anything: client prints what would be sent, and server also validates it.",
     )
     @functools.wraps(command)
     def run(*args: Any, output_format: OutputFormat | None, dry_run: str, **options: Any) -> Any:
@@ -80,26 +79,26 @@ def with_change_options(command: F) -> F:
 def send_change(
     cluster: Cluster, sender: ChangeSender, item: ResourceRef, before: Document, patch: Document, subresource: str = ""
 ) -> Document:
-    """Send a patch and return the changed object. ``before`` is the object that the user saw when deciding on the
-    change.
+    """Send a patch and return the updated object. ``before`` is the version on which the user based the change.
 
-    Other fields may have changed since, as controllers change them all the time. Raises Conflict if one of these has.
+    Concurrent changes to other fields are fine, because controllers make them all the time. Raises Conflict if a
+    patched field has changed.
     """
-    for _ in range(_TRIES):
-        now = cluster.get(item)
-        if field := conflicting_field(patch, before, now):
-            raise Conflict(f"{field} of {item.text} was changed by somebody else meanwhile")
-        metadata = {**(patch.get("metadata") or {}), "resourceVersion": now["metadata"]["resourceVersion"]}
+    for _ in range(_MAX_ATTEMPTS):
+        current = cluster.get(item)
+        if field := conflicting_field(patch, before, current):
+            raise Conflict(f"{field} of {item.text} was modified by another client in the meantime")
+        metadata = {**(patch.get("metadata") or {}), "resourceVersion": current["metadata"]["resourceVersion"]}
         path, body = cluster.path(item, subresource), {**patch, "metadata": metadata}
         try:
             return sender.send(cluster, "PATCH", path, body, content_type=MERGE, fieldValidation="Strict")
         except Conflict:
             continue
-    raise Conflict(f"{item.text} is being changed by somebody else all the time: try again")
+    raise Conflict(f"{item.text} keeps being modified by another client: try again")
 
 
 def conflicting_field(patch: Document, before: Document, now: Document, path: str = "") -> str:
-    """Return the first field of the patch that somebody else has changed since ``before``, "" if there is none."""
+    """Return the first patched field that has changed since ``before``, or "" if there is none."""
     for key, value in patch.items():
         previous, current = before.get(key), now.get(key)
         if isinstance(value, dict) and isinstance(previous, dict) and isinstance(current, dict):

@@ -1,4 +1,4 @@
-"""Check this host before a command changes it, and print what checks have found."""
+"""Preflight checks of this host, and printing of the problems that checks find."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from orchestr8.terminal_text import sanitized, styled
 
 
 def require_fit_host(roles: Collection[str], *, name: str = "", data_dir: Path | None = None) -> None:
-    """Check this host for the roles ``master`` and ``worker``, and print the outcome to stderr.
+    """Check whether this host can run the given roles, and print the result to stderr.
 
-    Raises Failure with exit code 11 if one of them cannot work here; warnings stop nothing.
+    Raises Failure with exit code 11 if a check fails. Warnings do not stop the command.
     """
     master = MasterSection(data_dir=str(data_dir)) if data_dir else MasterSection()
     worker = WorkerSection(data_dir=str(data_dir)) if data_dir else WorkerSection()
@@ -31,7 +31,11 @@ def require_fit_host(roles: Collection[str], *, name: str = "", data_dir: Path |
     problems = problems_of(checks)
     print_problems(problems)
     if any(each.severity == FAILURE for each in problems):
-        raise Failure(f"this host is not fit to be a {' and '.join(roles)}", "mend it as said above", CHECK_FAILED)
+        raise Failure(
+            f"this host does not meet the requirements for a {' and '.join(roles)}",
+            "fix the failures above",
+            CHECK_FAILED,
+        )
     passed = sum(not each.problems for each in checks)
     click.echo(f"checked this host: {format_count(passed, 'check')} passed", err=True)
 

@@ -1,7 +1,7 @@
-"""Open the cluster that the options choose, and find its resources.
+"""The connection to the cluster that the options select, and resource discovery.
 
-The discovery documents are cached on disk for ten minutes per server, as kubectl does; a name that they lack is looked
-up afresh. The present addresses of the masters are cached too, so that a kubeconfig survives all of them moving.
+Discovery documents are cached on disk for ten minutes per server, as in kubectl, and refreshed when a name is not
+found. The masters' current addresses are cached too, so that a kubeconfig keeps working even if all of them change.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.names import host_port
 
 _DISCOVERY_SECONDS = 600
-_ANSWERED_SECONDS = 60
-_PAGE = 500
+_LAST_SERVER_SECONDS = 60
+_PAGE_SIZE = 500
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 _UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
 
 class ResourceRef(NamedTuple):
-    """Refer to one object, or to a whole collection if ``name`` is "".
+    """A reference to one object, or to a whole collection if ``name`` is "".
 
-    An empty ``namespace`` stands for the command's.
+    An empty ``namespace`` means the command's namespace.
     """
 
     resource: Resource
@@ -53,10 +53,10 @@ class ResourceRef(NamedTuple):
 
 
 class Cluster:
-    """Send requests to one cluster and know its resources.
+    """A connection to one cluster and its resource catalogue.
 
-    ``namespace`` is that of -n, else the context's; ``namespace_asked`` is that of -n alone. ``user`` and ``groups``
-    are whom to impersonate. ``applied`` has the objects of the command's files, for the address of its page.
+    ``namespace`` comes from -n or else from the context, and ``explicit_namespace`` only from -n. ``user`` and
+    ``groups`` are impersonated. ``applied`` collects the objects that the command changed, for the dashboard link.
     """
 
     def __init__(
@@ -70,68 +70,70 @@ class Cluster:
         self.paths = paths
         self.access: Access = access.load(paths, context)
         if groups and not user:
-            raise BadRequest("--as-group needs --as: it adds a group to the user to impersonate")
+            raise BadRequest("--as-group requires --as")
         if user:
             self.access = replace(self.access, user=user, groups=groups)
-        self.namespace_asked = namespace or None
+        self.explicit_namespace = namespace or None
         self.namespace = namespace or self.access.namespace
         self.applied: list[ResourceRef] = []
         self._reads_stale = False
         self._stale_from: set[str] = set()
-        self.api = self.another_api()
+        self.api = self.new_api_client()
         self._catalogue: Catalogue | None = None
         self._fresh = False
 
     def read_stale(self) -> None:
-        """Let any master answer reads from its own copy from now on, and print to stderr how old that may be."""
+        """Allow any master to serve later reads from its local copy, and print the copy's age to stderr."""
         self._reads_stale = True
         self.api.close()
-        self.api = self.another_api()
+        self.api = self.new_api_client()
 
     def use_masters(self, masters: Sequence[dict[str, Any]]) -> None:
-        """Ask these masters first from now on: the one that has answered so far may have been removed."""
-        servers = [*self._servers_of(masters), *self.access.servers]
+        """Prefer these masters from now on, for example because the current one was removed."""
+        servers = [*self._api_urls(masters), *self.access.servers]
         self.api.close()
         self.api = ApiClient(self.access, servers)
 
-    def another_api(self) -> ApiClient:
+    def new_api_client(self) -> ApiClient:
         """Open another connection, for use in another thread."""
         servers = [*self.access.servers, *self._cached_servers().get("servers", ())]
-        answered = _read_cache(self._cache("answered"), _ANSWERED_SECONDS)
-        if answered in servers:  # a dead master then costs its time-out once, not with every command
+        answered = _read_cache(self._cache_path("answered"), _LAST_SERVER_SECONDS)
+        if answered in servers:  # so that only one command, not every one, waits for a dead master's timeout
             servers.insert(0, answered)
         return ApiClient(self.access, servers, self._print_stale_heading if self._reads_stale else None)
 
-    def _print_stale_heading(self, answer: StaleAnswer) -> None:
-        if answer.answered_by not in self._stale_from:
-            self._stale_from.add(answer.answered_by)
-            click.echo(stale_heading(answer), err=True)
+    def _print_stale_heading(self, response: StaleAnswer) -> None:
+        if response.answered_by not in self._stale_from:
+            self._stale_from.add(response.answered_by)
+            click.echo(stale_heading(response), err=True)
 
     def find(self, name: str) -> Resource:
-        return self._look_up(lambda catalogue: catalogue.find(name))
+        return self._query_catalogue(lambda catalogue: catalogue.find(name))
 
     def find_all(self, names: str) -> list[Resource]:
-        return self._look_up(lambda catalogue: catalogue.find_all(names))
+        return self._query_catalogue(lambda catalogue: catalogue.find_all(names))
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
         resource = self.catalogue().by_kind(api_version, kind)
         return resource or (None if self._fresh else self.catalogue(fresh=True).by_kind(api_version, kind))
 
     def items(self, words: Sequence[str]) -> list[ResourceRef]:
-        """Parse the words that name objects: ``pods``, ``pods,svc``, ``pod web``, ``pod/web deploy/api``. Raises
-        BadRequest."""
+        """Parse arguments such as ``pods``, ``pods,svc``, ``pod web`` or ``pod/web deploy/api``.
+
+        Raises BadRequest.
+        """
         if not words:
-            raise BadRequest("name what you want: a kind such as `pods`, or `pod/NAME`")
+            raise BadRequest("specify a kind such as `pods`, or an object such as `pod/NAME`")
         if any("/" in word for word in words):
             words = [part for word in words for part in word.split(",") if part]
         if any("/" in word for word in words):
             if not all("/" in word for word in words):
-                raise BadRequest("write either KIND NAME... or KIND/NAME...")
+                raise BadRequest("use either KIND NAME... or KIND/NAME..., not both")
             parts = [word.partition("/") for word in words]
             return [ResourceRef(self.find(kind), name) for kind, _, name in parts]
         matching = self.find_all(words[0])
         if len(words) > 1 and len(matching) > 1:
-            raise BadRequest("names can follow one kind only")
+            raise BadRequest("names cannot be combined with several kinds")
         return [ResourceRef(resource, name) for resource in matching for name in (words[1:] or [""])]
 
     def path(self, item: ResourceRef, subresource: str = "") -> str:
@@ -142,14 +144,14 @@ class Cluster:
         return document
 
     def list(self, resource: Resource, namespace: str | None, **query: Any) -> Iterator[dict[str, Any]]:
-        """Yield every object of a resource, page by page, of all namespaces if ``namespace`` is None.
+        """Yield every object of a resource, fetching page by page. A ``namespace`` of None means all namespaces.
 
-        ``query`` may have labelSelector and fieldSelector.
+        ``query`` may contain labelSelector and fieldSelector.
         """
         kind = {"apiVersion": resource.api_version, "kind": resource.kind}
         token = ""
         while True:
-            page = self.api.get(with_query(resource.path(namespace), {**query, "limit": _PAGE, "continue": token}))
+            page = self.api.get(with_query(resource.path(namespace), {**query, "limit": _PAGE_SIZE, "continue": token}))
             yield from ({**kind, **each} for each in page.get("items") or ())
             token = (page.get("metadata") or {}).get("continue") or ""
             if not token:
@@ -157,7 +159,7 @@ class Cluster:
 
     def catalogue(self, *, fresh: bool = False) -> Catalogue:
         if self._catalogue is None or fresh:
-            cache = self._cache("discovery", self.access.servers[0])
+            cache = self._cache_path("discovery", self.access.servers[0])
             documents = None if fresh else _read_cache(cache, _DISCOVERY_SECONDS)
             if documents is None:
                 self._fresh = True
@@ -166,49 +168,46 @@ class Cluster:
             self._catalogue = resources.parse(documents)
         return self._catalogue
 
-    def _look_up(self, question: Callable[[Catalogue], T]) -> T:
+    def _query_catalogue(self, lookup: Callable[[Catalogue], T]) -> T:
         try:
-            return question(self.catalogue())
+            return lookup(self.catalogue())
         except BadRequest:
             if self._fresh:
                 raise
-            return question(self.catalogue(fresh=True))
+            return lookup(self.catalogue(fresh=True))
 
     def close(self) -> None:
-        """Close the connection.
-
-        Learn the masters' addresses first if the mark in the answers says that they have changed.
-        """
-        if self.api.passed_over:
-            _write_cache(self._cache("answered"), self.api.server)
+        """Close the connection, after refreshing the cached master addresses if a response flagged a change."""
+        if self.api.failed_over:
+            _write_cache(self._cache_path("answered"), self.api.server)
         if self.api.masters_mark not in ("", self._cached_servers().get("mark")):
             self._cache_servers()
         self.api.close()
 
     def _cached_servers(self) -> dict[str, Any]:
-        cached = _read_cache(self._cache("servers"), age_seconds=None)
+        cached = _read_cache(self._cache_path("servers"), age_seconds=None)
         return cached if isinstance(cached, dict) else {}
 
     def _cache_servers(self) -> None:
-        """Cache the present addresses of all masters. Somebody who may not list them keeps using the kubeconfig's."""
+        """Cache the masters' current addresses. A user who may not list them keeps using the kubeconfig's."""
         try:
             masters = self.api.get("/orchestr8/v1/masters").get("masters") or ()
         except Orchestr8Error:
             return
-        _write_cache(self._cache("servers"), {"mark": self.api.masters_mark, "servers": self._servers_of(masters)})
+        _write_cache(self._cache_path("servers"), {"mark": self.api.masters_mark, "servers": self._api_urls(masters)})
 
-    def _servers_of(self, masters: Sequence[dict[str, Any]]) -> builtins.list[str]:
+    def _api_urls(self, masters: Sequence[dict[str, Any]]) -> builtins.list[str]:
         port = urlsplit(self.api.server).port or 443
         return [f"https://{host_port(each['address'].rpartition(':')[0], port)}" for each in masters]
 
-    def _cache(self, what: str, server: str = "") -> Path:
-        """Return the path of a cache file for this cluster, which its CA identifies, or for one server of it."""
-        of = f"{zlib.crc32(self.access.ca_pem or b''):08x}" + (f"-{zlib.crc32(server.encode()):08x}" if server else "")
-        return Path.home() / ".cache" / "orchestr8" / f"{what}-{of}.json"
+    def _cache_path(self, name: str, server: str = "") -> Path:
+        """Return the path of a cache file for this cluster (identified by its CA), or for one of its servers."""
+        key = f"{zlib.crc32(self.access.ca_pem or b''):08x}" + (f"-{zlib.crc32(server.encode()):08x}" if server else "")
+        return Path.home() / ".cache" / "orchestr8" / f"{name}-{key}.json"
 
 
 def _read_cache(cache: Path, age_seconds: float | None) -> Any:
-    """Return what a cache file holds, or None if it is missing or too old. Without ``age_seconds`` any age will do."""
+    """Return a cache file's contents, or None if it is missing or older than ``age_seconds``."""
     try:
         if age_seconds is None or time.time() - cache.stat().st_mtime < age_seconds:
             return json.loads(cache.read_bytes())
@@ -218,10 +217,7 @@ def _read_cache(cache: Path, age_seconds: float | None) -> Any:
 
 
 def _write_cache(cache: Path, documents: Any) -> None:
-    """Write a cache file.
-
-    If the home directory cannot be written, each command sends one request more and nothing is lost.
-    """
+    """Write a cache file, ignoring errors. An unwritable home directory only costs an extra request."""
     try:
         cache.parent.mkdir(parents=True, exist_ok=True)
         temporary = cache.with_suffix(".new")
@@ -235,22 +231,22 @@ def _write_cache(cache: Path, documents: Any) -> None:
 
 
 def with_cluster(command: F) -> F:
-    """Add the options that choose a cluster, and pass the open Cluster first.
+    """Add the cluster options to a command and pass an open Cluster as its first argument.
 
-    Its errors end the command with their code.
+    API errors are printed and set the exit code.
     """
 
     @with_cluster_opener
     @functools.wraps(command)
-    def run(choose: Callable[[], Cluster], *args: Any, **options: Any) -> Any:
+    def run(open_cluster: Callable[[], Cluster], *args: Any, **options: Any) -> Any:
         with reporting_errors():
-            cluster = choose()
+            cluster = open_cluster()
             try:
                 result = command(cluster, *args, **options)
                 print_page_address(cluster)
                 return result
-            except SystemExit as ended:
-                if ended.code == CHECK_FAILED:  # bad news is an answer too
+            except SystemExit as exit_request:
+                if exit_request.code == CHECK_FAILED:  # a failed check is still a result that has a dashboard page
                     print_page_address(cluster)
                 raise
             finally:
@@ -260,9 +256,9 @@ def with_cluster(command: F) -> F:
 
 
 def print_page_address(cluster: Cluster) -> None:
-    """End the answer of the running command with the address of its page, if it has one and a terminal shows it."""
+    """Print the dashboard link for the current command, if it has one and stdout is a terminal."""
     if sys.stdout.isatty():
-        from orchestr8.cli import pages  # loaded here because scripts never need it
+        from orchestr8.cli import pages  # imported late: scripts never need it
 
         context = click.get_current_context()
         applied = [(each.resource, each.namespace, each.name) for each in cluster.applied]
@@ -272,8 +268,7 @@ def print_page_address(cluster: Cluster) -> None:
 
 
 def with_cluster_opener(command: F) -> F:
-    """Add the same options as ``with_cluster``, but pass a function that opens the Cluster, for verbs that may not need
-    one."""
+    """Like ``with_cluster``, but pass a function that opens the Cluster, for commands that may not need one."""
 
     @with_cluster_options()
     @functools.wraps(command)
@@ -288,7 +283,7 @@ def with_cluster_opener(command: F) -> F:
 
 
 def open_chosen_cluster() -> Cluster:
-    """Open the cluster that the options choose, whether they stand behind the verb or before it."""
+    """Open the cluster that the options select, whether they come before or after the command."""
     kubeconfig, context, namespace, user, groups = map(
         option_value, ("kubeconfig", "context", "namespace", "user", "groups")
     )
@@ -296,10 +291,10 @@ def open_chosen_cluster() -> Cluster:
 
 
 def with_stale_option(command: F) -> F:
-    """Add --stale to a verb that reads. This decorator stands below ``with_cluster``."""
+    """Add --stale to a read-only command. Apply this decorator below ``with_cluster``."""
 
     @click.option(
-        "--stale", is_flag=True, help="Let any master answer from its own copy, which may be old; its age is printed."
+        "--stale", is_flag=True, help="Read any master's local copy, which may be out of date, and print its age."
     )
     @functools.wraps(command)
     def run(cluster: Cluster, *args: Any, stale: bool, **options: Any) -> Any:
@@ -310,32 +305,32 @@ def with_stale_option(command: F) -> F:
     return run  # type: ignore[return-value]
 
 
-def stale_heading(answer: StaleAnswer) -> str:
-    age = "age unknown" if answer.age_seconds is None else f"{answer.age_seconds:.0f} s old"
-    return f"(stale: {age}, answered by {answer.answered_by})"
+def stale_heading(response: StaleAnswer) -> str:
+    age = "age unknown" if response.age_seconds is None else f"{response.age_seconds:.0f} s old"
+    return f"(stale: {age}, answered by {response.answered_by})"
 
 
 class reporting_errors:
-    """Turn errors of errors.py and of files into a Failure, which click shows and ends the program with its exit code.
+    """A context manager that converts orchestr8 and file errors to a Failure, which click prints.
 
-    ``of_api`` is explained at ``failure``.
+    See ``failure`` for ``api_hints``.
     """
 
-    def __init__(self, *, of_api: bool = True) -> None:
-        self._of_api = of_api
+    def __init__(self, *, api_hints: bool = True) -> None:
+        self._of_api = api_hints
 
     def __enter__(self) -> None:
         return None
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: Any) -> None:
         if isinstance(error, Orchestr8Error):
-            raise failure(error, of_api=self._of_api) from error
+            raise failure(error, api_hints=self._of_api) from error
         if isinstance(error, OSError) and error.filename is not None:
             raise failure_of_file(error) from error
 
 
 def duration_seconds(text: str) -> float:
-    """Return the seconds of ``90``, ``90s``, ``5m`` or ``1h30m``. Raises Failure with exit code 2."""
+    """Parse a duration such as ``90``, ``90s``, ``5m`` or ``1h30m``. Raises Failure with exit code 2."""
     total, number = 0.0, ""
     for char in text:
         if char.isdigit() or char == ".":
@@ -347,11 +342,11 @@ def duration_seconds(text: str) -> float:
     return total + float(number or 0)
 
 
-def split_lines(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the whole lines of a stream, without their ends."""
+def split_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield the lines of a stream, without line endings."""
     rest = b""
-    for piece in pieces:
-        *complete, rest = (rest + piece).split(b"\n")
+    for chunk in chunks:
+        *complete, rest = (rest + chunk).split(b"\n")
         yield from complete
     if rest:
         yield rest

@@ -1,6 +1,6 @@
-"""Make the objects of a Compose project in a cluster what its files say, and remove them.
+"""Reconciliation and removal of a Compose project's objects in a cluster.
 
-An object is the project's if it has the project's label. No other is ever changed or deleted.
+An object belongs to the project if it has the project's label. Other objects are never changed or deleted.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ from orchestr8.errors import AlreadyExists, Forbidden, NotFound, Orchestr8Error
 
 WORKLOADS = ("Deployment", "DaemonSet", "Job")
 CLAIM = "PersistentVolumeClaim"
-# In the order of deleting: a pod keeps its policy and its files until it has ended.
+# In deletion order, so that a pod keeps its network policy and files until it has terminated.
 KINDS = (*WORKLOADS, "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
-_IDS = {"bootID": Path("/proc/sys/kernel/random/boot_id"), "machineID": Path("/etc/machine-id")}  # of a node
+# these identify a node
+_IDS = {"bootID": Path("/proc/sys/kernel/random/boot_id"), "machineID": Path("/etc/machine-id")}
 _CONFLICT = 4
 _POLL_SECONDS = 0.3
 _COMPLETED, _HEALTHY, _STARTED = "service_completed_successfully", "service_healthy", "service_started"
@@ -53,7 +54,7 @@ def _annotation(document: Object, name: str) -> str:
 
 
 class ProjectObjects:
-    """Find and delete the objects of a project in the cluster's namespace."""
+    """The objects of one project in the cluster's current namespace."""
 
     def __init__(self, cluster: Cluster, project: str) -> None:
         self.cluster = cluster
@@ -62,21 +63,21 @@ class ProjectObjects:
     def resource(self, kind: str) -> Resource:
         resource = self.cluster.by_kind(API_VERSIONS.get(kind, "v1"), kind)
         if resource is None:
-            raise NotFound(f"this cluster serves no {kind}")
+            raise NotFound(f"the cluster does not serve {kind}")
         return resource
 
     def ref(self, kind: str, name: str) -> ResourceRef:
         return ResourceRef(self.resource(kind), name, self.cluster.namespace)
 
     def get(self, kind: str, name: str) -> Object | None:
-        """Return the object of this name, whoever's it is."""
+        """Return the object with this name, whether or not it belongs to the project."""
         try:
             return self.cluster.get(self.ref(kind, name))
         except NotFound:
             return None
 
     def of_kinds(self, *kinds: str) -> list[Object]:
-        """Return what the project has of these kinds. What a controller made goes with its owner, and is left out."""
+        """Return the project's objects of these kinds. Except for pods, skip objects that have an owner."""
         return [
             each
             for kind in kinds
@@ -85,7 +86,7 @@ class ProjectObjects:
         ]
 
     def delete(self, documents: Iterable[Object], deadline: float, *, dry_run: bool = False) -> None:
-        """Delete objects and wait until they are gone: first the workloads with their pods, then the rest."""
+        """Delete objects and wait for the deletion: first the workloads and their pods, then the rest."""
         documents = list(documents)
         for are_workloads in (True, False):
             deleted = []
@@ -100,20 +101,20 @@ class ProjectObjects:
                 click.echo(f"{item.text} deleted" + (" (dry run)" if dry_run else ""))
             wait_gone(self.cluster, deleted, deadline)
 
-    def bind_node(self, asked: str | None) -> str:
-        """Return the node that has the sources of bind mounts, "" if there is none.
+    def bind_node(self, requested: str | None) -> str:
+        """Return the node that has the bind mount sources, or "" if there is none.
 
-        Unless one is asked for, it stays the one of the last time, so that pods never leave their data behind.
+        The default is the node of the previous run, so that pods are never separated from their data.
         """
         earlier = (_annotation(each, BIND_NODE) for each in self.of_kinds(*WORKLOADS))
-        node = asked or next(filter(None, earlier), "") or self._this_node()
-        if asked and asked != NO_NODE:
+        node = requested or next(filter(None, earlier), "") or self._this_node()
+        if requested and requested != NO_NODE:
             with contextlib.suppress(Forbidden):
-                self.cluster.get(self.ref("Node", asked))
+                self.cluster.get(self.ref("Node", requested))
         return "" if node == NO_NODE else node
 
     def _this_node(self) -> str:
-        """Return the node that this machine is, "" if it is none or the user may not know."""
+        """Return the name of this machine's node, or "" if it is not a node or the user may not list nodes."""
         try:
             here = [path.read_text().strip() if path.exists() else "" for path in _IDS.values()]
             nodes = list(self.cluster.list(self.resource("Node"), None))
@@ -124,13 +125,13 @@ class ProjectObjects:
             for node in nodes
             if [node.get("status", {}).get("nodeInfo", {}).get(key, "") for key in _IDS] == here and any(here)
         ]
-        if len(names) > 1:  # nodes in containers of one machine
+        if len(names) > 1:  # several nodes run in containers on this machine
             names = [name for name in names if name == socket.gethostname()]
         return names[0] if names else ""
 
 
 class Up:
-    """Apply the objects of a project, each service when what it depends on is there."""
+    """One run of `compose up`, which applies each service once its dependencies are met."""
 
     def __init__(
         self, objects: ProjectObjects, project: Project, conversion: ConvertedProject, wait_seconds: float
@@ -142,13 +143,13 @@ class Up:
         self._reached: set[tuple[str, str]] = set()
 
     def run(self, *, remove_orphans: bool, dry_run: bool) -> None:
-        """Check everything, then change what differs, and wait until every service runs."""
+        """Validate everything, apply the changes, and wait until every service is running."""
         for external in self._conversion.externals:
-            self._need(external)
+            self._require_external(external)
         for each in self._conversion.objects:
-            self._must_be_own(each)
-        has_namespace = self._make_namespace(dry_run)
-        # A claim that is there stays as it is: somebody may have let it grow.
+            self._require_owned(each)
+        has_namespace = self._ensure_namespace(dry_run)
+        # Leave existing claims unchanged, because a user may have expanded them.
         claims = [each for each in self._conversion.claims if _key(each) not in self._live]
         services = self._conversion.services
         for each in (*claims, *(each for objects in services.values() for each in objects)):
@@ -160,9 +161,11 @@ class Up:
         if dry_run:
             self._objects.delete(leftovers, self._deadline, dry_run=True)
             return
-        self._objects.delete([each for each in leftovers if not self._is_of_running(each)], self._deadline)
+        self._objects.delete(
+            [each for each in leftovers if not self._belongs_to_selected_service(each)], self._deadline
+        )
         self._apply_all(claims)
-        # Names come first: a server may well look for one that it does not depend on.
+        # Create Services first, because a container may resolve a name that it does not declare as a dependency.
         self._apply_all(each for objects in services.values() for each in objects if each["kind"] == "Service")
         for name, objects in services.items():
             self._wait_for_dependencies(name)
@@ -170,37 +173,37 @@ class Up:
         for name in services:
             self._wait(name, _HEALTHY)
 
-    def _need(self, external: ExternalObject) -> None:
+    def _require_external(self, external: ExternalObject) -> None:
         found = self._objects.get(external.kind, external.name)
         if found and (not external.item or external.item in {**found.get("data", {}), **found.get("binaryData", {})}):
             return
         namespace = self._cluster.namespace
         verb = {"Secret": "secret generic", "ConfigMap": "configmap"}.get(external.kind)
         hint = f"orchestr8 create {verb} {external.name} -n {namespace} --from-file={external.item}=FILE"
-        hint = hint if verb else f"make that claim in namespace {namespace}, or take `external` out"
+        hint = hint if verb else f"create that claim in namespace {namespace}, or remove `external`"
         with contextlib.suppress(Forbidden):
             if self._objects.get("Namespace", namespace) is None:
                 hint = f"orchestr8 create namespace {namespace}; {hint}"
-        lack = f"has no key {external.item}" if found else "does not exist"
-        raise Failure(f"{external.key} is external, and the {external.kind} {external.name} {lack}", hint, NOT_FOUND)
+        reason = f"has no key {external.item}" if found else "does not exist"
+        raise Failure(f"{external.key} is external, but the {external.kind} {external.name} {reason}", hint, NOT_FOUND)
 
-    def _must_be_own(self, document: Object) -> None:
+    def _require_owned(self, document: Object) -> None:
         kind, name = _key(document)
         if (kind, name) not in self._live and self._objects.get(kind, name):
             raise Failure(
-                f"namespace {self._cluster.namespace} has a {kind} {name} that is not of project {self._project.name}",
-                "choose another namespace with -n" + (", or say `external: true`" if kind == CLAIM else ""),
+                f"{kind} {name} in namespace {self._cluster.namespace} does not belong to project {self._project.name}",
+                "choose another namespace with -n" + (", or set `external: true`" if kind == CLAIM else ""),
                 _CONFLICT,
             )
 
-    def _make_namespace(self, dry_run: bool) -> bool:
-        """Make the namespace if it is missing, and return whether it is there."""
+    def _ensure_namespace(self, dry_run: bool) -> bool:
+        """Create the namespace if it is missing, and return whether it exists."""
         name = self._cluster.namespace
         try:
             if self._objects.get("Namespace", name):
                 return True
         except Forbidden:
-            return True  # whoever may not look at it may not make it either
+            return True  # a user who may not read it may not create it either
         if not dry_run:
             with contextlib.suppress(AlreadyExists):
                 body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
@@ -209,7 +212,7 @@ class Up:
         return not dry_run
 
     def _is_outdated_job(self, document: Object) -> bool:
-        """Return whether a Job must be made anew, because it has changed or failed."""
+        """Return whether a Job must be recreated because it has changed or failed."""
         live = self._live.get(_key(document))
         if live is None or live["kind"] != "Job":
             return False
@@ -217,19 +220,23 @@ class Up:
         has_failed = any((each["type"], each["status"]) == ("Failed", "True") for each in conditions)
         return has_failed or _annotation(live, SPEC_DIGEST) != _annotation(document, SPEC_DIGEST)
 
-    def _is_of_running(self, document: Object) -> bool:
+    def _belongs_to_selected_service(self, document: Object) -> bool:
         return service_of(document) in map(label_value, self._project.services)
 
     def _leftovers(self, remove_orphans: bool) -> list[Object]:
-        """Return what the services no longer need, and if asked what is left of those that the files no longer have."""
+        """Return the objects that the services no longer need and, with ``remove_orphans``, those of removed
+        services.
+        """
         wanted = {_key(each) for each in self._conversion.objects}
         unwanted = [each for key, each in self._live.items() if key not in wanted and each["kind"] != CLAIM]
         known = {"", *map(label_value, self._project.all_services)}
         orphans = [each for each in unwanted if service_of(each) not in known]
         if orphans and not remove_orphans:
             names = ", ".join(sorted({service_of(each) for each in orphans}))
-            output.print_warnings([f"{names}: no longer in the files, and left running; --remove-orphans removes it"])
-        return [each for each in unwanted if self._is_of_running(each)] + (orphans if remove_orphans else [])
+            output.print_warnings([f"{names}: no longer in the files but still running; use --remove-orphans"])
+        return [each for each in unwanted if self._belongs_to_selected_service(each)] + (
+            orphans if remove_orphans else []
+        )
 
     def _start(self, objects: list[Object], leftovers: list[Object]) -> None:
         replaced = [each for each in leftovers if each["kind"] in WORKLOADS]
@@ -249,7 +256,7 @@ class Up:
             result = apply_manifest(self._cluster.api, files.place(self._cluster, manifest), dry_run=dry_run)
         except Orchestr8Error as error:
             raise files.manifest_failure(manifest, error) from error
-        if dry_run:  # everything is tried first, so this shows each warning once
+        if dry_run:  # every object gets a dry run first, so each warning is shown once
             output.print_warnings(result.warnings)
         return result.verb
 
@@ -260,9 +267,9 @@ class Up:
                     self._wait(other, dependency["condition"])
             except Failure as failure:
                 if dependency["required"]:
-                    message = f"{name} was not started or updated, it depends on {other}: {failure.message}"
+                    message = f"{name} was not started or updated because it depends on {other}: {failure.message}"
                     raise Failure(message, failure.hint, failure.exit_code) from failure
-                output.print_warnings([f"{name} goes on without {other}: {failure.message}"])
+                output.print_warnings([f"starting {name} without {other}: {failure.message}"])
 
     def _wait(self, name: str, condition: str) -> None:
         if (name, condition) in self._reached:
@@ -270,7 +277,7 @@ class Up:
         item = self._objects.ref(*_key(self._conversion.services[name][-1]))
         if condition != _COMPLETED:
             self._wait_for_a_pod(name, item, must_be_ready=condition == _HEALTHY)
-        # A Job may be a server that is not to be restarted, so its end is awaited only if somebody asks for that.
+        # A Job may be a server with restarts disabled, so wait for completion only if a dependency requires it.
         if condition == _COMPLETED or (condition == _HEALTHY and item.resource.kind != "Job"):
             wait_rolled_out(self._cluster, item, item.namespace, self._deadline - time.monotonic())
         self._reached.add((name, condition))
@@ -282,16 +289,16 @@ class Up:
                 pods = self._pods(name)
                 if any(map(document_is_ready if must_be_ready else _has_started, pods)):
                     return
-                is_late = time.monotonic() >= self._deadline
-                finder.look(workload, at_once=is_late)
+                timed_out = time.monotonic() >= self._deadline
+                finder.check(workload, force=timed_out)
                 if finder.problem and any(map(_is_restarted_after_success, pods)):
-                    hint = 'a service that is meant to end says `restart: "no"`'
-                    raise Failure(f"{name} ends by itself and is started again", hint)
+                    hint = 'set `restart: "no"` for a service that is meant to exit'
+                    raise Failure(f"{name} keeps exiting and being restarted", hint)
                 waiting = f"no pod is {'ready' if must_be_ready else 'running'} yet"
                 problem = finder.problem or {"cause": waiting, "remedy": "orchestr8 compose ps"}
                 text = f"{item.text}: {problem['cause']}"
-                if is_late or finder.is_hopeless:
-                    raise Failure(text, problem["remedy"], TIMED_OUT if is_late else FAILED)
+                if timed_out or finder.is_persistent:
+                    raise Failure(text, problem["remedy"], TIMED_OUT if timed_out else FAILED)
                 progress.update(text)
                 time.sleep(_POLL_SECONDS)
 

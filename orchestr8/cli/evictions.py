@@ -1,4 +1,4 @@
-"""Decide which pods a drain removes from a node, and evict them as their disruption budgets allow.
+"""Selection and eviction of the pods that a drain removes, within their disruption budgets.
 
 The rules are those of `kubectl drain` (Kubernetes, "Safely Drain a Node"), except that the cluster's own proxies stay.
 """
@@ -23,7 +23,7 @@ from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, TooManyRequests
 
 WHATIF = "/orchestr8/v1/whatif"
-_ASK_AGAIN_SECONDS = 5.0
+_RETRY_SECONDS = 5.0
 _POLL_SECONDS = 0.5
 _MIRROR = "kubernetes.io/config.mirror"
 
@@ -32,9 +32,9 @@ Pod = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class DrainRules:
-    """Hold what the user allows a drain to do. ``data_option`` is the one that sets ``delete_emptydir_data``.
+    """The options of a drain. ``data_option`` is the flag that sets ``delete_emptydir_data``.
 
-    ``by_node``: the node drains itself, and may read no DaemonSet, and no pod that is not on it any more.
+    ``by_node`` means that the node drains itself. It then cannot read DaemonSets, or pods that have left it.
     """
 
     force: bool = False
@@ -47,7 +47,7 @@ class DrainRules:
 
 @dataclass(frozen=True, slots=True)
 class DrainDecision:
-    """Say whether a pod is removed. ``warning`` and ``problem`` are headings under which such pods are listed."""
+    """Whether to remove a pod. ``warning`` and ``problem`` are the headings under which it is reported."""
 
     is_removed: bool = True
     warning: str = ""
@@ -55,13 +55,13 @@ class DrainDecision:
 
 
 def decide(pod: Pod, rules: DrainRules, now: dt.datetime, has_daemon_set: Callable[[], bool]) -> DrainDecision:
-    """Decide about one pod. ``has_daemon_set`` is called only for a pod that names a DaemonSet as its owner."""
-    metadata, ended = pod["metadata"], document_has_finished(pod)
+    """Decide whether to remove a pod. ``has_daemon_set`` is called only for pods owned by a DaemonSet."""
+    metadata, has_finished = pod["metadata"], document_has_finished(pod)
     if _is_overdue(pod, rules, now) or _MIRROR in (metadata.get("annotations") or {}):
         return DrainDecision(is_removed=False)
     if metadata.get("namespace") == "kube-system" and PROXY_LABEL in (metadata.get("labels") or {}):
-        return DrainDecision(is_removed=False)  # it would be made again on this node at once
-    if ended:
+        return DrainDecision(is_removed=False)  # it would immediately be recreated on this node
+    if has_finished:
         return DrainDecision()
     owner = next((each for each in metadata.get("ownerReferences") or () if each.get("controller")), None)
     orphaned = False
@@ -72,7 +72,9 @@ def decide(pod: Pod, rules: DrainRules, now: dt.datetime, has_daemon_set: Callab
                 return DrainDecision(is_removed=False, warning="ignoring DaemonSet-managed Pods")
             return DrainDecision(is_removed=False, problem="DaemonSet-managed Pods (use --ignore-daemonsets to ignore)")
         if not rules.force:
-            return DrainDecision(is_removed=False, problem="Pods whose DaemonSet is gone (use --force to override)")
+            return DrainDecision(
+                is_removed=False, problem="Pods whose DaemonSet no longer exists (use --force to override)"
+            )
     has_data = any("emptyDir" in volume for volume in pod["spec"].get("volumes") or ())
     if has_data and not rules.delete_emptydir_data:
         return DrainDecision(is_removed=False, problem=f"Pods with local storage (use {rules.data_option} to override)")
@@ -81,7 +83,7 @@ def decide(pod: Pod, rules: DrainRules, now: dt.datetime, has_daemon_set: Callab
             return DrainDecision(is_removed=False, problem="Pods that declare no controller (use --force to override)")
         return DrainDecision(warning="deleting Pods that declare no controller")
     if orphaned:
-        return DrainDecision(warning="deleting Pods whose DaemonSet is gone")
+        return DrainDecision(warning="deleting Pods whose DaemonSet no longer exists")
     return DrainDecision(warning="deleting Pods with local storage" if has_data else "")
 
 
@@ -93,24 +95,24 @@ def _is_overdue(pod: Pod, rules: DrainRules, now: dt.datetime) -> bool:
 
 
 def pods_to_remove(cluster: Cluster, node: str, labels: str | None, rules: DrainRules) -> list[Pod]:
-    """Return the pods that a drain removes from a node. Raises Failure that lists all that keep it from starting."""
+    """Return the pods that a drain removes from a node. Raises Failure listing any pods that block the drain."""
     now = dt.datetime.now(dt.UTC)
-    leaving: list[Pod] = []
+    to_remove: list[Pod] = []
     warnings: dict[str, list[str]] = {}
     problems: dict[str, list[str]] = {}
     pods = cluster.list(cluster.find("pods"), None, fieldSelector=f"spec.nodeName={node}", labelSelector=labels)
     for pod in pods:
         verdict = decide(pod, rules, now, lambda pod=pod: rules.by_node or _has_daemon_set(cluster, pod))  # type: ignore[misc]
         if verdict.is_removed:
-            leaving.append(pod)
+            to_remove.append(pod)
         if verdict.warning:
             warnings.setdefault(verdict.warning, []).append(_name(pod))
         if verdict.problem:
             problems.setdefault(verdict.problem, []).append(_name(pod))
     if problems:
-        raise Failure(f"node {node} is not drained: it has\n" + "\n".join(_lines_by_heading(problems, "  ")))
+        raise Failure(f"cannot drain node {node} because it has\n" + "\n".join(_lines_by_heading(problems, "  ")))
     output.print_warnings(_lines_by_heading(warnings, ""))
-    return leaving
+    return to_remove
 
 
 def _lines_by_heading(headings: dict[str, list[str]], indent: str) -> Iterator[str]:
@@ -126,20 +128,20 @@ def _has_daemon_set(cluster: Cluster, pod: Pod) -> bool:
     return True
 
 
-# -- off the node ----------------------------------------------------------------------------------------------
+# -- eviction --------------------------------------------------------------------------------------------------
 
 
 @dataclass(slots=True)
-class _Leaving:
+class _Eviction:
     pod: Pod
     is_accepted: bool = False  # the API has accepted its eviction
-    again_at: float = 0.0
-    waits_for: str = ""
+    retry_at: float = 0.0
+    blocked_by: str = ""
 
 
 @dataclass(slots=True)
 class PodRemoval:
-    """Remove pods and wait for their end. Without ``with_budgets`` they are deleted whatever their budgets say."""
+    """The eviction of a set of pods. Without ``with_budgets``, they are deleted regardless of their budgets."""
 
     cluster: Cluster
     grace_seconds: int = -1
@@ -149,25 +151,31 @@ class PodRemoval:
     rules: DrainRules = field(default_factory=DrainRules)
 
     def run(self, pods: Iterable[Pod]) -> None:
-        """Remove the pods and return when all are gone. Raises Failure that lists those that are left, and why."""
-        remaining = [_Leaving(pod) for pod in pods]
+        """Remove the pods and wait until all are deleted. On timeout, raises Failure listing the remaining pods."""
+        remaining = [_Eviction(pod) for pod in pods]
         total = len(remaining)
         deadline = time.monotonic() + self.timeout_seconds if self.timeout_seconds else float("inf")
         resource = self.cluster.find("pods")
         with output.ProgressLine() as progress:
             while True:
                 for each in remaining:
-                    if not each.is_accepted and time.monotonic() >= each.again_at:
-                        self._ask(resource, each, progress)
+                    if not each.is_accepted and time.monotonic() >= each.retry_at:
+                        self._request_removal(resource, each, progress)
                 remaining = (
                     [] if self.dry_run else [each for each in remaining if not self._is_gone(resource, each, progress)]
                 )
                 if not remaining:
                     return
-                descriptions = [f"{_name(each.pod)} ({each.waits_for or _until_when(each.pod)})" for each in remaining]
+                descriptions = [
+                    f"{_name(each.pod)} ({each.blocked_by or _termination_status(each.pod)})" for each in remaining
+                ]
                 if time.monotonic() >= deadline:
-                    raise Failure(f"still there: {', '.join(descriptions)}", "run it again to continue", TIMED_OUT)
-                gone = f"{total - len(remaining)} of {total} pods gone"
+                    raise Failure(
+                        f"timed out waiting for {', '.join(descriptions)}",
+                        "run the command again to continue",
+                        TIMED_OUT,
+                    )
+                gone = f"{total - len(remaining)} of {total} pods removed"
                 progress.update(f"{gone}; {descriptions[0]}" + (" ..." if remaining[1:] else ""))
                 time.sleep(_POLL_SECONDS)
 
@@ -175,14 +183,14 @@ class PodRemoval:
     def _gone_errors(self) -> tuple[type[Exception], ...]:
         return (NotFound, Forbidden) if self.rules.by_node else (NotFound,)
 
-    def _ask(self, resource: Resource, leaving: _Leaving, progress: output.ProgressLine) -> None:
-        metadata = leaving.pod["metadata"]
+    def _request_removal(self, resource: Resource, eviction: _Eviction, progress: output.ProgressLine) -> None:
+        metadata = eviction.pod["metadata"]
         namespace, name = metadata["namespace"], metadata["name"]
         options: dict[str, Any] = {"dryRun": ["All"]} if self.dry_run else {}
         if self.grace_seconds >= 0:
             options["gracePeriodSeconds"] = self.grace_seconds
-        if self.with_budgets and not leaving.waits_for:
-            progress.say(f"evicting pod {namespace}/{name}" + (" (server dry run)" if self.dry_run else ""))
+        if self.with_budgets and not eviction.blocked_by:
+            progress.print_line(f"evicting pod {namespace}/{name}" + (" (server dry run)" if self.dry_run else ""))
         try:
             if self.with_budgets:
                 kind = {"apiVersion": "policy/v1", "kind": "Eviction"}
@@ -193,39 +201,45 @@ class PodRemoval:
         except self._gone_errors:
             pass
         except TooManyRequests as error:
-            leaving.again_at = time.monotonic() + _ASK_AGAIN_SECONDS
-            why = "; ".join(cause.message for cause in error.causes) or error.message
-            if why != leaving.waits_for:
-                progress.say(f"pod {namespace}/{name} has to wait: {why}", err=True)
-            leaving.waits_for = why
+            eviction.retry_at = time.monotonic() + _RETRY_SECONDS
+            reason = "; ".join(cause.message for cause in error.causes) or error.message
+            if reason != eviction.blocked_by:
+                progress.print_line(f"cannot evict pod {namespace}/{name} yet: {reason}", err=True)
+            eviction.blocked_by = reason
             return
-        leaving.is_accepted, leaving.waits_for = True, ""
+        eviction.is_accepted, eviction.blocked_by = True, ""
 
-    def _is_gone(self, resource: Resource, leaving: _Leaving, progress: output.ProgressLine) -> bool:
-        """Return whether the pod is gone, replaced by another of its name, or given up as the user asked."""
-        metadata = leaving.pod["metadata"]
+    def _is_gone(self, resource: Resource, eviction: _Eviction, progress: output.ProgressLine) -> bool:
+        """Return whether the pod was deleted, replaced by one of the same name, or skipped as overdue."""
+        metadata = eviction.pod["metadata"]
         try:
             current = self.cluster.api.get(resource.path(metadata["namespace"], metadata["name"]))
         except self._gone_errors:
             current = None
         if current is not None and current["metadata"].get("uid") == metadata.get("uid"):
-            leaving.pod = current
+            eviction.pod = current
             if not _is_overdue(current, self.rules, dt.datetime.now(dt.UTC)):
                 return False
             seconds = self.rules.forget_after_seconds
-            progress.say(f"pod {_name(current)} should have ended more than {seconds} seconds ago, skipping", err=True)
+            progress.print_line(
+                f"pod {_name(current)} should have terminated more than {seconds} seconds ago, skipping", err=True
+            )
             return True
-        progress.say(f"pod/{metadata['name']} {'evicted' if self.with_budgets else 'deleted'}")
+        progress.print_line(f"pod/{metadata['name']} {'evicted' if self.with_budgets else 'deleted'}")
         return True
 
 
-def _until_when(pod: Pod) -> str:
-    """Say how long a pod that may go can still take."""
+def _termination_status(pod: Pod) -> str:
+    """Describe what a terminating pod is waiting for."""
     metadata = pod["metadata"]
     if finalizers := metadata.get("finalizers"):
-        return f"ending, and kept until its finalizers are removed: {', '.join(finalizers)}"
+        return f"terminating, waiting for finalizers: {', '.join(finalizers)}"
     deadline = metadata.get("deletionTimestamp")
-    return f"ending, killed at {dt.datetime.fromisoformat(deadline).astimezone():%X}" if deadline else "ending"
+    return (
+        f"terminating, will be killed at {dt.datetime.fromisoformat(deadline).astimezone():%X}"
+        if deadline
+        else "terminating"
+    )
 
 
 def _name(pod: Pod) -> str:
@@ -233,7 +247,7 @@ def _name(pod: Pod) -> str:
 
 
 def empty_for_good(cluster: Cluster, node: str, timeout_seconds: float, *, force: bool, by_node: bool = False) -> None:
-    """Cordon and drain a node that leaves the cluster. Raises Failure, before any change, for what would be lost."""
+    """Cordon and drain a node that is leaving. Raises Failure before any change if pods or data would be lost."""
     rules = DrainRules(
         force, ignore_daemonsets=True, delete_emptydir_data=force, data_option="--force", by_node=by_node
     )
@@ -249,13 +263,13 @@ def print_dry_run(pods: Iterable[Pod]) -> None:
 
 
 def print_forecast(cluster: Cluster, nodes: Sequence[str], pods: Sequence[Pod], earlier: Sequence[Pod] = ()) -> None:
-    """Say on standard error where each pod would go, once the ``earlier`` ones have moved, and what it waits for."""
+    """Print to stderr where each pod would move after the ``earlier`` pods, and what would delay it."""
     if not pods:
         return
     keys = [(pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in (*earlier, *pods)]
     try:
         outcome = cluster.api.request("POST", WHATIF, {"action": "drain", "nodes": nodes, "pods": keys}).json()
-    except Orchestr8Error:  # an older or a busy master: the drain needs no forecast
+    except Orchestr8Error:  # the master is older or busy; the forecast is optional
         return
     names = set(map(_name, pods))
     for pod in outcome["pods"]:

@@ -1,8 +1,8 @@
-# Three web servers behind one address. Change this file and apply it again: the cluster becomes what it says.
+# Three web servers behind one address. Edit this file and apply it again to update them.
 #
 #   orchestr8 apply -f web.yaml --wait
 #   orchestr8 get pods -o wide
-#   curl http://$(hostname -I | cut -d' ' -f1):30080/     # on a node; from elsewhere with the address of any node
+#   curl http://$(hostname -I | cut -d' ' -f1):30080/     # on a node; from elsewhere, use any node's address
 #   orchestr8 delete -f web.yaml
 apiVersion: apps/v1
 kind: Deployment
@@ -20,7 +20,7 @@ spec:
     spec:
       containers:
         - name: web
-          # Each node makes this image of files that it has. Any other comes from its registry, as usual:
+          # Each node builds this image locally. Other images are pulled from a registry, for example:
           # image: docker.io/library/nginx:1.29 (without imagePullPolicy, and with containerPort: 80)
           image: localhost/orchestr8-example:1
           imagePullPolicy: Never
@@ -32,7 +32,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-          # A pod gets requests once this answers, and none as soon as it does not.
+          # A pod receives traffic only while this probe succeeds.
           readinessProbe:
             httpGet:
               path: /

@@ -1,4 +1,4 @@
-"""Read files that options name, find where their objects belong in the cluster, and explain their mistakes."""
+"""File options: reading files, resolving their objects against the cluster, and explaining errors in them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from orchestr8.client.manifests import Manifest
 
 F = TypeVar("F", bound=Callable[..., Any])
-_STEP = r"\[|[^.\[\]]+(?=[.\[]|\Z)"  # a step of spec.containers[0].image: an item, or a field's name
+_STEP = r"\[|[^.\[\]]+(?=[.\[]|\Z)"  # one step of spec.containers[0].image: an index or a field name
 _UNKNOWN = r"\.(\S+): field not declared in schema"
 _TYPE = r"(\S+): expected ([\w ]+), got (\w+)"
 _QUOTED = {
@@ -28,11 +28,11 @@ _QUOTED = {
     "number": "a number, without quotes",
     "boolean": "true or false, without quotes",
 }
-_BYTES = 1 << 20
+_MAX_TEXT_BYTES = 1 << 20
 
 
 class PlacedManifest(NamedTuple):
-    """Hold one object of a file and where it belongs. ``namespace`` is "" for a kind that has none."""
+    """A manifest with its resolved resource and namespace. ``namespace`` is "" for cluster-scoped kinds."""
 
     manifest: Manifest
     item: ResourceRef
@@ -40,7 +40,7 @@ class PlacedManifest(NamedTuple):
 
     @property
     def document(self) -> dict[str, Any]:
-        """Return the object as the file has it, with its namespace."""
+        """Return the object as written, with its namespace filled in."""
         if not self.namespace:
             return self.manifest.document
         metadata = {**self.manifest.document["metadata"], "namespace": self.namespace}
@@ -48,20 +48,22 @@ class PlacedManifest(NamedTuple):
 
     @property
     def path(self) -> str:
-        """Return the API path of the object; for one without a name (``generateName``) that of its collection."""
+        """Return the object's API path, or that of its collection if it has no name (``generateName``)."""
         return self.item.resource.path(self.namespace or None, self.item.name)
 
 
-def with_file_options(*, required: bool = False, help_text: str = "File, folder, address or -.") -> Callable[[F], F]:
-    """Add -f, -R and -k to a verb, which gets ``sources`` and ``recursive`` for ``manifests.read``.
+def with_file_options(
+    *, required: bool = False, help_text: str = "Manifest file, directory or URL, or - for stdin."
+) -> Callable[[F], F]:
+    """Add -f, -R and -k to a command, which receives ``sources`` and ``recursive`` for ``manifests.read``.
 
-    The verb must place one object after another, because an earlier one may define the kind of a later one.
+    The command must resolve objects one at a time, because an earlier object may define a later one's kind.
     """
 
     def with_options(command: F) -> F:
-        command = click.option("-R", "--recursive", is_flag=True, help="Include everything below folders.")(command)
+        command = click.option("-R", "--recursive", is_flag=True, help="Read directories recursively.")(command)
         command = click.option(
-            "-k", "--kustomize", metavar="FOLDER", expose_value=False, callback=_name_kubectl, hidden=True
+            "-k", "--kustomize", metavar="DIR", expose_value=False, callback=_suggest_kubectl, hidden=True
         )(command)
         return click.option(
             "-f", "--filename", "sources", multiple=True, required=required, metavar="FILE", help=help_text
@@ -71,74 +73,74 @@ def with_file_options(*, required: bool = False, help_text: str = "File, folder,
 
 
 def place(cluster: Cluster, manifest: Manifest) -> PlacedManifest:
-    """Find where an object belongs.
+    """Resolve a manifest's resource and namespace.
 
-    Raises ManifestError for an unknown kind, and for a namespace that contradicts -n.
+    Raises ManifestError if the kind is unknown or the namespace conflicts with -n.
     """
-    from orchestr8.client.manifests import ManifestError  # loaded here because `get pods` does not need it
+    from orchestr8.client.manifests import ManifestError  # imported late: `get pods` does not need it
 
     resource = cluster.by_kind(manifest.api_version, manifest.kind)
     if resource is None:
-        raise ManifestError(manifest.where, _unknown_kind(cluster, manifest))
+        raise ManifestError(manifest.where, _unknown_kind_message(cluster, manifest))
     if any(mark in manifest.name for mark in "/%") or manifest.name in (".", ".."):
         raise ManifestError(
-            manifest.where, f"metadata.name {manifest.name!r}: a name is no path, / and % are not in it"
+            manifest.where, f"metadata.name {manifest.name!r} is invalid: it must not be . or .., or contain / or %"
         )
     item = ResourceRef(resource, manifest.name)
     if not resource.namespaced:
         return PlacedManifest(manifest, item, "")
-    if manifest.namespace and cluster.namespace_asked not in (None, manifest.namespace):
+    if manifest.namespace and cluster.explicit_namespace not in (None, manifest.namespace):
         raise ManifestError(
             manifest.where,
-            f"the namespace of the object, {manifest.namespace!r}, does not match -n {cluster.namespace_asked}: "
-            f"say -n {manifest.namespace}, or leave -n out",
+            f"the object's namespace {manifest.namespace!r} does not match -n {cluster.explicit_namespace}: use -n "
+            f"{manifest.namespace}, or omit -n",
         )
     return PlacedManifest(manifest, item, manifest.namespace or cluster.namespace)
 
 
 def manifest_failure(manifest: Manifest, error: Orchestr8Error) -> Failure:
-    """Return the Failure for an object that the API refused, with its file and line."""
+    """Return the Failure for an object that the API rejected, including its file and line."""
     from orchestr8.client.manifests import ManifestError
 
     if isinstance(error, ManifestError):
         return failure(error)
-    if isinstance(error, BadRequest):  # only the manifest can be wrong in what was sent: a field or a type
+    if isinstance(error, BadRequest):  # the cause can only be an invalid field or type in the manifest
         return failure(ManifestError(manifest.where, explain_message(manifest.document, error.message)))
     return failure(error, where=manifest.where)
 
 
-def _unknown_kind(cluster: Cluster, manifest: Manifest) -> str:
+def _unknown_kind_message(cluster: Cluster, manifest: Manifest) -> str:
     resources, kind, version = cluster.catalogue().resources, manifest.kind, manifest.api_version
     hint = ""
     if served := [each.api_version for each in resources if each.kind == kind]:
         hint = f"; it serves {', '.join(served)}"
-    elif beside := [each.kind for each in resources if each.api_version == version]:
-        similar = nearest(kind, beside)
+    elif same_version := [each.kind for each in resources if each.api_version == version]:
+        similar = nearest(kind, same_version)
         hint = f"; did you mean {similar}?" if similar else ""
     elif "." in version:
         hint = "; apply the CustomResourceDefinition of this kind first"
-    return f"this cluster serves no {kind} of {version}{hint}"
+    return f"the cluster does not serve {kind} in {version}{hint}"
 
 
-def _name_kubectl(context: click.Context, _: click.Parameter, folder: str | None) -> None:
-    if folder is not None:
+def _suggest_kubectl(context: click.Context, _: click.Parameter, directory: str | None) -> None:
+    if directory is not None:
         verb = context.info_name
         raise Failure(
             "orchestr8 does not build kustomizations, but kubectl does",
-            f"orchestr8 kubectl kustomize {folder} | orchestr8 {verb} -f -",
+            f"orchestr8 kubectl kustomize {directory} | orchestr8 {verb} -f -",
             exit_code=2,
         )
 
 
 def explain_message(document: dict[str, Any], message: str) -> str:
-    """Explain unknown fields and wrong types in plain words. Any other ``message`` is returned as it is."""
+    """Reword errors about unknown fields and wrong types. Return any other message unchanged."""
     explanations = []
     for path in re.findall(_UNKNOWN, message):
         similar = nearest_field(document, path)
         explanations.append(f'unknown field "{path}"' + (f", did you mean {similar}?" if similar else ""))
     for path, expected, got in re.findall(_TYPE, message):
         if expected == "string" and got in _QUOTED:
-            explanations.append(f"{path} must be text: put it in quotes")
+            explanations.append(f"{path} must be a string: put it in quotes")
         elif got == "string" and expected in _QUOTED:
             explanations.append(f"{path} must be {_QUOTED[expected]}")
         else:
@@ -147,8 +149,8 @@ def explain_message(document: dict[str, Any], message: str) -> str:
 
 
 def nearest(word: str, candidates: Iterable[str]) -> str:
-    """Return the known word that looks most like ``word``, "" if none does. Letter case and width do not count."""
-    import difflib  # takes a millisecond, which only a mistyped word costs
+    """Return the candidate most similar to ``word``, or "" if none is close. Ignore case and character width."""
+    import difflib  # imported late: it takes a millisecond and is only needed for typos
 
     plain = {each.lower(): each for each in candidates}
     close = difflib.get_close_matches(unicodedata.normalize("NFKC", word).strip().lower(), plain, n=1)
@@ -156,9 +158,8 @@ def nearest(word: str, candidates: Iterable[str]) -> str:
 
 
 def nearest_field(document: dict[str, Any], path: str) -> str:
-    """Return the field that was probably meant by one such as ``spec.containers[0].imagePulPolicy`` of a built-in
-    kind."""
-    from orchestr8.api import kinds  # every verb loads this module, and few need the models
+    """Suggest a field of a built-in kind for a misspelt path such as ``spec.containers[0].imagePulPolicy``."""
+    from orchestr8.api import kinds  # imported late: every command loads this module, but few need the models
     from orchestr8.api.shape import Shape, members
 
     shape: Shape | None = Shape(form="object", cls=kinds.model_of(document))
@@ -172,11 +173,11 @@ def nearest_field(document: dict[str, Any], path: str) -> str:
 
 
 def read_text(path: str) -> str:
-    """Read a text file, as a type of click's options. ``-`` is standard input, of which a terminal gives one line."""
+    """Read a text file, for use as a click option type. ``-`` reads stdin, or one line of it on a terminal."""
     try:
         with click.open_file(path, "rb") as file:
             typed = path == "-" and sys.stdin.isatty()
-            return text_files.decode(file.readline() if typed else file.read(_BYTES))
+            return text_files.decode(file.readline() if typed else file.read(_MAX_TEXT_BYTES))
     except OSError as error:
         raise click.BadParameter(f"{path}: {error.strerror}") from error
     except ValueError as error:

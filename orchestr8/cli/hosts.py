@@ -1,4 +1,4 @@
-"""Reboot a node's host or change its roles from afar, and wait for the result."""
+"""Remote operations on a node's host: rebooting it, changing its roles, and waiting for the result."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Document = dict[str, Any]
 
 
 def ask_host(cluster: Cluster, node: str, action: str, **params: str) -> None:
-    """Have the node's worker carry out an action of master/apiserver/verbs/hosts.py."""
+    """Request a host action, such as a reboot, from the node's worker."""
     cluster.api.request("POST", f"/orchestr8/v1/nodes/{quote(node, safe='')}/{action}", params)
 
 
@@ -37,14 +37,14 @@ def list_masters(cluster: Cluster) -> list[Document]:
 
 
 def remove_master(cluster: Cluster, name: str, *, force: bool = False) -> Document:
-    """Take a master out of the membership, and return the list of masters afterwards with its warnings."""
+    """Remove a master from the membership, and return the new list of masters with any warnings."""
     path = f"{MASTERS_PATH}/{quote(name, safe='')}/remove"
-    answer: Document = cluster.api.request("POST", path, {"force": force}).json()
-    return answer
+    response: Document = cluster.api.request("POST", path, {"force": force}).json()
+    return response
 
 
 def master_on(node: Document, masters: Sequence[Document]) -> Document | None:
-    """Return the master that shares a host with the node: it has its name or one of its addresses."""
+    """Return the master on the same host as the node, matched by name or address."""
     addresses = {each["address"] for each in node.get("status", {}).get("addresses") or ()}
     by_name = (each for each in masters if each["name"] == node["metadata"]["name"])
     by_address = (each for each in masters if each["address"].rpartition(":")[0].strip("[]") in addresses)
@@ -52,7 +52,7 @@ def master_on(node: Document, masters: Sequence[Document]) -> Document | None:
 
 
 def missing_for_quorum(leaving: Document, masters: Sequence[Document]) -> list[str]:
-    """Return the absent voters, if the cluster would lose its quorum without them and ``leaving``."""
+    """Return the disconnected voters if also losing ``leaving`` would lose the quorum, otherwise []."""
     voters = [each for each in masters if each["role"] != "learner"]
     absent = [each["name"] for each in voters if not each["connected"] and each is not leaving]
     return absent if leaving in voters and 2 * (len(voters) - len(absent) - 1) <= len(voters) else []
@@ -62,65 +62,65 @@ def check_reboot(cluster: Cluster, item: ResourceRef) -> Document | None:
     """Return the master on the node's host, if any. Raises Conflict if the host cannot or must not reboot now."""
     node, masters = cluster.get(item), list_masters(cluster)
     if not document_is_ready(node):
-        raise Conflict(f"node {item.name} is not Ready, so it cannot be asked to reboot: orchestr8 status")
+        raise Conflict(f"cannot reboot node {item.name} because it is not Ready: orchestr8 status")
     master = master_on(node, masters)
     if master is not None and (absent := missing_for_quorum(master, masters)):
-        raise Conflict(f"a reboot of {item.name} would cost the quorum: first bring back {', '.join(absent)}")
+        raise Conflict(f"rebooting {item.name} would lose the quorum: first bring back {', '.join(absent)}")
     return master
 
 
 def reboot_and_wait(cluster: Cluster, item: ResourceRef, timeout_seconds: float) -> None:
-    """Reboot a drained node's host, and return when the cluster has uncordoned it and its master follows again."""
+    """Reboot a drained node's host, and wait until it is uncordoned and its master has reconnected."""
     master = check_reboot(cluster, item)
     if master is not None and master["role"] == "leader":
         with contextlib.suppress(Conflict):  # no other voter can take over
             leader = cluster.api.request("POST", f"{MASTERS_PATH}/transfer-leadership", {}).json()["leader"]
-            click.echo(f"master {leader} leads")
+            click.echo(f"master {leader} is now the leader")
     boot_id = cluster.get(item)["status"]["nodeInfo"]["bootID"]
     _annotate(cluster, item, boot_id)
-    click.echo(f"{item.text} reboots; it is uncordoned when it is Ready again")
+    click.echo(f"{item.text} is rebooting and will be uncordoned when it is Ready")
     try:
         ask_host(cluster, item.name, "reboot", boot_id=boot_id)
     except OutcomeUnknown:
-        pass  # the host may have gone down with the answer
+        pass  # the host may have gone down before responding
     except Orchestr8Error as error:
         _annotate(cluster, item, None)
-        hint = f"reboot it by hand, then: orchestr8 uncordon {item.name}"
-        raise Failure(f"node {item.name} is drained, but does not reboot: {error.message}", hint) from error
+        hint = f"reboot it manually, then run: orchestr8 uncordon {item.name}"
+        raise Failure(f"node {item.name} is drained but failed to reboot: {error.message}", hint) from error
 
-    def awaited() -> str:
+    def pending() -> str:
         node = cluster.get(item)
         if node["status"]["nodeInfo"]["bootID"] == boot_id:
-            return f"{item.name} has not booted again"
+            return f"{item.name} has not rebooted yet"
         if REBOOTS_FROM in (node["metadata"].get("annotations") or {}):
-            return f"{item.name} has booted and is not Ready"
+            return f"{item.name} has rebooted but is not Ready"
         return "" if master is None else awaited_of_master(cluster, master["name"], must_vote=False)
 
-    wait_while(awaited, timeout_seconds, "the cluster uncordons it when it is Ready: orchestr8 status")
+    wait_while(pending, timeout_seconds, "the node will be uncordoned when it is Ready: orchestr8 status")
 
 
 def awaited_of_master(cluster: Cluster, name: str, *, must_vote: bool) -> str:
-    """Return what is still missing of the master, or ""."""
+    """Describe why the master is not ready yet, or return ""."""
     master = next((each for each in list_masters(cluster) if each["name"] == name), None)
     if master is None or not master["connected"]:
-        return f"master {name} is not there"
-    return f"master {name} catches up" if must_vote and master["role"] == "learner" else ""
+        return f"master {name} is not connected"
+    return f"master {name} is catching up" if must_vote and master["role"] == "learner" else ""
 
 
-def wait_while(awaited: Callable[[], str], timeout_seconds: float, hint: str) -> None:
-    """Show what ``awaited`` returns until it returns "". Masters may be away meanwhile. Raises Failure."""
+def wait_while(pending: Callable[[], str], timeout_seconds: float, hint: str) -> None:
+    """Poll ``pending`` and show its result until it returns "", tolerating unreachable masters. Raises Failure."""
     deadline = time.monotonic() + timeout_seconds
     with output.ProgressLine() as progress:
         while True:
             try:
-                what = awaited()
+                reason = pending()
             except (Unavailable, DeadlineExceeded):
-                what = "no master answers"
-            if not what:
+                reason = "no master is reachable"
+            if not reason:
                 return
             if time.monotonic() >= deadline:
-                raise Failure(f"after {output.format_duration(timeout_seconds)}: {what}", hint, TIMED_OUT)
-            progress.update(what)
+                raise Failure(f"timed out after {output.format_duration(timeout_seconds)}: {reason}", hint, TIMED_OUT)
+            progress.update(reason)
             time.sleep(_POLL_SECONDS)
 
 

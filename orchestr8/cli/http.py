@@ -1,7 +1,7 @@
-"""Send requests to the API servers of a cluster, blocking.
+"""A blocking client for a cluster's API servers.
 
-A command keeps one connection. When a server cannot be reached or was replaced, the next master is tried. A request
-that may have been applied is sent again only if it is a read.
+A command keeps one connection. If a server is unreachable or was replaced, the next master is tried. A request that may
+have reached a server is retried only if it is a read.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ APPLY = "application/apply-patch+yaml"
 
 
 class ApiResponse(NamedTuple):
-    """Hold a successful answer with its whole body."""
+    """A successful response with its whole body."""
 
     code: int
     body: bytes
@@ -45,46 +45,49 @@ class ApiResponse(NamedTuple):
 
 
 class StaleAnswer(NamedTuple):
-    """Describe an answer from a master's own copy. ``age_seconds`` is None when nobody knows how old the copy is."""
+    """The origin of a stale read. ``age_seconds`` is None if the age of the master's copy is unknown."""
 
     answered_by: str
     age_seconds: float | None
 
 
 class ApiClient:
-    """Send requests to whichever master answers. ``server`` is the one in use.
+    """An API client that fails over between masters. ``server`` is the one in use.
 
-    With ``on_stale``, any master may answer reads from its own copy, and ``on_stale`` is told how old that may be.
+    With ``on_stale``, any master may serve reads from its local copy, and ``on_stale`` is called with the copy's age.
     """
 
     def __init__(
         self, access: Access, servers: Sequence[str] = (), on_stale: Callable[[StaleAnswer], None] | None = None
     ) -> None:
-        """Prepare the connection. ``servers`` are tried in their order, by default in that of the kubeconfig."""
+        """Create the client. ``servers`` are tried in order and default to those in the kubeconfig."""
         self._on_stale = on_stale
         self._access = access
         self._ssl = ssl_context(access)
         self._servers = list(dict.fromkeys(servers or access.servers))
         self._connection: HttpsConnection | None = None
-        self.passed_over = False  # whether some server could not be reached or was replaced
-        self.masters_mark = ""  # a header of the last answer: it changes when the addresses of the masters do
+        self.failed_over = False  # whether any server was unreachable or replaced
+        self.masters_mark = ""  # from the last response; changes when the masters' addresses change
 
     @property
     def server(self) -> str:
         return self._servers[0]
 
     def get(self, path: str, accept: str = JSON) -> Any:
-        """Return the JSON at ``path``. Raises the error that client/failures.py makes of a refusal, or Unavailable."""
+        """Return the JSON at ``path``. Raises the API's error (see client/failures.py) or Unavailable."""
         return self.request("GET", path, accept=accept).json()
 
     def request(
         self, method: str, path: str, body: Any = None, *, content_type: str = JSON, accept: str = JSON
     ) -> ApiResponse:
-        """Send a request; ``body`` becomes JSON unless it is bytes. Raises OutcomeUnknown if a write gets no answer."""
-        connection = self._begin(method, path, body, content_type, accept)
-        return ApiResponse(connection.status, self._whole_body(method, connection), _warnings(connection))
+        """Send a request, encoding ``body`` as JSON unless it is bytes.
 
-    def _whole_body(self, method: str, connection: HttpsConnection) -> bytes:
+        Raises OutcomeUnknown if a write gets no response.
+        """
+        connection = self._start_request(method, path, body, content_type, accept)
+        return ApiResponse(connection.status, self._read_body(method, connection), _warnings(connection))
+
+    def _read_body(self, method: str, connection: HttpsConnection) -> bytes:
         try:
             return b"".join(connection.body())
         except OSError as error:
@@ -100,8 +103,8 @@ class ApiClient:
         method: str = "GET",
         body: Any = None,
     ) -> Iterator[bytes]:
-        """Yield pieces of a long answer (logs, a watch) as they come. Raises Unavailable if the connection is cut."""
-        connection = self._begin(method, path, body, JSON, accept)
+        """Yield the chunks of a streaming response, such as logs or a watch. Raises Unavailable if it is cut off."""
+        connection = self._start_request(method, path, body, JSON, accept)
         connection.socket.settimeout(silent_seconds)
         try:
             yield from connection.body()
@@ -111,7 +114,7 @@ class ApiClient:
             self.close()
 
     def dial(self) -> ssl.SSLSocket:
-        """Open a TLS connection for a WebSocket to the first server that answers. The caller closes it."""
+        """Open a TLS connection for a WebSocket to the first reachable server. The caller must close it."""
         self.close()
         sock = self._connect().detach()
         self._connection = None
@@ -123,7 +126,7 @@ class ApiClient:
         return self._access.headers
 
     def next_server(self) -> None:
-        """Begin with another server next time, because the one in use did not answer."""
+        """Close the connection and use the next server for the next request."""
         self.close()
         self._servers.append(self._servers.pop(0))
 
@@ -138,7 +141,7 @@ class ApiClient:
                 if self.server in replaced:
                     raise
                 replaced.add(self.server)
-                self.passed_over = True
+                self.failed_over = True
                 self.next_server()
 
     def close(self) -> None:
@@ -146,50 +149,50 @@ class ApiClient:
             self._connection.close()
             self._connection = None
 
-    def _begin(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
-        """Return the connection on which a successful response begins, or raise the error that the server sent."""
+    def _start_request(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
+        """Send a request and return the connection, ready to read the body. Raises the server's error."""
 
         def attempt() -> HttpsConnection:
             connection = self._send(method, path, body, content_type, accept)
             if connection.status >= 400:
-                raise from_response(connection.status, self._whole_body(method, connection))
+                raise from_response(connection.status, self._read_body(method, connection))
             return connection
 
         return self.skipping_replaced(attempt)
 
     def _send(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
-        """Return the connection on which the head of the answer has come."""
+        """Send a request and return the connection once the response headers have arrived."""
         headers = [("Accept", accept), ("User-Agent", f"orchestr8/{__version__}"), *self.headers]
         data = None
         if body is not None:
             data = body if isinstance(body, bytes) else json.dumps(body).encode()
             headers.append(("Content-Type", content_type))
-        repeatable = method == "GET"
-        if repeatable and self._on_stale is not None and "resourceVersion=" not in path:
+        is_retryable = method == "GET"
+        if is_retryable and self._on_stale is not None and "resourceVersion=" not in path:
             path += f"{'&' if '?' in path else '?'}resourceVersion=0"
         if self._connection is not None and was_closed(self._connection.socket):
             self.close()
         for attempts_left in reversed(range(len(self._servers) + 1)):
-            was_kept = self._connection is not None
+            was_reused = self._connection is not None
             connection = self._connection or self._connect()
             try:
-                connection.ask(method, path, headers, data)
+                connection.send_request(method, path, headers, data)
                 self.masters_mark = connection.header("orchestr8-masters")
                 if self._on_stale is not None and (stale_answer := _stale(connection)) is not None:
                     self._on_stale(stale_answer)
                 return connection
             except OSError as error:
                 self.close()
-                if not was_kept:
+                if not was_reused:
                     self._check_own_certificate(error)
-                if not repeatable or not attempts_left:
+                if not is_retryable or not attempts_left:
                     raise no_answer(method, self.server, error) from error
-                if not was_kept:
+                if not was_reused:
                     self.next_server()
-        raise AssertionError("unreachable: the last round returns or raises")
+        raise AssertionError("unreachable: the last attempt returns or raises")
 
     def _check_own_certificate(self, error: Exception) -> None:
-        """Raise Unauthenticated if our certificate was refused: a server may then simply close the connection."""
+        """Raise Unauthenticated if the client certificate was rejected, which may look like a closed connection."""
         if self._access.certificate_pem is None:
             return
         from orchestr8.pki import certificates
@@ -197,15 +200,14 @@ class ApiClient:
         until = certificates.read(self._access.certificate_pem).not_after
         if tls_errors.is_certificate_refused(error) or until.timestamp() <= time.time():
             raise Unauthenticated(
-                f"{self.server} refuses the certificate of this kubeconfig, which is good until"
-                f" {until:%Y-%m-%d %H:%M} UTC"
+                f"{self.server} rejected this kubeconfig's certificate, which is valid until {until:%Y-%m-%d %H:%M} UTC"
             ) from error
 
     def _open(self) -> HttpsConnection:
         url = urlsplit(self.server)
         host, port, tunnel = url.hostname or "", url.port or 443, None
         if self._access.proxy_url:
-            from orchestr8.client.proxy import open_tunnel  # loaded here to keep the start of other commands fast
+            from orchestr8.client.proxy import open_tunnel  # imported late to keep startup fast
 
             tunnel = open_tunnel(self._access, host, port, CONNECT_SECONDS)
         name = self._access.certificate_name(self.server)
@@ -218,25 +220,25 @@ class ApiClient:
                 connection = self._open()
             except ssl.SSLCertVerificationError as error:
                 if tls_errors.is_outside_validity(error):
-                    certificate = self._certificate_whatever_its_dates()
+                    certificate = self._fetch_certificate_ignoring_dates()
                     raise Failure(
                         tls_errors.clock_difference(self._ssl, self.server, certificate), exit_code=DENIED
                     ) from error
                 raise Unauthenticated(
-                    f"{self.server} is not the cluster of this kubeconfig, or has a new CA: {error.verify_message}"
+                    f"{self.server} is not this kubeconfig's cluster, or has a new CA: {error.verify_message}"
                 ) from error
             except OSError as error:
                 problems.append(f"{self.server}: {error.strerror or error}")
-                self.passed_over = True
+                self.failed_over = True
                 self.next_server()
                 continue
             connection.socket.settimeout(ANSWER_SECONDS)
             self._connection = connection
             return connection
-        raise Unavailable("no master answers: " + "; ".join(problems))
+        raise Unavailable("no master is reachable: " + "; ".join(problems))
 
-    def _certificate_whatever_its_dates(self) -> dict[str, Any] | None:
-        """Return the server's certificate although its dates are wrong. Nothing is sent over that connection."""
+    def _fetch_certificate_ignoring_dates(self) -> dict[str, Any] | None:
+        """Return the server's certificate, ignoring its validity period. No data is sent on that connection."""
         try:
             with tls_errors.ignoring_validity(self._ssl), self._open().detach() as sock:
                 return sock.getpeercert()
@@ -245,7 +247,7 @@ class ApiClient:
 
 
 def _stale(connection: HttpsConnection) -> StaleAnswer | None:
-    """Return the marks that a master puts on an answer from its own copy, None for any other answer."""
+    """Return the staleness headers of a response, or None if it was not a stale read."""
     seconds = connection.header("orchestr8-stale-seconds")
     if not seconds:
         return None
@@ -254,6 +256,6 @@ def _stale(connection: HttpsConnection) -> StaleAnswer | None:
 
 
 def _warnings(connection: HttpsConnection) -> tuple[str, ...]:
-    """Return the texts of ``Warning: 299 - "text"`` headers, with which the API reports what it does not support."""
+    """Return the texts of the ``Warning: 299 - "text"`` headers."""
     values = connection.headers.get("warning", ())
     return tuple(value.partition('"')[2].rpartition('"')[0].replace('\\"', '"') or value for value in values)

@@ -1,4 +1,4 @@
-"""Use this host's master: read its settings, and make kubeconfigs with its CA."""
+"""Access to the master on this host: reading its settings and issuing kubeconfigs with its CA."""
 
 from __future__ import annotations
 
@@ -27,16 +27,14 @@ if TYPE_CHECKING:
     from orchestr8.pki.kubeconfig import MergedKubeconfig
 
 CERTIFICATES = "/orchestr8/v1/certificates"
-ROOT_USER = "kubernetes-admin"  # of plain `orchestr8 kubeconfig`
-_LOCAL_LIFE = dt.timedelta(hours=1)  # of the certificate with which a verb calls this host's master
+ROOT_USER = "kubernetes-admin"  # the user of `orchestr8 kubeconfig` without options
+# lifetime of the certificate that commands use to call the local master
+_LOCAL_CERTIFICATE_LIFETIME = dt.timedelta(hours=1)
 _BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 
 
 def local_master_settings(config: Path | None, data_dir: Path | None) -> MasterSettings:
-    """Return the settings that the master runs with.
-
-    ``orchestr8 up`` leaves them beside its data. Raises ConfigError.
-    """
+    """Return the local master's settings, including those that `orchestr8 up` saved. Raises ConfigError."""
     from orchestr8.config import STATE_DIR, UP_FILE, load_master
 
     saved_file = (data_dir or STATE_DIR / "master") / UP_FILE
@@ -53,17 +51,17 @@ def kubeconfig_document(
     for_this_host: bool = False,
     running: bool = True,
 ) -> dict[str, Any]:
-    """Return a kubeconfig for a subject, None for the administrator. Raises ConfigError without a CA.
+    """Return a kubeconfig for ``subject``, or for the administrator if it is None. Raises ConfigError without a CA.
 
-    With ``for_this_host`` it names localhost, whatever address the host gets. With ``running`` the master is asked
-    where the other masters are, because it may know better than [members].
+    With ``for_this_host``, it lists localhost, which survives address changes. With ``running``, the other masters'
+    addresses come from the running master, because [members] may be out of date.
     """
     from orchestr8.pki import certificates, kubeconfig
 
     own, subject = local_authorities(settings), subject or certificates.admin()
     if not servers:
         port, own_name = settings.master.api_port, settings.master.name
-        members = (_present_members(settings) if running else {}) or settings.members
+        members = (_current_members(settings) if running else {}) or settings.members
         hosts = [settings.master.address, *(at.rpartition(":")[0] for name, at in members.items() if name != own_name)]
         local_servers = kubeconfig.local_servers(settings) if for_this_host else []
         servers = tuple(dict.fromkeys([*local_servers, *(kubeconfig.server_url(host, port) for host in hosts)]))
@@ -71,43 +69,44 @@ def kubeconfig_document(
 
 
 def record_issued(settings: MasterSettings, document: dict[str, Any]) -> None:
-    """Tell the cluster whom a kubeconfig is for, so that a rotation of the CA can name them. It works without."""
+    """Record a kubeconfig's user in the cluster, so that a CA rotation can list them. Errors are ignored."""
     certificate_pem = _client_data(document, "certificate")
     with suppress(Orchestr8Error), _api(settings) as api:
         api.request("POST", f"{CERTIFICATES}/issued", {"certificate": certificate_pem.decode()})
 
 
 def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
-    """Replace a certificate of ROOT_USER that is revoked or of the old CA, in the kubeconfig and in ``cluster``.
+    """Replace ROOT_USER's certificate, in the kubeconfig and in ``cluster``, if it is revoked or from the old CA.
 
-    Return the file, or None if there is nothing to replace or this is not root on a master of that cluster.
+    Return the kubeconfig's path, or None if nothing needs replacing or the user is not root on a master of this
+    cluster.
     """
     from orchestr8.pki import ca, certificates, kubeconfig, revocations
 
     access = cluster.access
     with suppress(Orchestr8Error, OSError):
         settings, old = local_master_settings(None, None), certificates.as_peer(access.certificate_pem or b"")
-        own, revoked = local_authorities(settings), revocations.load(_pki(settings))
+        authorities, revoked = local_authorities(settings), revocations.load(_pki(settings))
         is_revoked = revocations.is_revoked(revoked, old.common_name, old.not_before, old.not_after)
-        is_ours = old.common_name == ROOT_USER and not set(own.lineage).isdisjoint(
+        is_ours = old.common_name == ROOT_USER and not set(authorities.lineage).isdisjoint(
             ca.split_bundle(access.ca_pem or b"")
         )
-        if is_ours and (is_revoked or old.issuer != own.signer.name):
+        if is_ours and (is_revoked or old.issuer != authorities.signer.name):
             document = kubeconfig_document(settings, None, access.servers)
             path = next(each for each in cluster.paths if each.exists())
-            added = kubeconfig.merge_into_file(path, document, lineage=own.lineage)
+            added = kubeconfig.merge_into_file(path, document, lineage=authorities.lineage)
             certificate_pem, key_pem = _client_data(document, "certificate"), _client_data(document, "key")
             cluster.access = dataclasses.replace(
-                access, ca_pem=own.bundle_pem, certificate_pem=certificate_pem, key_pem=key_pem
+                access, ca_pem=authorities.bundle_pem, certificate_pem=certificate_pem, key_pem=key_pem
             )
             cluster.api.close()
-            cluster.api = cluster.another_api()
+            cluster.api = cluster.new_api_client()
             return added.path
     return None
 
 
-def _client_data(document: dict[str, Any], what: str) -> bytes:
-    return base64.b64decode(document["users"][0]["user"][f"client-{what}-data"])
+def _client_data(document: dict[str, Any], field: str) -> bytes:
+    return base64.b64decode(document["users"][0]["user"][f"client-{field}-data"])
 
 
 def _issue_time(settings: MasterSettings, subject: certificates.CertificateSubject) -> dt.datetime:
@@ -120,8 +119,8 @@ def _pki(settings: MasterSettings) -> Path:
     return Path(settings.master.data_dir) / "pki"
 
 
-def _present_members(settings: MasterSettings) -> dict[str, str]:
-    """Return the masters' addresses by name as this host's master knows them, {} if it does not run."""
+def _current_members(settings: MasterSettings) -> dict[str, str]:
+    """Return the masters' addresses by name according to the local master, or {} if it is not running."""
     try:
         with _api(settings) as api:
             masters = api.get("/orchestr8/v1/masters")["masters"]
@@ -138,7 +137,7 @@ def _api(settings: MasterSettings) -> Iterator[ApiClient]:
     from orchestr8.pki import ca, certificates, kubeconfig
 
     own, key = local_authorities(settings), ca.new_key()
-    subject = dataclasses.replace(certificates.admin(), life=_LOCAL_LIFE)
+    subject = dataclasses.replace(certificates.admin(), life=_LOCAL_CERTIFICATE_LIFETIME)
     certificate = certificates.issue(own.signer, key.public_key(), subject, _issue_time(settings, subject))
     access = Access(
         servers=tuple(kubeconfig.local_servers(settings)),
@@ -156,9 +155,10 @@ def _api(settings: MasterSettings) -> Iterator[ApiClient]:
 
 
 def new_administrator(settings: MasterSettings, name: str) -> certificates.CertificateSubject:
-    """Return the subject of a new administrator, whose rights end with a binding in his name. Raises the API's errors.
+    """Bind a new administrator and return the certificate subject. Raises API errors.
 
-    Each certificate has a group of its own, so that a later one for the same person does not revive a revoked one.
+    The permissions come from a binding named after the user. Each certificate gets its own group, so that a later
+    certificate for the same user does not revive a revoked one.
     """
     from orchestr8.pki import certificates
 
@@ -195,16 +195,16 @@ def local_authorities(settings: MasterSettings) -> Authorities:
     return own
 
 
-# -- which file, and what is said about it ---------------------------------------------------------------------------
+# -- choosing and reporting the kubeconfig file ----------------------------------------------------------------------
 
 
 def kubeconfig_option(command: Any) -> Any:
-    """Add --kubeconfig to a verb that writes one; ``kubeconfig_path`` reads it."""
+    """Add --kubeconfig to a command that writes one. Read the value with ``kubeconfig_path``."""
     return click.option(
         "--kubeconfig",
         envvar="KUBECONFIG",
         metavar="FILE",
-        help="File to add the cluster to; default: $KUBECONFIG, else ~/.kube/config.",
+        help="Kubeconfig to add the cluster to; default: $KUBECONFIG or ~/.kube/config.",
     )(command)
 
 
@@ -217,7 +217,7 @@ def kubeconfig_path(named: str | None) -> Path:
 
 
 def kubeconfig_hints(added: MergedKubeconfig, usual: Path) -> list[str]:
-    """Return lines that say how to use a new context. ``usual`` is the file that is read when none is named."""
+    """Return lines that explain how to use a new context. ``usual`` is the default kubeconfig."""
     lines = []
     is_usual = added.path == usual.resolve()
     if not is_usual:
@@ -225,8 +225,7 @@ def kubeconfig_hints(added: MergedKubeconfig, usual: Path) -> list[str]:
     if not added.is_current:
         option = "" if is_usual else f" --kubeconfig={shlex.quote(str(added.path))}"
         lines += [
-            f"{added.path} has the cluster as context {added.context}, but commands still go to the current context,"
-            f" {added.current_context}.",
+            f"Added context {added.context} to {added.path}, but the current context is still {added.current_context}.",
             f"To switch:  orchestr8 kubectl config use-context {shlex.quote(added.context)}{option}",
         ]
     elif added.replaced_context:
@@ -235,7 +234,9 @@ def kubeconfig_hints(added: MergedKubeconfig, usual: Path) -> list[str]:
             " replaced the one at the same address."
         )
     elif is_usual:
-        lines.append(f"{added.path} has the cluster as its current context, {added.context}, for kubectl too.")
+        lines.append(f"The current context in {added.path} is {added.context}, for orchestr8 and kubectl.")
     if added.others_read:
-        lines.append(f"Others can read that file, which holds an administrator's key now:  chmod 600 {added.path}")
+        lines.append(
+            f"That file now contains an administrator's key, and other users can read it:  chmod 600 {added.path}"
+        )
     return lines

@@ -1,4 +1,4 @@
-"""Write a manual page for every command, from what its --help says. Source: man(7) and groff_man(7)."""
+"""Generation of a man page for every command from its --help. Source: man(7) and groff_man(7)."""
 
 from __future__ import annotations
 
@@ -16,34 +16,34 @@ FIRST_LINE = '.\\" Written by orchestr8 from its commands.\n'
 _PROGRAM = "orchestr8"
 _SUMMARY_CHARACTERS = 200
 _ESCAPES = {"\\": r"\e", "-": r"\-", "'": r"\(aq", '"': r"\(dq", "`": r"\(ga", "~": r"\(ti", "^": r"\(ha"}
-_OWN_CODES = "`exec`, `attach`, `run`, `debug` and `kubectl` end with the code of the program that they ran."
+_PASSTHROUGH_CODES = "`exec`, `attach`, `run`, `debug` and `kubectl` exit with the code of the program that they ran."
 _ENVIRONMENT = {
-    "KUBECONFIG": "Kubeconfigs, separated by colons; default: ~/.kube/config.",
-    "EDITOR": "The editor of `orchestr8 edit`.",
-    "KUBECTL_EXTERNAL_DIFF": "The program with which `orchestr8 diff` compares.",
+    "KUBECONFIG": "Colon-separated list of kubeconfig files; default: ~/.kube/config.",
+    "EDITOR": "The editor for `orchestr8 edit`.",
+    "KUBECTL_EXTERNAL_DIFF": "The diff program for `orchestr8 diff`.",
 }
 
 
 def pages(root: click.Command) -> dict[str, str]:
-    """Return the pages by their file names: orchestr8.1, orchestr8-get.1, orchestr8-rollout-undo.1 ..."""
+    """Return the pages by file name, such as orchestr8.1 and orchestr8-rollout-undo.1."""
     return dict(_pages(root.make_context(_PROGRAM, [], resilient_parsing=True)))
 
 
 def _pages(context: click.Context) -> Iterator[tuple[str, str]]:
-    below = list(_contexts_below(context))
-    yield f"{_name(context)}.1", FIRST_LINE + "".join(f"{line}\n" for line in _page(context, below))
-    for each in below:
+    children = list(_subcommand_contexts(context))
+    yield f"{_name(context)}.1", FIRST_LINE + "".join(f"{line}\n" for line in _page(context, children))
+    for each in children:
         yield from _pages(each)
 
 
-def _contexts_below(context: click.Context) -> Iterator[click.Context]:
+def _subcommand_contexts(context: click.Context) -> Iterator[click.Context]:
     if isinstance(group := context.command, click.Group):
         for name in group.list_commands(context):
             if (command := group.get_command(context, name)) and not command.hidden:
                 yield click.Context(command, context, name)
 
 
-def _page(context: click.Context, below: list[click.Context]) -> Iterator[str]:
+def _page(context: click.Context, children: list[click.Context]) -> Iterator[str]:
     command, name = context.command, _name(context)
     date = build_info.date(__version__).partition("T")[0]
     yield f'.TH {name.upper()} 1 {date} "{_PROGRAM} {__version__}" "{_PROGRAM} manual"'
@@ -53,14 +53,14 @@ def _page(context: click.Context, below: list[click.Context]) -> Iterator[str]:
     yield from (".SH DESCRIPTION", *_paragraphs(command.help or _summary(context)))
     records = (parameter.get_help_record(context) for parameter in command.get_params(context))
     yield from _section("OPTIONS", (record for record in records if record))
-    yield from _section("COMMANDS", ((str(each.info_name), _summary(each)) for each in below))
+    yield from _section("COMMANDS", ((str(each.info_name), _summary(each)) for each in children))
     if command.epilog:
         yield from (".SH EXAMPLES", *_paragraphs(re.sub(r"Examples?:\n", "", command.epilog)))
     if context.parent is None:
         yield from _section("EXIT STATUS", ((str(code), meaning) for code, meaning in EXIT_CODES.items()))
-        yield from (".PP", _prose(_OWN_CODES))
+        yield from (".PP", _prose(_PASSTHROUGH_CODES))
         yield from _section("ENVIRONMENT", _ENVIRONMENT.items())
-    related = [_name(each) for each in (context.parent, *below) if each]
+    related = [_name(each) for each in (context.parent, *children) if each]
     yield from (".SH SEE ALSO", ",\n".join(f".BR {_escaped(each)} (1)" for each in related))
 
 
@@ -72,7 +72,7 @@ def _section(title: str, rows: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def _paragraphs(text: str) -> Iterator[str]:
-    """Yield the lines of a help text, in which a paragraph that begins with a backspace is kept as it is."""
+    """Yield the roff lines for a help text. A paragraph that starts with a backspace is not rewrapped."""
     for number, paragraph in enumerate(re.split(r"\n\s*\n", inspect.cleandoc(text).partition("\f")[0])):
         if number:
             yield ".PP"
@@ -84,12 +84,12 @@ def _paragraphs(text: str) -> Iterator[str]:
 
 
 def _prose(text: str) -> str:
-    """Return running text, with what stood in backquotes in bold."""
+    """Format a paragraph, with backquoted text in bold."""
     return re.sub(r"\\\(ga(.+?)\\\(ga", r"\\fB\1\\fR", _escaped(" ".join(text.replace("\b", "").split())))
 
 
 def _escaped(text: str) -> str:
-    """Return one line in which roff finds no request and changes no character."""
+    """Escape a line so that roff neither interprets nor substitutes any of it."""
     escaped = "".join(_ESCAPES.get(char, char if char.isascii() else rf"\[u{ord(char):04X}]") for char in text)
     return rf"\&{escaped}" if escaped.startswith(".") else escaped
 

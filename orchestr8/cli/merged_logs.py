@@ -1,4 +1,4 @@
-"""Print the one stream in which a master merges the logs of many pods (master/logs/)."""
+"""Printing of the log stream that a master merges from many pods (master/logs/)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Event = dict[str, Any]
 
 
 def open_merged(cluster: Cluster, query: Mapping[str, Any]) -> Iterator[Event]:
-    """Yield the objects of the stream. What the master refuses is raised for the first."""
+    """Yield the events of the stream. If the master rejects the request, reading the first event raises."""
     path = with_query(f"/orchestr8/v1/logs/namespaces/{cluster.namespace}", dict(query))
     return map(json.loads, split_lines(cluster.api.stream(path)))
 
@@ -32,9 +32,9 @@ def print_merged(
     limit_bytes: int | None,
     read_older_node: Callable[[str], None] | None,
 ) -> list[Failure]:
-    """Print lines, and return what has failed, which is printed too. Lines get a prefix from the second container on.
+    """Print the log lines and any failures, and return the failures. Prefix lines once a second container appears.
 
-    ``read_older_node`` takes over a node whose worker cannot merge; without it such a node is a failure.
+    ``read_older_node`` handles a node whose worker is too old to merge logs. Without it, such a node is a failure.
     """
     out, left_bytes = program_output(sys.stdout), limit_bytes
     first_source: tuple[str, str] | None = None
@@ -59,7 +59,7 @@ def print_merged(
         elif event["type"] == "note":
             click.echo(event["message"], err=True)
     if not (first_source or failed or read_older_node):
-        message = "no pod with a log was found; --deleted includes those that were deleted in the last 24 hours"
+        message = "no pod with logs was found; --deleted includes pods deleted in the last 24 hours"
         failed.append(Failure(message, exit_code=NOT_FOUND))
         failed[-1].show()
     return failed

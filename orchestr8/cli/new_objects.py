@@ -1,4 +1,4 @@
-"""Create the objects that verbs build from their arguments, and define the commands below `create`."""
+"""Creation of objects that commands build from their arguments, and the decorator for `create` subcommands."""
 
 from __future__ import annotations
 
@@ -26,17 +26,16 @@ def create_object(
     is_applied: bool = False,
     **query: Any,
 ) -> Document:
-    """Create an object and return it as the server has it; in a dry run of the client return what would be sent.
+    """Create an object and return the server's version, or in a client dry run the object that would be sent.
 
-    ``done`` is printed behind its name, None prints nothing. ``is_applied`` leaves the annotation that a later `apply`
-    compares with.
+    ``done`` is printed after its name, unless it is None. ``is_applied`` adds the last-applied annotation.
     """
     resource = cluster.by_kind(document["apiVersion"], document["kind"])
     if resource is None:
-        raise BadRequest(f"this cluster serves no {document['kind']} of {document['apiVersion']}")
+        raise BadRequest(f"the cluster does not serve {document['kind']} in {document['apiVersion']}")
     metadata = document["metadata"]
     namespace = metadata.get("namespace") or cluster.namespace
-    if resource.namespaced and (cluster.namespace_asked or not sender.is_local):
+    if resource.namespaced and (cluster.explicit_namespace or not sender.is_local):
         document = {**document, "metadata": {**metadata, "namespace": namespace}}
     if is_applied:
         from orchestr8.api.apply.last_applied import with_last_applied
@@ -44,15 +43,15 @@ def create_object(
         document = with_last_applied(document)
     if not sender.is_local:
         document = sender.send(cluster, "POST", cluster.path(ResourceRef(resource, "", namespace)), document, **query)
-    made = ResourceRef(resource, document["metadata"].get("name", ""), namespace)
-    cluster.applied.append(made)
+    created = ResourceRef(resource, document["metadata"].get("name", ""), namespace)
+    cluster.applied.append(created)
     if done is not None:
-        sender.show(made, document, done)
+        sender.show(created, document, done)
     return document
 
 
 def with_overrides(document: Document, overrides: str | None, content_type: str = MERGE) -> Document:
-    """Apply the patch of --overrides, JSON text of the given content type. Raises BadRequest."""
+    """Apply the JSON text of --overrides as a patch of the given content type. Raises BadRequest."""
     if not overrides:
         return document
     from orchestr8.api import kinds
@@ -61,7 +60,7 @@ def with_overrides(document: Document, overrides: str | None, content_type: str 
     try:
         change = json.loads(overrides)
     except ValueError as error:
-        raise BadRequest(f"--overrides is not JSON: {error}") from error
+        raise BadRequest(f"--overrides is not valid JSON: {error}") from error
     return apply_patch(content_type, kinds.by_name(document["kind"]).cls, document, change)
 
 
@@ -72,16 +71,16 @@ def container_name_for(image: str) -> str:
 
 
 def creates(name: str, examples: str) -> Callable[[Callable[..., Document]], click.Command]:
-    """Return a decorator that makes a command of a function which builds an object.
+    """Return a decorator that turns a function that builds an object into a `create` subcommand.
 
-    ``examples`` has a line for each.
+    ``examples`` has one example per line.
     """
 
     def with_options(function: Callable[..., Document]) -> click.Command:
         @click.command(
             name, epilog="\b\nExamples:\n" + "\n".join(f"  orchestr8 create {line}" for line in examples.splitlines())
         )
-        @click.option("--save-config", is_flag=True, help="Save the configuration for a later `apply`.")
+        @click.option("--save-config", is_flag=True, help="Record the last-applied annotation for a later `apply`.")
         @with_change_options
         @with_cluster
         @functools.wraps(function)
@@ -94,7 +93,7 @@ def creates(name: str, examples: str) -> Callable[[Callable[..., Document]], cli
 
 
 def split_values(values: Iterable[str]) -> list[str]:
-    """Return the values of an option that is given several times, or once with commas."""
+    """Return the values of an option that may be repeated or comma-separated."""
     return [part for value in values for part in value.split(",") if part]
 
 

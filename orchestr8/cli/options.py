@@ -1,7 +1,7 @@
-"""Parse what users write on the command line: the options that choose a cluster, and pairs NAME=VALUE.
+"""Parsing of the options that select a cluster, and of NAME=VALUE arguments.
 
-These options may stand before or behind the verb: `orchestr8 -n shop get pods`. Options are also accepted as kubectl's
-users write them: ``-o=json``, ``--wait=false``, ``--all-namespaces=true``.
+The cluster options may come before or after the command: `orchestr8 -n shop get pods`. kubectl's spellings are accepted
+too: ``-o=json``, ``--wait=false``, ``--all-namespaces=true``.
 """
 
 from __future__ import annotations
@@ -30,25 +30,25 @@ def with_cluster_options(*, hidden: bool = False) -> Callable[[F], F]:
                 multiple=True,
                 metavar="GROUP",
                 hidden=hidden,
-                help="Group to impersonate, together with --as.",
+                help="Group to impersonate; requires --as.",
             ),
-            click.option("--as", "user", metavar="USER", hidden=hidden, help="User to impersonate, if you may."),
+            click.option("--as", "user", metavar="USER", hidden=hidden, help="User to impersonate."),
             click.option(
                 "--kubeconfig",
                 envvar="KUBECONFIG",
                 metavar="FILE",
                 hidden=hidden,
-                help="Kubeconfig; default: $KUBECONFIG, else ~/.kube/config.",
+                help="Kubeconfig file; default: $KUBECONFIG or ~/.kube/config.",
             ),
             click.option(
-                "--context", metavar="NAME", hidden=hidden, help="Context of the kubeconfig; default: the current one."
+                "--context", metavar="NAME", hidden=hidden, help="Kubeconfig context; default: the current context."
             ),
             click.option(
                 "-n",
                 "--namespace",
                 metavar="NAME",
                 hidden=hidden,
-                help="Namespace; default: the context's, else 'default'.",
+                help="Namespace; default: the context's namespace or 'default'.",
             ),
         ):
             command = option(command)
@@ -58,9 +58,9 @@ def with_cluster_options(*, hidden: bool = False) -> Callable[[F], F]:
 
 
 def option_value(name: str) -> Any:
-    """Return the value of an option that may stand behind the verb or before it; the last one given counts.
+    """Return the value of an option that may come before or after the command. The last one wins.
 
-    A value from the environment counts only if the command line has none.
+    The environment is used only if the option is not on the command line.
     """
     context: click.Context | None = click.get_current_context()
     fallback = None
@@ -74,7 +74,7 @@ def option_value(name: str) -> Any:
 
 
 def normalized_words(command: click.Command, args: Sequence[str]) -> Iterator[str]:
-    """Yield the words in the notation that click accepts. ``command`` is the command or group that they belong to."""
+    """Rewrite the arguments of a command or group in the notation that click accepts."""
     options = {name: each for each in command.params for name in (*each.opts, *each.secondary_opts)}
     words = iter(args)
     for word in words:
@@ -96,32 +96,29 @@ def normalized_words(command: click.Command, args: Sequence[str]) -> Iterator[st
             else:
                 yield word
                 if not option.is_flag and not option.count and not isinstance(option.flag_value, str):
-                    yield from _next(words)  # --dry-run has a value of its own and can do without one
+                    yield from _take_value(words)  # not for --dry-run, whose value is optional
 
 
 def _with_value(option: click.Option, name: str, value: str, word: str) -> Iterator[str]:
     if option.is_flag and value.lower() in _TRUE:
         yield name
     elif option.is_flag and value.lower() in _FALSE:
-        yield from option.secondary_opts[:1]  # a flag without an opposite is simply left out
+        yield from option.secondary_opts[:1]  # a flag without a negative form is dropped
     elif name.startswith("--") or option.is_flag:
         yield word
     else:
         yield from (name, value)
 
 
-def _next(words: Iterator[str]) -> Iterator[str]:
-    """Yield the value of an option, which may look like an option itself."""
+def _take_value(words: Iterator[str]) -> Iterator[str]:
+    """Yield the next argument as an option's value, even if it looks like an option."""
     for word in words:
         yield word
         return
 
 
 class KeyValueChanges(NamedTuple):
-    """Hold the objects and changes of one command.
-
-    ``removed`` are the names that were written with a ``-`` behind them.
-    """
+    """The objects and changes in a command's arguments. ``removed`` are the names given as ``NAME-``."""
 
     objects: tuple[str, ...] = ()
     assigned: Mapping[str, str] = {}
@@ -129,7 +126,7 @@ class KeyValueChanges(NamedTuple):
 
 
 def parse_changes(words: Sequence[str], what: str) -> KeyValueChanges:
-    """Parse the arguments. ``what`` names a pair in messages: a label, an annotation. Raises BadRequest."""
+    """Parse the arguments. ``what`` is the noun for error messages, such as "label". Raises BadRequest."""
     objects: list[str] = []
     assigned: dict[str, str] = {}
     removed: list[str] = []
@@ -140,11 +137,11 @@ def parse_changes(words: Sequence[str], what: str) -> KeyValueChanges:
         elif word.endswith("-") and len(word) > 1:
             removed.append(word[:-1])
         elif assigned or removed:
-            raise BadRequest(f"name the objects first, then each {what}: {word!r} is neither NAME=VALUE nor NAME-")
+            raise BadRequest(f"objects must come before each {what}: {word!r} is neither NAME=VALUE nor NAME-")
         else:
             objects.append(word)
     if both := [name for name in removed if name in assigned]:
-        raise BadRequest(f"{', '.join(both)} cannot be set and removed at once")
+        raise BadRequest(f"cannot both set and remove {', '.join(both)}")
     return KeyValueChanges(tuple(objects), assigned, tuple(removed))
 
 
@@ -154,11 +151,11 @@ def parse_map(text: str | None) -> dict[str, str]:
 
 
 def parse_pairs(pairs: Iterable[str]) -> dict[str, str]:
-    """Parse a list of texts such as ``a=1``. Raises BadRequest."""
+    """Parse strings such as ``a=1``. Raises BadRequest."""
     result = {}
     for pair in pairs:
         name, equals, value = pair.partition("=")
         if not equals or not name:
-            raise BadRequest(f"{pair!r}: write NAME=VALUE")
+            raise BadRequest(f"{pair!r}: expected NAME=VALUE")
         result[name] = value
     return result

@@ -1,7 +1,7 @@
-"""Print tables, JSON, YAML and progress to the terminal.
+"""Printing of tables, JSON, YAML and progress.
 
-Results go to stdout, messages about them to stderr. Colours and lines that change appear only on a terminal; elsewhere
-each change is a line of its own.
+Results go to stdout and messages to stderr. Colours and updating lines are used only on a terminal; elsewhere, each
+update is printed on its own line.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ import click
 from orchestr8.terminal_text import WIPED_LINE, sanitized, styled
 
 _GAP = "   "
-_LEAST_WIDTH = 3
+_MIN_WIDTH = 3
 _GOOD = {"Running", "Ready", "Active", "Completed", "Succeeded", "True", "Bound"}
 _WAITING = {"Pending", "ContainerCreating", "Terminating", "PodInitializing", "SchedulingDisabled", "Unknown"}
-_ESCAPED = r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]"  # JSON itself escapes what is below U+0020
+_ESCAPED = r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]"  # json.dumps already escapes characters below U+0020
 _BAD = ("Error", "BackOff", "NotReady", "Failed", "Invalid", "OOMKilled", "Evicted", "Lost")
 _DIFFERENCE_COLOURS = {"+": "green", "-": "red", "@": "cyan"}
 _UNITS = (("day", 86_400), ("hour", 3600), ("minute", 60), ("second", 1))
 
 
 class TextTable:
-    """Print rows below a header. Later rows keep the widths of the first ones, so that a watch stays aligned."""
+    """A table with a header. Later rows keep the earlier column widths, so that a watch stays aligned."""
 
     def __init__(self, columns: Sequence[str], *, header: bool = True, as_written: bool = False) -> None:
-        """Set the columns. With ``as_written`` their names keep their case, because the user chose them."""
+        """Set the columns. ``as_written`` keeps their case, for names that the user chose."""
         self._columns = list(columns) if as_written else [column.upper() for column in columns]
         self._header = header
         self._widths: list[int] = []
@@ -43,7 +43,7 @@ class TextTable:
         printed = [self._columns, *cells] if first and self._header else cells
         self._widths = [
             max([width, *(len(row[index]) for row in printed)])
-            for index, width in enumerate(self._widths or [_LEAST_WIDTH] * len(self._columns))
+            for index, width in enumerate(self._widths or [_MIN_WIDTH] * len(self._columns))
         ]
         color = sys.stdout.isatty()
         out = []
@@ -67,9 +67,9 @@ class TextTable:
 
 
 def table_rows(table: dict[str, Any], *, wide: bool, with_namespace: bool) -> tuple[list[str], list[list[Any]]]:
-    """Return columns and rows of a ``Table`` from the server.
+    """Return the columns and rows of a server-side ``Table``.
 
-    Columns of a priority above 0 appear with -o wide only.
+    Columns with a priority above 0 appear only with -o wide.
     """
     indexes = [
         index for index, column in enumerate(table["columnDefinitions"]) if wide or not column.get("priority", 0)
@@ -96,7 +96,7 @@ def show_yaml(document: Any) -> None:
 
 
 def show_object(document: Any, output_format: str, *, with_managers: bool = False) -> None:
-    """Print an object as json or yaml, without managedFields unless asked for, as kubectl does."""
+    """Print an object as JSON or YAML. Like kubectl, omit managedFields unless requested."""
     visible = document if with_managers else without_managers(document)
     show_json(visible) if output_format == "json" else show_yaml(visible)
 
@@ -113,7 +113,7 @@ def without_managers(document: Any) -> Any:
 
 
 def print_difference(before: str, after: str, before_name: str, after_name: str) -> None:
-    """Print the lines in which two texts differ, as `diff -u` does."""
+    """Print a unified diff of two texts."""
     import difflib
 
     for line in difflib.unified_diff(before.splitlines(), after.splitlines(), before_name, after_name, lineterm=""):
@@ -126,13 +126,13 @@ def print_warnings(texts: Iterable[str]) -> None:
         click.echo(styled("warning: ", "yellow", "bold") + sanitized(text), err=True)
 
 
-def age_of(moment: str) -> str:
-    """Return how long ago a time of the API was."""
-    return format_age(time.time() - dt.datetime.fromisoformat(moment).timestamp())
+def age_of(timestamp: str) -> str:
+    """Return the age of an API timestamp."""
+    return format_age(time.time() - dt.datetime.fromisoformat(timestamp).timestamp())
 
 
 def format_age(seconds: float) -> str:
-    """Return an age as kubectl writes it, with two units while it is young."""
+    """Format an age like kubectl, with two units for small values."""
     total = max(0, int(seconds))
     if total < 120:
         return f"{total}s"
@@ -153,12 +153,12 @@ def format_age(seconds: float) -> str:
 
 
 class ProgressLine:
-    """Show on stderr what a command waits for, once that takes longer than a second.
+    """A progress message on stderr that appears once a command has waited for a second.
 
-    A terminal gets one line, which changes and is wiped at the end; anything else gets a line for each change.
+    On a terminal it is one line that is updated and finally erased. Elsewhere each update is a new line.
     """
 
-    _PATIENCE_SECONDS = 1.0
+    _DELAY_SECONDS = 1.0
 
     def __init__(self) -> None:
         self._since = time.monotonic()
@@ -172,15 +172,15 @@ class ProgressLine:
         if self._terminal and self._shown:
             click.echo(WIPED_LINE, err=True, nl=False)
 
-    def say(self, text: str, *, err: bool = False) -> None:
-        """Print a line that stays, above the one that changes."""
+    def print_line(self, text: str, *, err: bool = False) -> None:
+        """Print a permanent line above the progress line."""
         if self._terminal and self._shown:
             click.echo(WIPED_LINE, err=True, nl=False)
         click.echo(text, err=err)
 
     def update(self, text: str) -> None:
         waited = time.monotonic() - self._since
-        if waited < self._PATIENCE_SECONDS:
+        if waited < self._DELAY_SECONDS:
             return
         if self._terminal:
             click.echo(f"{WIPED_LINE}  {text}  {int(waited)} s", err=True, nl=False)
@@ -191,7 +191,7 @@ class ProgressLine:
 
 
 def _cell(value: Any) -> str:
-    """Return the text of a cell without control characters, also for a pipe: ``less`` may be at its other end."""
+    """Return a cell's text without control characters, even for a pipe, which may lead to ``less``."""
     return "<none>" if value is None else sanitized(str(value).replace("\n", " "))
 
 

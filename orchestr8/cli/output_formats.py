@@ -1,7 +1,7 @@
-"""Show objects in the format that ``-o`` asks for, including jsonpath= and custom-columns=.
+"""The output formats of ``-o``, including jsonpath= and custom-columns=.
 
-Texts, paths and values look as kubectl shows them, so that scripts work with both programs. Source: Kubernetes,
-"JSONPath Support" and "Custom columns".
+The output matches kubectl's, so that scripts work with both programs. Source: Kubernetes, "JSONPath Support" and
+"Custom columns".
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Part = tuple[bool, str]  # (whether it is plain text, the text or the expression
 
 
 class OutputFormat(NamedTuple):
-    """Hold the value of ``-o``. ``name`` is "" for tables; ``template`` belongs to jsonpath and custom-columns.
+    """The value of ``-o``. ``name`` is "" for tables, and ``template`` is for jsonpath and custom-columns.
 
     ``with_managers`` keeps metadata.managedFields in JSON and YAML.
     """
@@ -40,7 +40,7 @@ class OutputFormat(NamedTuple):
 
     @property
     def is_whole(self) -> bool:
-        """Tell whether the format shows whole objects rather than the server's tables."""
+        """Return whether the format needs whole objects rather than server-side tables."""
         return self.name not in ("", "wide", "name")
 
     def show(self, document: Any, *, header: bool = True) -> None:
@@ -48,7 +48,7 @@ class OutputFormat(NamedTuple):
         if self.name in ("json", "yaml"):
             output.show_object(document, self.name, with_managers=self.with_managers)
         elif self.name == "custom-columns":
-            columns = [_column(text) for text in self.template.split(",")]
+            columns = [_parse_column(text) for text in self.template.split(",")]
             items = document.get("items", [document])
             table = output.TextTable([name for name, _ in columns], header=header, as_written=True)
             table.show([[",".join(map(_cell, path.find(item))) or None for _, path in columns] for item in items])
@@ -59,7 +59,7 @@ class OutputFormat(NamedTuple):
 
 
 class OutputFormatType(click.ParamType):  # type: ignore[type-arg]
-    """Parse the value of ``-o``. ``names`` are the formats that the verb has besides jsonpath and custom-columns."""
+    """The click type of ``-o``. ``names`` are the command's formats other than jsonpath and custom-columns."""
 
     name = "output_format"
 
@@ -86,34 +86,34 @@ class OutputFormatType(click.ParamType):  # type: ignore[type-arg]
         if name in _WITH_TEMPLATE:
             example = "NAME:.metadata.name,NODE:.spec.nodeName" if name == "custom-columns" else "{.metadata.name}"
             if not template:
-                self.fail(f"{name} needs a template: -o {name}='{example}'", param, ctx)
+                self.fail(f"{name} requires a template: -o {name}='{example}'", param, ctx)
             return OutputFormat(name, template)
         if name.startswith("go-template"):
-            self.fail("Go templates are kubectl's own: write it as -o jsonpath='{.metadata.name}'", param, ctx)
+            self.fail("Go templates are only supported by kubectl: use -o jsonpath='{.metadata.name}'", param, ctx)
         formats = [*self._names, *(f"{each}=..." for each in _WITH_TEMPLATE)]
-        return self.fail(f"{name!r} is none of {', '.join(formats)}", param, ctx)
+        return self.fail(f"{name!r} is not one of {', '.join(formats)}", param, ctx)
 
 
 def render_template(template: str, document: Any) -> Iterator[str]:
-    """Yield the text of a JSONPath template for a document. Raises BadRequest."""
-    yield from _render_parts(_parts(template if "{" in template else f"{{{template}}}"), document)
+    """Render a JSONPath template for a document. Raises BadRequest."""
+    yield from _render_parts(_parse_template(template if "{" in template else f"{{{template}}}"), document)
 
 
 def _values_at(template: str, document: Any) -> Iterator[Any]:
-    for is_text, part in _parts(template):
+    for is_text, part in _parse_template(template):
         if not is_text:
             yield from parse_path(part).find(document)
 
 
 def parse_path(text: str) -> jsonpath.JsonPath:
-    """Parse a path in any of the usual ways: ``.metadata.name``, ``metadata.name``, ``{.metadata.name}``, ``$.x``."""
-    from orchestr8.api import jsonpath  # loaded here because a table needs no paths
+    """Parse a path written as ``.metadata.name``, ``metadata.name``, ``{.metadata.name}`` or ``$.x``."""
+    from orchestr8.api import jsonpath  # imported late: tables do not need it
 
     bare = text.strip().removeprefix("{").removesuffix("}").strip().removeprefix("@").removeprefix("$")
     return jsonpath.parse(bare if not bare or bare[0] in ".[" else f".{bare}")
 
 
-def _parts(template: str) -> list[Part]:
+def _parse_template(template: str) -> list[Part]:
     parts: list[Part] = []
     at = 0
     for action in re.finditer(_ACTION, template):
@@ -124,7 +124,7 @@ def _parts(template: str) -> list[Part]:
         at = action.end()
     parts.append((True, template[at:]))
     if any("{" in text or "}" in text for is_text, text in parts[::2] if is_text):
-        raise BadRequest(f"{template!r}: a brace is not closed, or never opened")
+        raise BadRequest(f"{template!r}: unbalanced braces")
     return parts
 
 
@@ -136,30 +136,30 @@ def _render_parts(parts: Sequence[Part], document: Any) -> Iterator[str]:
         if is_text:
             yield part
         elif part.startswith("range "):
-            end = _end_of(parts, index)
+            end = _find_range_end(parts, index)
             for item in parse_path(part.removeprefix("range ")).find(document):
                 yield from _render_parts(parts[index:end], item)
             index = end + 1
         elif part == "end":
-            raise BadRequest("{end} without its {range}")
+            raise BadRequest("{end} without a matching {range}")
         else:
             yield " ".join(map(_format_value, parse_path(part).find(document)))
 
 
-def _end_of(parts: Sequence[Part], start: int) -> int:
+def _find_range_end(parts: Sequence[Part], start: int) -> int:
     depth = 1
     for index in range(start, len(parts)):
         is_text, part = parts[index]
         depth += 0 if is_text else 1 if part.startswith("range ") else -1 if part == "end" else 0
         if not depth:
             return index
-    raise BadRequest("{range} needs its {end}")
+    raise BadRequest("{range} without a matching {end}")
 
 
-def _column(text: str) -> tuple[str, jsonpath.JsonPath]:
+def _parse_column(text: str) -> tuple[str, jsonpath.JsonPath]:
     name, colon, path = text.partition(":")
     if not colon or not path:
-        raise BadRequest(f"custom-columns: {text!r}: write NAME:PATH, such as NODE:.spec.nodeName")
+        raise BadRequest(f"custom-columns: {text!r}: expected NAME:PATH, such as NODE:.spec.nodeName")
     return name, parse_path(path)
 
 
@@ -168,7 +168,7 @@ def _format_value(value: Any) -> str:
 
 
 def _cell(value: Any) -> str:
-    """Return a value without quotes and commas, as Go prints it."""
+    """Format a value as Go does, without quotes and commas."""
     if isinstance(value, dict):
         return "map[" + " ".join(f"{key}:{_cell(item)}" for key, item in sorted(value.items())) + "]"
     if isinstance(value, list):

@@ -1,4 +1,4 @@
-"""Find the pod that a user means, also behind a Deployment or Service, and wait until its containers run or end."""
+"""Lookup of the pod that an argument refers to, and waiting for its containers to start or exit."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.errors import BadRequest, DeadlineExceeded, NotFound
 
 Pod = dict[str, Any]
 _POLL_SECONDS = 0.3
-_PLAIN = ("Service", "ReplicationController")  # their selector is a plain map of labels
+_PLAIN = ("Service", "ReplicationController")  # kinds whose selector is a plain map of labels
 _EXPRESSIONS = {
     "In": "{key} in ({values})",
     "NotIn": "{key} notin ({values})",
@@ -24,12 +24,12 @@ _EXPRESSIONS = {
 _STATUSES = ("containerStatuses", "ephemeralContainerStatuses")
 
 
-def find_pod(cluster: Cluster, what: str, patience: str = "0") -> tuple[Pod, dict[str, Any]]:
-    """Return the pod behind ``web-1``, ``pod/web-1``, ``deploy/web`` or ``svc/web``, and the object that was named.
+def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, dict[str, Any]]:
+    """Resolve ``web-1``, ``pod/web-1``, ``deploy/web`` or ``svc/web`` to a pod. Return it and the named object.
 
-    ``patience`` is how long to wait until one of several pods runs. Raises NotFound.
+    ``pod_timeout`` is how long to wait for a workload's pod to be running. Raises NotFound.
     """
-    deadline = time.monotonic() + duration_seconds(patience)
+    deadline = time.monotonic() + duration_seconds(pod_timeout)
     while True:
         pods, named = find_pods(cluster, what)
         if named["kind"] == "Pod":
@@ -37,20 +37,20 @@ def find_pod(cluster: Cluster, what: str, patience: str = "0") -> tuple[Pod, dic
         if running := [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]:
             return max(running, key=document_is_ready), named
         if time.monotonic() >= deadline:
-            raise NotFound(f"no pod of {what} is running: it has {len(pods) or 'none'}")
+            raise NotFound(f"{what} has no running pod ({len(pods)} in total)")
         time.sleep(_POLL_SECONDS)
 
 
 def with_pod_timeout_option(command: F) -> F:
-    """Add --pod-running-timeout to a command, as ``patience``, and accept the -q of kubectl."""
+    """Add --pod-running-timeout to a command as ``pod_timeout``, and accept kubectl's -q."""
     command = click.option("-q", "--quiet", is_flag=True, expose_value=False, hidden=True)(command)
     return click.option(
-        "--pod-running-timeout", "patience", default="0", metavar="TIME", help="How long to wait for a running pod."
+        "--pod-running-timeout", "pod_timeout", default="0", metavar="TIME", help="How long to wait for a running pod."
     )(command)
 
 
 def find_pods(cluster: Cluster, what: str) -> tuple[list[Pod], dict[str, Any]]:
-    """Return the pod that is named, or all pods behind another object, and the object that was named."""
+    """Return the named pod or the pods that the named object selects, and the named object."""
     kind, _, name = what.rpartition("/")
     item = ResourceRef(cluster.find(kind or "pods"), name)
     document = cluster.get(item)
@@ -60,7 +60,7 @@ def find_pods(cluster: Cluster, what: str) -> tuple[list[Pod], dict[str, Any]]:
 
 
 def selector_of(document: dict[str, Any]) -> str:
-    """Return an object's pod selector in the API's notation. Raises BadRequest if it selects no pods by label."""
+    """Return an object's pod selector as a query string. Raises BadRequest if it has none."""
     chosen = (document.get("spec") or {}).get("selector") or {}
     expressions = chosen.get("matchExpressions") or () if document["kind"] not in _PLAIN else ()
     parts = [
@@ -70,16 +70,16 @@ def selector_of(document: dict[str, Any]) -> str:
     return ",".join([*(f"{key}={value}" for key, value in chosen_labels(document, bool(parts)).items()), *parts])
 
 
-def chosen_labels(document: dict[str, Any], may_be_none: bool = False) -> dict[str, str]:
-    """Return labels that all pods of an object have; of a pod its own.
+def chosen_labels(document: dict[str, Any], allow_empty: bool = False) -> dict[str, str]:
+    """Return the labels that an object's selector requires, or a pod's own labels.
 
-    Raises BadRequest if it selects none by label.
+    Raises BadRequest if there are none.
     """
     selector = (document.get("spec") or {}).get("selector") or {}
     selected = selector if document["kind"] in _PLAIN else selector.get("matchLabels") or {}
     labels: dict[str, str] = document["metadata"].get("labels") or {} if document["kind"] == "Pod" else selected
-    if not labels and not may_be_none:
-        raise BadRequest(f"{document['kind']} {document['metadata']['name']} selects no pods by label")
+    if not labels and not allow_empty:
+        raise BadRequest(f"{document['kind']} {document['metadata']['name']} has no label selector")
     return labels
 
 
@@ -99,12 +99,12 @@ def pod_spec_path(document: dict[str, Any]) -> tuple[str, ...]:
     for step in (*path, "template", "spec", "containers"):
         inner = inner.get(step) if isinstance(inner, dict) else None  # type: ignore[assignment]
     if not isinstance(inner, list):
-        raise BadRequest(f"a {document['kind']} makes no pods: name a pod, a Deployment or another workload")
+        raise BadRequest(f"a {document['kind']} has no pod template: specify a pod, a Deployment or another workload")
     return (*path, "template", "spec")
 
 
 def container_named(pod: Pod, name: str | None) -> dict[str, Any]:
-    """Return the container of this name, by default the pod's default container. Raises NotFound."""
+    """Return the named container, or the pod's default container. Raises NotFound."""
     spec = pod["spec"]
     containers = [
         each for field in ("containers", "initContainers", "ephemeralContainers") for each in spec.get(field) or ()
@@ -112,7 +112,9 @@ def container_named(pod: Pod, name: str | None) -> dict[str, Any]:
     wanted_name = name or (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
     container = next((each for each in containers if each["name"] == wanted_name), None)
     if container is None and name:
-        raise NotFound(f"pod {pod['metadata']['name']} has no container {name}: it has {_names(containers)}")
+        raise NotFound(
+            f"pod {pod['metadata']['name']} has no container {name}; available containers: {_names(containers)}"
+        )
     if container is None and len(spec["containers"]) > 1:
         click.echo(f'Defaulted container "{containers[0]["name"]}" out of: {_names(containers)}', err=True)
     default: dict[str, Any] = container or spec["containers"][0]
@@ -120,14 +122,14 @@ def container_named(pod: Pod, name: str | None) -> dict[str, Any]:
 
 
 def port_number(pod: Pod, port: str) -> int:
-    """Return the number of a port that is given by number or by its name. Raises BadRequest."""
+    """Resolve a port number or name. Raises BadRequest."""
     if port.isdecimal():
         return int(port)
     for container in pod["spec"]["containers"]:
         for port_spec in container.get("ports") or ():
             if port_spec.get("name") == port:
                 return int(port_spec["containerPort"])
-    raise BadRequest(f"pod {pod['metadata']['name']} has no port named {port!r}: give its number")
+    raise BadRequest(f"pod {pod['metadata']['name']} has no port named {port!r}: use the port number")
 
 
 def _names(containers: list[dict[str, Any]]) -> str:
@@ -135,9 +137,9 @@ def _names(containers: list[dict[str, Any]]) -> str:
 
 
 def wait_started(cluster: Cluster, pod: str, container: str, wait_seconds: float) -> tuple[Pod, dict[str, Any] | None]:
-    """Wait until the container runs or has ended; return its pod, and how it ended if it has.
+    """Wait until the container is running or has exited. Return its pod and its terminated state, if any.
 
-    Prints the reason while it waits. Raises DeadlineExceeded.
+    Prints the waiting reason whenever it changes. Raises DeadlineExceeded.
     """
     deadline, last_reason = time.monotonic() + wait_seconds, ""
     while True:
@@ -148,7 +150,7 @@ def wait_started(cluster: Cluster, pod: str, container: str, wait_seconds: float
         waiting = state.get("waiting") or {}
         reason = f"{waiting.get('reason', 'ContainerCreating')}: {waiting.get('message', '')}".strip(": ")
         if reason != last_reason:
-            click.echo(f"waiting for it to start: {reason}", err=True)
+            click.echo(f"waiting for the container to start: {reason}", err=True)
             last_reason = reason
         if time.monotonic() > deadline:
             raise DeadlineExceeded(f"container {container} did not start within {wait_seconds:.0f} s: {reason}")
@@ -156,7 +158,7 @@ def wait_started(cluster: Cluster, pod: str, container: str, wait_seconds: float
 
 
 def wait_exit_code(cluster: Cluster, pod: str, container: str, wait_seconds: float) -> int:
-    """Return the exit code of a container whose output has ended; its node reports it soon after.
+    """Wait for the node to report the exit code of a container whose output has ended.
 
     Raises DeadlineExceeded.
     """
@@ -167,7 +169,7 @@ def wait_exit_code(cluster: Cluster, pod: str, container: str, wait_seconds: flo
             if "terminated" in state:
                 return int(state["terminated"].get("exitCode", 0))
         time.sleep(_POLL_SECONDS)
-    raise DeadlineExceeded(f"pod {pod} did not end within {wait_seconds:.0f} s")
+    raise DeadlineExceeded(f"pod {pod} did not exit within {wait_seconds:.0f} s")
 
 
 def _status(pod: Pod, container: str) -> dict[str, Any]:

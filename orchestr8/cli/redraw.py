@@ -1,4 +1,4 @@
-"""Show what a function prints, again and again: in place on a terminal, and elsewhere whenever it has changed."""
+"""Periodic redrawing of a function's output: in place on a terminal, and elsewhere whenever it changes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _PAUSE_SECONDS = 1.0
 
 
 class _Recording(io.StringIO):
-    """Keeps what is printed, with its colours if they are for a terminal."""
+    """A buffer for captured output, which keeps colours if the real output is a terminal."""
 
     def __init__(self, for_terminal: bool) -> None:
         super().__init__()
@@ -29,25 +29,25 @@ class _Recording(io.StringIO):
 
 
 def redraw_for_ever(show: Callable[[], None]) -> NoReturn:
-    """Call ``show`` every second, until it raises or the user interrupts. Its stderr is part of the picture."""
+    """Call ``show`` every second until it raises or the user interrupts. Its stderr is captured too."""
     on_terminal, shown = sys.stdout.isatty(), ""
     while True:
         recording = _Recording(on_terminal)
         with contextlib.redirect_stdout(recording), contextlib.redirect_stderr(recording):
             show()
         text = recording.getvalue()
-        picture = WIPED_SCREEN + _fitted(text, *shutil.get_terminal_size()) if on_terminal else f"{text}\n"
-        if picture != shown:
-            click.echo(picture, nl=False)  # in one write, so that nothing flickers
-        shown = picture
+        frame = WIPED_SCREEN + _fit_to_screen(text, *shutil.get_terminal_size()) if on_terminal else f"{text}\n"
+        if frame != shown:
+            click.echo(frame, nl=False)  # a single write avoids flicker
+        shown = frame
         time.sleep(_PAUSE_SECONDS)
 
 
-def _fitted(text: str, columns: int, rows: int) -> str:
-    """Return the first lines that fit on the screen, because the beginning would scroll away otherwise."""
+def _fit_to_screen(text: str, columns: int, rows: int) -> str:
+    """Truncate the text to fit the screen, so that its first lines do not scroll away."""
     lines = text.splitlines()
     for count, line in enumerate(lines):
         rows -= max(1, -(-visible_length(line) // columns))
         if rows < 2:
-            return "\n".join([*lines[:count], f"({len(lines) - count} more lines in a larger window)", ""])
+            return "\n".join([*lines[:count], f"({len(lines) - count} more lines; enlarge the window to see them)", ""])
     return text

@@ -1,4 +1,4 @@
-"""Find the release for `orchestr8 upgrade`: a file, a URL, or a version in the cluster's place of releases."""
+"""Lookup of the release for `orchestr8 upgrade`: a file, a URL, or a version under the cluster's release URL."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from orchestr8.release.manifest import VERSION_PATTERN, BadRelease
 
 _LATEST = "latest"
 _SCHEMES = ("http://", "https://", "file://")
-_SILENT_SECONDS = 60.0
+_IDLE_TIMEOUT_SECONDS = 60.0
 _CHUNK_BYTES = 1024 * 1024
 _SET_URL = (
     """orchestr8 patch clustersettings cluster --type merge -p '{"spec":{"releases":{"url":"https://HOST/PATH"}}}'"""
@@ -27,7 +27,10 @@ _SET_URL = (
 
 @contextmanager
 def release_file(source: str, releases_url: Callable[[], str]) -> Iterator[Path]:
-    """Yield the file, unverified; a download is removed afterwards. Raises Failure, BadRelease, OSError."""
+    """Yield the path of the unverified release, and delete any download afterwards.
+
+    Raises Failure, BadRelease and OSError.
+    """
     version = source.removeprefix("v")
     is_version = not Path(source).is_file() and (source == _LATEST or re.match(VERSION_PATTERN, version))
     if not is_version and not source.lower().startswith(_SCHEMES):
@@ -36,11 +39,11 @@ def release_file(source: str, releases_url: Callable[[], str]) -> Iterator[Path]
     url = source
     if is_version:
         if not (base := releases_url()):
-            message = f"there is no file {source}, and the cluster's settings name no place of releases"
-            raise Failure(message, f"give a file or a URL, or once: {_SET_URL}", NOT_FOUND)
+            message = f"{source} is not a file, and the cluster settings have no release URL"
+            raise Failure(message, f"specify a file or a URL, or set the release URL: {_SET_URL}", NOT_FOUND)
         url = f"{base.rstrip('/')}/{quote(version)}/{tree.FILE}"
-    with tempfile.TemporaryDirectory(prefix="orchestr8-") as folder:
-        path = Path(folder, tree.FILE)
+    with tempfile.TemporaryDirectory(prefix="orchestr8-") as directory:
+        path = Path(directory, tree.FILE)
         _download(url, path)
         if is_version and source != _LATEST:
             found = file.read_manifest(path).version
@@ -52,11 +55,13 @@ def release_file(source: str, releases_url: Callable[[], str]) -> Iterator[Path]
 def _download(url: str, path: Path) -> None:
     try:
         if urlsplit(url).username is not None:
-            raise Failure("a URL with a user or password is not fetched", "download the file, and give its path", 2)
-        with urllib.request.urlopen(url, timeout=_SILENT_SECONDS) as answer, path.open("wb") as target:
-            while chunk := answer.read(_CHUNK_BYTES):
+            raise Failure(
+                "URLs with a user name or password are not supported", "download the file and specify its path", 2
+            )
+        with urllib.request.urlopen(url, timeout=_IDLE_TIMEOUT_SECONDS) as response, path.open("wb") as target:
+            while chunk := response.read(_CHUNK_BYTES):
                 if target.tell() + len(chunk) > file.MAX_FILE_BYTES:
-                    raise BadRelease(f"{url} is longer than any release")
+                    raise BadRelease(f"{url} is too large to be a release")
                 target.write(chunk)
     except urllib.error.HTTPError as error:
         error.close()
@@ -64,4 +69,6 @@ def _download(url: str, path: Path) -> None:
         raise Failure(f"{url}: {error.code} {error.reason}", exit_code=code) from error
     except (OSError, ValueError, http.client.HTTPException) as error:
         reason = getattr(error, "reason", error)
-        raise Failure(f"{url} cannot be downloaded: {reason}", "or give the path of the file", UNREACHABLE) from error
+        raise Failure(
+            f"cannot download {url}: {reason}", "check the URL, or specify the path of a local file", UNREACHABLE
+        ) from error

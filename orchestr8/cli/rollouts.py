@@ -1,4 +1,4 @@
-"""Tell how far the roll-out of a workload is, what holds it up, and which revisions it has.
+"""Rollout status of workloads: progress, blocking pod problems and revisions.
 
 The rules are those of ``kubectl rollout status``.
 """
@@ -20,79 +20,79 @@ from orchestr8.errors import Orchestr8Error
 KINDS = ("Deployment", "StatefulSet", "DaemonSet")
 
 Document = dict[str, Any]
-_LOOK_SECONDS = 2.0
-_SURE_SECONDS = 15.0  # by then the node has tried again
-_PODS_LOOKED_UP = 3  # of many pods that do not run, only these are looked up
+_CHECK_SECONDS = 2.0
+_PERSISTENT_SECONDS = 15.0  # long enough for the node to have retried
+_MAX_DIAGNOSED_PODS = 3  # limit on the unready pods to diagnose
 
 
 def rollout_progress(workload: Document) -> tuple[bool, str]:
-    """Return whether the roll-out is done, and its progress in words.
+    """Return whether the rollout is complete, and a progress message.
 
-    Raises Failure for a Deployment past its progress deadline and for a Job or pod that has failed.
+    Raises Failure for a Deployment that exceeded its progress deadline, and for a failed Job or pod.
     """
     if workload["kind"] == "Job":
         return job_progress(workload)
     if workload["kind"] == "Pod":
-        return _of_pod(workload)
+        return _pod_progress(workload)
     name, status = workload["metadata"]["name"], workload.get("status") or {}
     if status.get("observedGeneration", 0) < workload["metadata"].get("generation", 0):
-        return False, f"{workload['kind'].lower()} {name}: waiting for the controller to see the change"
-    rules = {"StatefulSet": _of_stateful_set, "DaemonSet": _of_daemon_set}
-    return rules.get(workload["kind"], _of_deployment)(workload)
+        return False, f"{workload['kind'].lower()} {name}: waiting for the controller to observe the change"
+    rules = {"StatefulSet": _stateful_set_progress, "DaemonSet": _daemon_set_progress}
+    return rules.get(workload["kind"], _deployment_progress)(workload)
 
 
-def _of_pod(pod: Document) -> tuple[bool, str]:
+def _pod_progress(pod: Document) -> tuple[bool, str]:
     name, phase = pod["metadata"]["name"], (pod.get("status") or {}).get("phase")
     if phase == "Failed":
-        raise Failure(f"pod {name} has failed", f"see why: orchestr8 why {name} -n {pod['metadata']['namespace']}")
+        raise Failure(f"pod {name} has failed", f"for details: orchestr8 why {name} -n {pod['metadata']['namespace']}")
     if phase == "Succeeded":
         return True, f"pod {name} has succeeded"
     return (True, f"pod {name} is ready") if document_is_ready(pod) else (False, f"pod {name} is not ready")
 
 
-def _of_deployment(deployment: Document) -> tuple[bool, str]:
+def _deployment_progress(deployment: Document) -> tuple[bool, str]:
     name, status = deployment["metadata"]["name"], deployment.get("status") or {}
     desired = deployment["spec"].get("replicas", 1)
     updated, available = status.get("updatedReplicas", 0), status.get("availableReplicas", 0)
     for condition in status.get("conditions") or ():
         if condition.get("type") == "Progressing" and condition.get("reason") == "ProgressDeadlineExceeded":
             raise Failure(
-                f"deployment {name} has made no progress within its deadline",
-                f"see why: orchestr8 get pods, orchestr8 why POD; go back: orchestr8 rollout undo deploy/{name}",
+                f"deployment {name} exceeded its progress deadline",
+                f"for details: orchestr8 get pods, orchestr8 why POD; to roll back: orchestr8 rollout undo deploy/{name}",
             )
     if updated < desired:
-        return False, f"deployment {name}: {updated} of {desired} new replicas made"
+        return False, f"deployment {name}: {updated} of {desired} new replicas created"
     if status.get("replicas", 0) > updated:
-        return False, f"deployment {name}: {status['replicas'] - updated} old replicas still to end"
+        return False, f"deployment {name}: {status['replicas'] - updated} old replicas are pending termination"
     if available < updated:
         return False, f"deployment {name}: {available} of {updated} new replicas available"
     return True, f"deployment {name} rolled out: {available} of {desired} available"
 
 
-def _of_stateful_set(stateful_set: Document) -> tuple[bool, str]:
+def _stateful_set_progress(stateful_set: Document) -> tuple[bool, str]:
     name, status, spec = stateful_set["metadata"]["name"], stateful_set.get("status") or {}, stateful_set["spec"]
     desired, ready, updated = spec.get("replicas", 1), status.get("readyReplicas", 0), status.get("updatedReplicas", 0)
     strategy = spec.get("updateStrategy") or {}
     if strategy.get("type") == "OnDelete":
-        return True, f"statefulset {name} updates pods only when you delete them: {updated} of {desired} are new"
+        return True, f"statefulset {name} updates pods only when you delete them: {updated} of {desired} updated"
     if ready < desired:
         return False, f"statefulset {name}: {ready} of {desired} replicas ready"
     partition = (strategy.get("rollingUpdate") or {}).get("partition") or 0
     if updated < desired - partition:
-        return False, f"statefulset {name}: {updated} of {desired - partition} new replicas made"
+        return False, f"statefulset {name}: {updated} of {desired - partition} new replicas created"
     if partition:
-        return True, f"statefulset {name} rolled out down to number {partition}: {updated} new replicas"
+        return True, f"statefulset {name} rolled out to partition {partition}: {updated} new replicas"
     if status.get("updateRevision") != status.get("currentRevision"):
-        return False, f"statefulset {name}: waiting for its revision to be complete"
+        return False, f"statefulset {name}: waiting for the rolling update to complete"
     return True, f"statefulset {name} rolled out: {ready} of {desired} ready"
 
 
-def _of_daemon_set(daemon_set: Document) -> tuple[bool, str]:
+def _daemon_set_progress(daemon_set: Document) -> tuple[bool, str]:
     name, status = daemon_set["metadata"]["name"], daemon_set.get("status") or {}
     desired, updated = status.get("desiredNumberScheduled", 0), status.get("updatedNumberScheduled", 0)
     available = status.get("numberAvailable", 0)
     if (daemon_set["spec"].get("updateStrategy") or {}).get("type") == "OnDelete":
-        return True, f"daemonset {name} updates pods only when you delete them: {updated} of {desired} are new"
+        return True, f"daemonset {name} updates pods only when you delete them: {updated} of {desired} updated"
     if updated < desired:
         return False, f"daemonset {name}: {updated} of {desired} nodes have the new pod"
     if available < desired:
@@ -101,7 +101,7 @@ def _of_daemon_set(daemon_set: Document) -> tuple[bool, str]:
 
 
 def revisions_of(cluster: Cluster, workload: Document) -> dict[int, Revision]:
-    """Return the workload's own revisions by their numbers."""
+    """Return the workload's revisions by number."""
     labels = workload["spec"]["selector"].get("matchLabels") or {}
     selector = ",".join(f"{key}={value}" for key, value in labels.items())
     resource = cluster.find(revisions_resource(workload["kind"]))
@@ -110,17 +110,18 @@ def revisions_of(cluster: Cluster, workload: Document) -> dict[int, Revision]:
 
 
 def job_progress(job: Document) -> tuple[bool, str]:
-    """Return whether the Job is done, and its progress in words. Raises Failure if it has failed."""
+    """Return whether the Job is finished, and a progress message. Raises Failure if it has failed."""
     name, spec, status = job["metadata"]["name"], job["spec"], job.get("status") or {}
-    true = {each["type"]: each for each in status.get("conditions") or () if each.get("status") == "True"}
+    true_conditions = {each["type"]: each for each in status.get("conditions") or () if each.get("status") == "True"}
     succeeded, desired = status.get("succeeded", 0), spec.get("completions") or 1
-    if "Failed" in true:
+    if "Failed" in true_conditions:
         raise Failure(
-            f"job {name} has failed: {true['Failed'].get('message', '')}", f"see why: orchestr8 logs job/{name}"
+            f"job {name} has failed: {true_conditions['Failed'].get('message', '')}",
+            f"for details: orchestr8 logs job/{name}",
         )
-    if "Complete" in true:
+    if "Complete" in true_conditions:
         return True, f"job {name} is complete: {succeeded} succeeded"
-    if "Suspended" in true:
+    if "Suspended" in true_conditions:
         return True, f"job {name} is suspended: {succeeded} of {desired} succeeded"
     counts = f"{status.get('active', 0)} active, {status.get('failed', 0)} failed"
     return False, f"job {name}: {succeeded} of {desired} succeeded, {counts}"
@@ -130,36 +131,38 @@ def schedule_summary(cron_job: Document) -> str:
     spec, status = cron_job["spec"], cron_job.get("status") or {}
     parts = [f"{spec['schedule']} in {spec.get('timeZone') or 'UTC'}", f"{len(status.get('active') or ())} active"]
     if status.get("lastScheduleTime"):
-        parts.append(f"last run for {status['lastScheduleTime']}")
+        parts.append(f"last scheduled at {status['lastScheduleTime']}")
     return ", ".join([*(["suspended"] if spec.get("suspend") else []), *parts])
 
 
 class PodProblemFinder:
-    """Look from time to time why pods of a workload do not run.
+    """A periodic check of why a workload's pods are not running.
 
-    ``problem`` is that of one pod, None while all is well.
+    ``problem`` is the problem of one pod, or None if there is none.
     """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._looked_at = time.monotonic()  # a pod that starts at once needs no look-up
+        self._checked_at = time.monotonic()  # delay the first check, since most pods start quickly
         self._since = 0.0
         self.problem: Document | None = None
 
     @property
-    def is_hopeless(self) -> bool:
-        """Tell whether the problem has stayed the same for a while and does not pass by itself."""
-        return bool(self.problem and self.problem.get("lasting")) and time.monotonic() - self._since >= _SURE_SECONDS
+    def is_persistent(self) -> bool:
+        """Return whether the problem has persisted for a while and will not resolve itself."""
+        return (
+            bool(self.problem and self.problem.get("lasting")) and time.monotonic() - self._since >= _PERSISTENT_SECONDS
+        )
 
-    def look(self, workload: Document, *, at_once: bool = False) -> None:
+    def check(self, workload: Document, *, force: bool = False) -> None:
         now = time.monotonic()
-        if now - self._looked_at < _LOOK_SECONDS and not at_once:
+        if now - self._checked_at < _CHECK_SECONDS and not force:
             return
-        self._looked_at = now
+        self._checked_at = now
         try:
             problem = self._find_problem(workload)
         except Orchestr8Error:
-            # The wait itself reports a cluster that does not answer, and an older master has no such path.
+            # The caller's own polling reports an unreachable cluster, and older masters lack this endpoint.
             return
         if problem is None or self.problem is None or problem["reason"] != self.problem["reason"]:
             self._since = now
@@ -174,14 +177,14 @@ class PodProblemFinder:
         waiting = [
             pod for pod in pods if not document_is_ready(pod) and pod.get("status", {}).get("phase") != "Succeeded"
         ]
-        for pod in waiting[:_PODS_LOOKED_UP]:
-            answer = self._cluster.api.get(f"/orchestr8/v1/why/{quote(namespace)}/{quote(pod['metadata']['name'])}")
-            if answer.get("problem"):
-                return dict(answer["problem"])
+        for pod in waiting[:_MAX_DIAGNOSED_PODS]:
+            response = self._cluster.api.get(f"/orchestr8/v1/why/{quote(namespace)}/{quote(pod['metadata']['name'])}")
+            if response.get("problem"):
+                return dict(response["problem"])
         return None
 
     def _newest_pod_labels(self, workload: Document) -> str:
-        """Return the labels of the newest template's pods. Older pods are about to go, whatever their problem."""
+        """Return a selector for the pods of the newest template. Older pods are being replaced anyway."""
         labels = dict((workload["spec"].get("selector") or {}).get("matchLabels") or {})
         metadata, kind = workload["metadata"], workload["kind"]
         if kind == "StatefulSet":
@@ -193,11 +196,11 @@ class PodProblemFinder:
             candidates = self._cluster.list(self._cluster.find(plural), metadata["namespace"])
             owned = [each for each in candidates if is_owned_by(each, metadata["uid"])]
             if owned:
-                labels[key] = (max(owned, key=_number)["metadata"].get("labels") or {}).get(key, "")
+                labels[key] = (max(owned, key=_revision_number)["metadata"].get("labels") or {}).get(key, "")
         return ",".join(f"{key}={value}" for key, value in labels.items() if value)
 
 
-def _number(revision: Document) -> int:
+def _revision_number(revision: Document) -> int:
     return int(
         revision.get("revision") or (revision["metadata"].get("annotations") or {}).get(DEPLOYMENT_REVISION) or 0
     )

@@ -1,6 +1,6 @@
-"""Answer bash, zsh and fish when somebody presses Tab. The scripts and their protocol are click's.
+"""Tab completion for bash, zsh and fish, using click's scripts and protocol.
 
-A parameter without a completion of its own gets one by its name or by its placeholder in --help: FILE, NODE ...
+A parameter without its own completion function gets one based on its name or its metavar, such as FILE or NODE.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from click.shell_completion import BashComplete, CompletionItem, FishComplete, S
 from orchestr8.cli.verbs import completion
 from orchestr8.cli.verbs.completion import PROGRAM, VARIABLE
 
-_ANSWER_SECONDS = 5  # a shell waits for the answer and takes no keys meanwhile
-# A shell puts an answer on the command line as it is, and the names of some kinds may hold any character.
+_ANSWER_SECONDS = 5  # the shell blocks the keyboard while it waits
+# The shell inserts a completion unquoted, and the names of some kinds may contain any character.
 _PLAIN_WORD = re.compile(r"[\w.:@/+=-]+", re.ASCII)
 _BY_NAME: dict[str, completion.Complete] = {
     "--namespace": completion.complete_names("namespaces"),
@@ -34,7 +34,7 @@ class _Shell(ShellComplete):
         return [self.as_word(each, incomplete) for each in items if each.type != "plain" or _is_plain(each)]
 
     def as_word(self, item: CompletionItem, incomplete: str) -> CompletionItem:
-        """Return what replaces the word that is being typed; click answers ``--option=value`` with the value."""
+        """Return the replacement for the current word. For ``--option=value``, click returns only the value."""
         option, equals, _ = incomplete.partition("=")
         if item.type == "plain" and equals and option.startswith("-"):
             return CompletionItem(f"{option}={item.value}", help=item.help)
@@ -42,7 +42,7 @@ class _Shell(ShellComplete):
 
 
 class _Bash(_Shell, BashComplete):
-    """Put together what bash has split at ``=`` and ``:``, and answer with the part after the last of them."""
+    """Completion for bash, which splits words at ``=`` and ``:`` and expects only the last part in return."""
 
     def get_completion_args(self) -> tuple[list[str], str]:
         args, incomplete = super().get_completion_args()
@@ -73,18 +73,18 @@ SHELLS: dict[str, type[ShellComplete]] = {"bash": _Bash, "zsh": _Zsh, "fish": _F
 
 
 def answer(root: click.Command) -> int:
-    """Print what the shell asks for in its variables, and return the exit code."""
-    shell, _, wish = os.environ[VARIABLE].partition("_")
-    if shell not in SHELLS or wish not in ("source", "complete"):
+    """Handle the completion request in the environment, and return the exit code."""
+    shell, _, action = os.environ[VARIABLE].partition("_")
+    if shell not in SHELLS or action not in ("source", "complete"):
         return 2
-    signal.signal(signal.SIGALRM, _give_up)
+    signal.signal(signal.SIGALRM, _exit_on_timeout)
     signal.alarm(_ANSWER_SECONDS)
-    asked = SHELLS[shell](root, {}, PROGRAM, VARIABLE)
-    click.echo(asked.source() if wish == "source" else asked.complete())
+    completer = SHELLS[shell](root, {}, PROGRAM, VARIABLE)
+    click.echo(completer.source() if action == "source" else completer.complete())
     return 0
 
 
-def _give_up(*_: object) -> NoReturn:
+def _exit_on_timeout(*_: object) -> NoReturn:
     raise SystemExit(0)
 
 
@@ -93,9 +93,9 @@ def _is_plain(item: CompletionItem) -> bool:
 
 
 def _add_completions(command: click.Command, typed: set[str]) -> None:
-    """Go through the commands that may have been typed; the others stay unloaded."""
+    """Add default completions to the commands on the command line, without importing the others."""
     for parameter in command.params:
-        if parameter.type is click.STRING and (complete := _completion_of(parameter)):
+        if parameter.type is click.STRING and (complete := _default_completion(parameter)):
             parameter.shell_complete = complete  # type: ignore[method-assign,assignment]
     if isinstance(command, click.Group):
         context = click.Context(command)
@@ -104,9 +104,9 @@ def _add_completions(command: click.Command, typed: set[str]) -> None:
                 _add_completions(subcommand, typed)
 
 
-def _completion_of(parameter: click.Parameter) -> Callable[[click.Context, str], list[CompletionItem]] | None:
+def _default_completion(parameter: click.Parameter) -> Callable[[click.Context, str], list[CompletionItem]] | None:
     placeholders = set(re.findall(r"[A-Z]+", parameter.metavar or ""))
-    if placeholders & {"FILE", "FOLDER", "SOURCE", "TARGET"} and "PORT" not in placeholders:
+    if placeholders & {"FILE", "DIR", "SOURCE", "TARGET"} and "PORT" not in placeholders:
         return lambda _, incomplete: [CompletionItem(incomplete, type="file")]
     complete = next((_BY_NAME[name] for name in parameter.opts if name in _BY_NAME), None)
     if placeholders == {"NODE"}:

@@ -1,4 +1,4 @@
-"""Place and remove the files by which shells and `man` know orchestr8: completion scripts and manual pages."""
+"""Installation and removal of the shell completion scripts and man pages."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ PAGES = "usr/local/share/man/man1"
 SCRIPTS = {
     "bash": "usr/local/share/bash-completion/completions/orchestr8",
     "zsh": "usr/local/share/zsh/site-functions/_orchestr8",
-    "fish": "etc/fish/completions/orchestr8.fish",  # Debian's fish does not look below /usr/local
+    "fish": "etc/fish/completions/orchestr8.fish",  # Debian's fish does not search /usr/local
 }
 
 
 def place(root: Path = Path("/")) -> list[Path]:
-    """Write the running command's files in place of an earlier version's, and return them. Raises OSError."""
+    """Write this version's files, replacing those of earlier versions, and return their paths. Raises OSError."""
     command = click.get_current_context().find_root().command
     files = {root / path: completion.script(command, shell) for shell, path in SCRIPTS.items()}
     files |= {root / PAGES / name: text for name, text in manual.pages(command).items()}
@@ -32,7 +32,7 @@ def place(root: Path = Path("/")) -> list[Path]:
 
 
 def remove(root: Path = Path("/")) -> list[Path]:
-    """Remove what ``place`` of any version wrote, and return it. Raises OSError."""
+    """Remove the files that any version installed, and return their paths. Raises OSError."""
     pages = sorted((root / PAGES).glob("orchestr8*.1"))
     ours = [page for page in pages if page.is_file() and page.read_bytes().startswith(manual.FIRST_LINE.encode())]
     ours += [root / path for path in SCRIPTS.values() if (root / path).exists()]

@@ -1,4 +1,4 @@
-"""Examine the host that this command runs on, without any help from a cluster."""
+"""Doctor checks of the local host, which work without a cluster."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ _Examined = tuple[HostAnswer, list[PortOfHost]]
 
 
 def roles_here() -> list[str]:
-    """Return the roles that this host was set up for; none for a user who cannot tell. Raises ConfigError."""
+    """Return the roles that this host is set up for, or [] if the user is not root. Raises ConfigError."""
     if os.geteuid():
         return []
-    folders = {
+    directories = {
         "master": local_master_settings(None, None).master.data_dir,
         "worker": config.load_worker().worker.data_dir,
     }
-    return [role for role, folder in folders.items() if (Path(folder) / "pki" / "ca.crt").exists()]
+    return [role for role, directory in directories.items() if (Path(directory) / "pki" / "ca.crt").exists()]
 
 
 def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple[list[HostAnswer], list[PortOfHost]]:
-    """Return an answer for each role, and the ports of the masters that were probed. Raises ConfigError.
+    """Return a result for each role, and the masters' ports that were probed. Raises ConfigError.
 
-    Without ``roles`` it is those that the host has, and both if it has none. ``masters``: their addresses by name, if
-    a cluster has just told them.
+    ``roles`` defaults to the host's roles, or to both if it has none. ``masters`` maps names to addresses, if a cluster
+    has just reported them.
     """
     if os.geteuid():
         hint = f"sudo {advice.program()} doctor, or: {advice.program()} doctor --all"
@@ -53,9 +53,9 @@ def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple
     here = {master.master.name: config.own_rpc_address(master)} if "master" in own else {}
     for role in dict.fromkeys(roles or own or ("master", "worker")):
         if role == "master":
-            answer, targets = _as_master(master, role in own, masters)
+            answer, targets = _check_master(master, role in own, masters)
         else:
-            answer, targets = _as_worker(
+            answer, targets = _check_worker(
                 config.load_worker().worker, role in own, {**master.members, **masters, **here}
             )
         answers.append(answer)
@@ -63,39 +63,39 @@ def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple
     return answers, list(probed.values())
 
 
-def _as_master(settings: MasterSettings, is_set_up: bool, masters: Mapping[str, str]) -> _Examined:
-    master, folder = settings.master, Path(settings.master.data_dir)
+def _check_master(settings: MasterSettings, is_set_up: bool, masters: Mapping[str, str]) -> _Examined:
+    master, directory = settings.master, Path(settings.master.data_dir)
     checks, targets = check_host(master.name, master=master, running=is_set_up), []
     if is_set_up:
-        checks.append(daemon_check("master", master.name, state_lock.is_held(folder)))
-        checks += _certificate("master", master.name, folder)
-        # [members] is as old as this master's joining; the kubeconfig may be that of another cluster.
+        checks.append(daemon_check("master", master.name, state_lock.is_held(directory)))
+        checks += _check_certificate("master", master.name, directory)
+        # [members] dates from when this master joined, but the kubeconfig may point to another cluster.
         is_own_cluster = masters.get(master.name) == config.own_rpc_address(settings)
         for name, address in (masters if is_own_cluster else settings.members).items():
             if name != master.name:
                 targets += [ports.api_port(name, address, master.api_port), ports.rpc_port(name, address)]
-    return _with_ports("master", master.name, checks, targets)
+    return _probe_ports("master", master.name, checks, targets)
 
 
-def _as_worker(worker: WorkerSection, is_set_up: bool, masters: Mapping[str, str]) -> _Examined:
-    folder, is_running = Path(worker.data_dir), is_set_up and lifecycle.running_pid(Path(worker.run_dir)) != 0
+def _check_worker(worker: WorkerSection, is_set_up: bool, masters: Mapping[str, str]) -> _Examined:
+    directory, is_running = Path(worker.data_dir), is_set_up and lifecycle.running_pid(Path(worker.run_dir)) != 0
     checks, targets = check_host(worker.name, worker=worker, running=is_running), []
     if is_set_up:
-        checks += [daemon_check("node", worker.name, is_running), *_certificate("node", worker.name, folder)]
-        file, names = folder / link.MASTERS_FILE, {address: name for name, address in masters.items()}
+        checks += [daemon_check("node", worker.name, is_running), *_check_certificate("node", worker.name, directory)]
+        file, names = directory / link.MASTERS_FILE, {address: name for name, address in masters.items()}
         for address in link.load_addresses(file.read_bytes() if file.is_file() else None) or worker.masters:
             targets.append(ports.rpc_port(names.get(address, split_address(address)[0]), address))
-    return _with_ports("node", worker.name, checks, targets)
+    return _probe_ports("node", worker.name, checks, targets)
 
 
-def _certificate(role: str, name: str, folder: Path) -> list[CheckResult]:
-    identity = files.load_identity(folder / "pki")
-    if identity is None:  # a first master makes its own when it starts
+def _check_certificate(role: str, name: str, directory: Path) -> list[CheckResult]:
+    identity = files.load_identity(directory / "pki")
+    if identity is None:  # the first master issues its own certificate when it starts
         return []
     valid = certificates.read(identity.certificate_pem)
     return [certificate_check(role, name, valid.not_before, valid.not_after, dt.datetime.now(dt.UTC))]
 
 
-def _with_ports(role: str, name: str, checks: list[CheckResult], targets: list[PortOfHost]) -> _Examined:
+def _probe_ports(role: str, name: str, checks: list[CheckResult], targets: list[PortOfHost]) -> _Examined:
     probed = trio.run(ports.probe_ports, [(each.address, each.port) for each in targets])
     return HostAnswer(role=role, name=name, found=Examination(checks=tuple(checks), ports=probed)), targets

@@ -1,4 +1,4 @@
-"""Draw what nodes or pods used over hours as one line each, for `orchestr8 top --history`."""
+"""Sparklines of node and pod usage, for `orchestr8 top --history`."""
 
 from __future__ import annotations
 
@@ -18,20 +18,24 @@ _WIDTH = 24
 
 
 def fetch_history(cluster: Cluster, path: str, since: str, selector: str | None) -> list[Mapping[str, Any]]:
-    """Return the items below /orchestr8/v1/usage/``path``, with as many points as a line has room for."""
+    """Fetch /orchestr8/v1/usage/``path`` with as many data points as fit in a sparkline."""
     minutes = math.ceil(duration_seconds(since) / 60)
     if not 1 <= minutes <= limits.USAGE_HISTORY_MINUTES:
-        raise Failure(f"--since {since}: nodes remember 24 hours, so give 1m to 24h", exit_code=2)
+        raise Failure(
+            f"--since {since}: must be between 1m and 24h, because nodes keep 24 hours of history", exit_code=2
+        )
     query = {"minutes": minutes, "step": math.ceil(minutes / _WIDTH), "labelSelector": selector}
     try:
         return list(cluster.api.get(with_query(f"/orchestr8/v1/usage/{path}", query))["items"])
     except NotFound as error:
         if error.message.startswith(('nodes "', 'pods "')):
             raise
-        raise OlderMasters("this master is of a version without a history of usage: see `orchestr8 upgrade`") from error
+        raise OlderMasters(
+            "this master runs an older version without usage history: see `orchestr8 upgrade`"
+        ) from error
 
 
 def sparkline(values: Sequence[float | None]) -> str:
-    """Return a bar for each value, from zero to the highest, and a dot for one that is unknown."""
+    """Return a bar for each value, scaled from zero to the maximum, or a dot for a missing value."""
     highest = max((value for value in values if value), default=1.0)
     return "".join(_UNKNOWN if value is None else _BARS[round(value / highest * (len(_BARS) - 1))] for value in values)

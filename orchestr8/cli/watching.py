@@ -1,7 +1,7 @@
-"""List objects and follow every change, also after the master in use is lost.
+"""List-and-watch that survives the loss of a master.
 
-The watch continues at another master from the revision that it has reached. Only when that revision is no longer kept
-are the objects listed again.
+The watch resumes on another master from the last revision. The objects are listed again only if that revision has
+expired.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from orchestr8.client.failures import from_status
 from orchestr8.errors import Expired, Unavailable
 
 _RETRY_SECONDS = 1.0
-_SILENT_SECONDS = 90.0  # servers send bookmarks more often, so by then the master is gone
+_IDLE_TIMEOUT_SECONDS = 90.0  # servers send bookmarks more often than this, so silence means a dead master
 
 Document = dict[str, Any]  # an object, a list or a table
 
@@ -26,9 +26,9 @@ Document = dict[str, Any]  # an object, a list or a table
 def follow(
     cluster: Cluster, listing: Callable[[], Iterable[Document]], path: Callable[[str], str], accept: str
 ) -> Iterator[tuple[str, Document]]:
-    """Yield ("LISTED", page) for each page of ``listing``, then each change for ever, as ADDED, MODIFIED or DELETED.
+    """Yield ("LISTED", page) for each page of ``listing``, then ADDED, MODIFIED and DELETED events forever.
 
-    ``path`` returns the path of a watch from a revision on.
+    ``path`` returns the path of a watch that starts at a given revision.
     """
     revision = ""
     while True:
@@ -44,14 +44,14 @@ def follow(
         except Expired:
             revision = ""
         except Unavailable as error:
-            click.echo(f"{error.message}; going on with another master", err=True)
+            click.echo(f"{error.message}; trying another master", err=True)
             cluster.api.next_server()
             time.sleep(_RETRY_SECONDS)
 
 
 def _events(cluster: Cluster, path: str, accept: str) -> Iterator[tuple[str, Document]]:
     """Yield the type and object of each event. Raises Expired when the server no longer has the revision."""
-    for line in split_lines(cluster.api.stream(path, accept, silent_seconds=_SILENT_SECONDS)):
+    for line in split_lines(cluster.api.stream(path, accept, silent_seconds=_IDLE_TIMEOUT_SECONDS)):
         event = json.loads(line)
         if event["type"] == "ERROR":
             raise from_status(event["object"])

@@ -1,8 +1,8 @@
-"""Open a blocking WebSocket to the API for exec, attach and port-forward.
+"""A blocking WebSocket client for exec, attach and port-forward.
 
-Kubernetes' protocol v5.channel.k8s.io puts one byte before each message: 0 stdin, 1 stdout, 2 stderr, 3 the final
-Status, 4 the terminal's size; 255 closes a channel. Source: Kubernetes, "Transition from SPDY to WebSockets", and RFC
-6455.
+Kubernetes' v5.channel.k8s.io protocol prefixes each message with a channel byte: 0 stdin, 1 stdout, 2 stderr, 3 the
+final Status and 4 the terminal size. 255 closes a channel. Source: Kubernetes, "Transition from SPDY to WebSockets",
+and RFC 6455.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ STDIN, STDOUT, STDERR, STATUS, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 PROTOCOL = "v5.channel.k8s.io"
 
 _READ_BYTES = 64 * 1024
-_MOST_BYTES = 4 * 1024 * 1024
+_MAX_MESSAGE_BYTES = 4 * 1024 * 1024
 
 
 class Channels:
-    """Send and receive messages of numbered channels. Call ``received`` when ``fileno`` is readable."""
+    """A WebSocket with numbered channels. Call ``received`` when ``fileno`` is readable."""
 
     def __init__(self, api: ApiClient, path: str) -> None:
         api.skipping_replaced(lambda: self._connect(api, path))
@@ -68,19 +68,19 @@ class Channels:
     def close(self) -> None:
         self._sock.close()
 
-    def send(self, channel: int, data: bytes, take: Callable[[], None] | None = None) -> None:
-        """Send data.
+    def send(self, channel: int, data: bytes, on_readable: Callable[[], None] | None = None) -> None:
+        """Send data on a channel.
 
-        ``take`` is called whenever something can be read meanwhile, so that neither side blocks the other.
+        ``on_readable`` is called whenever data arrives in the meantime, so that the two sides cannot deadlock.
         """
         message = self._wire.send(BytesMessage(data=bytes([channel]) + data))
-        if take is None:
+        if on_readable is None:
             self._send_all(message)
             return
         while message:
             readable, writable, _ = select.select([self], [self], [], 0 if self.waiting else None)
             if readable or self.waiting:
-                take()
+                on_readable()
             if writable:
                 message = message[self._send_some(message) :]
 
@@ -89,11 +89,11 @@ class Channels:
 
     @property
     def waiting(self) -> bool:
-        """Tell whether a message has arrived that select does not report."""
+        """Return whether there is buffered data, which select does not report."""
         return bool(self._early) or self._sock.pending() > 0
 
     def received(self) -> Iterator[tuple[int, bytes]]:
-        """Yield the messages that have arrived, after waiting for one if there is none."""
+        """Yield the messages that have arrived, blocking if there are none."""
         if self._early:
             early, self._early = self._early, []
             yield from early
@@ -105,8 +105,8 @@ class Channels:
         for event in self._wire.events():
             if isinstance(event, BytesMessage | TextMessage):
                 self._message += event.data.encode() if isinstance(event.data, str) else event.data
-                if len(self._message) > _MOST_BYTES:
-                    raise RemoteProtocolError("the server sent a message beyond all measure")
+                if len(self._message) > _MAX_MESSAGE_BYTES:
+                    raise RemoteProtocolError("the server sent a message that is too large")
                 if event.message_finished:
                     message = bytes(self._message)
                     self._message.clear()
@@ -120,23 +120,23 @@ class Channels:
                     self._write(event.response())
 
     def _handshake(self) -> None:
-        refused, body = 0, bytearray()
+        rejection_status, body = 0, bytearray()
         while True:
             self._wire.receive_data(self._read())
             for event in self._wire.events():
                 if isinstance(event, AcceptConnection):
                     if event.subprotocol != PROTOCOL:
-                        raise RemoteProtocolError(f"the server does not speak {PROTOCOL}")
+                        raise RemoteProtocolError(f"the server does not support {PROTOCOL}")
                     self._early = list(self._messages())
                     return
                 if isinstance(event, RejectConnection):
-                    refused = event.status_code
+                    rejection_status = event.status_code
                     if not event.has_body:
-                        raise from_response(refused, b"")
+                        raise from_response(rejection_status, b"")
                 elif isinstance(event, RejectData):
                     body += event.data
                     if event.body_finished:
-                        raise from_response(refused, bytes(body))
+                        raise from_response(rejection_status, bytes(body))
 
     def _read(self) -> bytes:
         try:
@@ -144,14 +144,14 @@ class Channels:
         except OSError as error:
             raise Unavailable(f"the connection was lost: {error}") from error
         if not data:
-            raise Unavailable("the server closed the connection before the command ended")
+            raise Unavailable("the server closed the connection before the command exited")
         return data
 
     def _write(self, event: wsproto.events.Event) -> None:
         self._send_all(self._wire.send(event))
 
     def _send_some(self, message: bytes) -> int:
-        """Send as much as the kernel takes without waiting, and return how much. The rest must be offered again."""
+        """Send without blocking and return the number of bytes sent. The caller must retry the rest."""
         self._sock.setblocking(False)
         try:
             return self._sock.send(message)

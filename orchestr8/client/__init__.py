@@ -1,4 +1,4 @@
-"""Talk to a cluster from Python, under asyncio or trio. docs/reference/python-client.md shows how.
+"""A Python client for orchestr8 clusters, for asyncio and trio. See docs/reference/python-client.md.
 
     from orchestr8.client import Pod, open_client
 
@@ -6,9 +6,8 @@
         for pod in await client.list(Pod, "default"):
             print(pod.metadata.name)
 
-Every kind of the API, and every part of one such as PodSpec, can be imported from here by its name. Names are loaded
-when they are first asked for: the command line uses small modules of this package and must start without anyio and
-without the models of all kinds.
+Every API kind, and every nested type such as PodSpec, can be imported from here. Names are loaded lazily, because the
+command line uses small modules of this package and must start without importing anyio or the API models.
 """
 
 from __future__ import annotations
@@ -49,9 +48,9 @@ def __getattr__(name: str) -> Any:
         from orchestr8.api.fields import ApiStruct
         from orchestr8.api.meta import Object
 
-        for cls in (Object, *(kind.cls for kind in kinds.KINDS)):  # its module has the classes of its fields, too
+        for cls in (Object, *(kind.cls for kind in kinds.KINDS)):  # a kind's module also has the classes of its fields
             candidate = getattr(sys.modules[cls.__module__], name, None)
-            # The last test skips former names: ResourceClaim is the kind here, not the alias in the pod's module.
+            # The name check skips legacy aliases, so that ResourceClaim is the kind and not the pod module's alias.
             if isinstance(candidate, type) and issubclass(candidate, ApiStruct) and candidate.__name__ == name:
                 return candidate
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,8 +1,8 @@
-"""Read from a kubeconfig how to reach a cluster, and as whom.
+"""Loading of a cluster's servers and credentials from kubeconfig files.
 
-Several files are merged as kubectl does: for each name the first file that has it counts. kubectl knows one server; our
-extension lists every master, so that clients continue when one is down. Paths inside a file are relative to it. Format:
-Kubernetes reference, kubeconfig v1.
+Several files are merged as in kubectl: the first file that defines a name wins. kubectl supports one server per
+cluster; our extension lists every master, so that clients can fail over. Paths in a file are relative to that file.
+Format: Kubernetes reference, kubeconfig v1.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from orchestr8.api import base64_text
 from orchestr8.client import plain_yaml
 from orchestr8.errors import ConfigError
 
-# pki/kubeconfig.py writes the same name. It stands here again because a client does not load the CA's code.
+# Duplicated from pki/kubeconfig.py, so that clients do not import the CA code.
 EXTENSION = "orchestr8.io/servers"
 
 PROXY_PORTS = {"http": 80, "https": 443, "socks5": 1080}  # the schemes that kubectl supports
 
 _SERVER_NAME = r"(?=.{1,253}$)([\w-]{1,63}\.)*[\w-]{1,63}\.?|[0-9a-fA-F:]*:[0-9a-fA-F:]*:[0-9a-fA-F.]*"
-_DEPTH, _VALUES = 64, 1_000_000  # kubeconfigs of many clusters are long
+_DEPTH, _VALUES = 64, 1_000_000  # generous, because a kubeconfig may list many clusters
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """Describe the servers of a cluster and the user. ``servers`` are ``https://host:port``, the preferred one first.
+    """A cluster's servers and the user's credentials. ``servers`` are ``https://host:port``, preferred first.
 
-    ``user`` and ``groups`` are whom to impersonate. Without certificate and token the API answers 401.
-    ``proxy_url`` is used for all servers, ``tls_server_name`` only for the first (see ``certificate_name``).
+    ``user`` and ``groups`` are impersonated. Without a certificate or token, the API returns 401. ``proxy_url`` applies
+    to all servers, and ``tls_server_name`` only to the first (see ``certificate_name``).
     """
 
     servers: tuple[str, ...]
@@ -51,7 +51,7 @@ class Access:
     verify: bool = True
     user: str = ""
     groups: tuple[str, ...] = ()
-    proxy_url: str = field(default="", repr=False)  # may hold a password
+    proxy_url: str = field(default="", repr=False)  # may contain a password
     tls_server_name: str = ""
 
     def certificate_name(self, server: str) -> str:
@@ -63,19 +63,19 @@ class Access:
 
     @property
     def headers(self) -> tuple[tuple[str, str], ...]:
-        """Return the headers that tell the API in each request who asks."""
+        """Return the authentication and impersonation headers for each request."""
         token = [("Authorization", f"Bearer {self.token}")] if self.token else []
         user = [("Impersonate-User", self.user)] if self.user else []
         return (*token, *user, *(("Impersonate-Group", group) for group in self.groups))
 
 
 def default_kubeconfig() -> Path:
-    """Return the file that is read when none is named."""
+    """Return the path of the default kubeconfig."""
     return Path.home() / ".kube" / "config"
 
 
 def kubeconfig_paths(named: str | None) -> list[Path]:
-    """Return the files that $KUBECONFIG or --kubeconfig names, separated by colons; by default the usual one."""
+    """Split the colon-separated value of $KUBECONFIG or --kubeconfig, falling back to the default kubeconfig."""
     return [Path(part) for part in (named or "").split(":") if part] or [default_kubeconfig()]
 
 
@@ -86,33 +86,35 @@ def context_names(paths: Iterable[Path]) -> list[str]:
 
 
 def load(paths: Iterable[Path] | None = None, context: str | None = None) -> Access:
-    """Return the access that a context of these kubeconfigs describes. Raises ConfigError.
+    """Load a context from these kubeconfigs. Raises ConfigError.
 
-    Without ``paths`` they are those that kubectl reads, without ``context`` it is the current one.
+    ``paths`` defaults to the files that kubectl reads, and ``context`` to the current context.
     """
     files = list(paths) if paths is not None else kubeconfig_paths(os.environ.get("KUBECONFIG"))
     existing = [path for path in files if path.is_file()]
     if not existing:
         raise ConfigError(
-            f"there is no kubeconfig {' or '.join(map(str, files))}: name one that is there with --kubeconfig, or make"
-            " one with `orchestr8 kubeconfig` on a master"
+            f"no kubeconfig found at {' or '.join(map(str, files))}: specify one with --kubeconfig, or create one "
+            "with `orchestr8 kubeconfig` on a master"
         )
     documents = [(path, _read(path)) for path in existing]
     name = context or next((str(doc["current-context"]) for _, doc in documents if doc.get("current-context")), "")
     if not name:
         raise ConfigError(f"{existing[0]}: no current-context is set: choose one with --context")
-    _, context_entry = _named(documents, "contexts", name)
-    cluster_file, cluster = _named(documents, "clusters", str(context_entry.get("cluster", "")))
-    user_file, user = _named(documents, "users", str(context_entry.get("user", "")))
+    _, context_entry = _find_entry(documents, "contexts", name)
+    cluster_file, cluster = _find_entry(documents, "clusters", str(context_entry.get("cluster", "")))
+    user_file, user = _find_entry(documents, "users", str(context_entry.get("user", "")))
     if "exec" in user or "auth-provider" in user:
-        raise ConfigError(f"{user_file}: login by a helper program is not supported: use a certificate or a token")
+        raise ConfigError(
+            f"{user_file}: exec and auth-provider plugins are not supported: use a certificate or a token"
+        )
     return Access(
         servers=_servers(cluster_file, cluster),
         namespace=str(context_entry.get("namespace") or "default"),
         context=name,
-        ca_pem=_data(cluster_file, cluster, "certificate-authority"),
-        certificate_pem=_data(user_file, user, "client-certificate"),
-        key_pem=_data(user_file, user, "client-key"),
+        ca_pem=_read_data(cluster_file, cluster, "certificate-authority"),
+        certificate_pem=_read_data(user_file, user, "client-certificate"),
+        key_pem=_read_data(user_file, user, "client-key"),
         token=_token(user_file, user),
         verify=not cluster.get("insecure-skip-tls-verify", False),
         user=str(user.get("as") or ""),
@@ -123,7 +125,7 @@ def load(paths: Iterable[Path] | None = None, context: str | None = None) -> Acc
 
 
 def parse_proxy_url(text: str) -> SplitResult:
-    """Split a proxy's URL. Raises ConfigError, which does not quote it because it may hold a password."""
+    """Parse a proxy URL. Raises ConfigError, which does not quote the URL because it may contain a password."""
     with suppress(ValueError):
         url = urlsplit(text)
         if url.scheme in PROXY_PORTS and url.hostname and url.port != 0:
@@ -132,9 +134,9 @@ def parse_proxy_url(text: str) -> SplitResult:
 
 
 class ClosingSocket(ssl.SSLSocket):
-    """Close the descriptor when the server has reset the connection before TLS began.
+    """A TLS socket that does not leak its descriptor if the server resets the connection before the handshake.
 
-    Python reads once from a socket that it finds disconnected, and leaves it open when that read fails.
+    Python reads once from a socket that it finds disconnected, and leaves it open if that read fails.
     """
 
     def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
@@ -147,7 +149,7 @@ class ClosingSocket(ssl.SSLSocket):
 
 
 def ssl_context(access: Access) -> ssl.SSLContext:
-    """Return the TLS settings of an access. Raises ConfigError if certificate or key cannot be used."""
+    """Build the TLS context for an ``Access``. Raises ConfigError if the certificate or key is invalid."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.sslsocket_class = ClosingSocket
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -163,14 +165,14 @@ def ssl_context(access: Access) -> ssl.SSLContext:
         if access.certificate_pem is not None and access.key_pem is not None:
             _load_pair(context, access.certificate_pem + b"\n" + access.key_pem)
     except (ssl.SSLError, UnicodeDecodeError) as error:
-        raise ConfigError(f"context {access.context}: certificate or key cannot be used: {error}") from error
+        raise ConfigError(f"context {access.context}: invalid certificate or key: {error}") from error
     return context
 
 
 def was_closed(connection: socket.socket) -> bool:
-    """Return whether the server has closed an idle connection, or said something that nobody asked for.
+    """Return whether the server has closed an idle connection or sent unexpected data on it.
 
-    A request goes over such a connection only to be lost, and whoever sent a write would not know whether it was done.
+    A request on such a connection would be lost, and the outcome of a write would be unknown.
     """
     if connection.fileno() < 0:
         return True
@@ -180,7 +182,7 @@ def was_closed(connection: socket.socket) -> bool:
 
 
 def _load_pair(context: ssl.SSLContext, pem: bytes) -> None:
-    """Load a certificate with its key. ``load_cert_chain`` takes only paths, and no key may lie in a temporary file."""
+    """Load a certificate and key through a memfd: ``load_cert_chain`` needs a path, and keys must not touch disk."""
     descriptor = os.memfd_create("client", os.MFD_CLOEXEC)
     try:
         os.write(descriptor, pem)
@@ -190,7 +192,7 @@ def _load_pair(context: ssl.SSLContext, pem: bytes) -> None:
 
 
 def _read(path: Path) -> dict[str, Any]:
-    text = _text(path, path)
+    text = _read_text(path, path)
     try:
         return plain_yaml.read(text)
     except plain_yaml.NotPlain:
@@ -216,24 +218,24 @@ def _last_of_each_key(pairs: list[tuple[str, Any, int]]) -> dict[str, Any]:
     return {key: value for key, value, _ in pairs}
 
 
-def _text(config: Path, path: Path) -> str:
-    """Read a text file that the kubeconfig ``config`` names, or that file itself. Raises ConfigError."""
+def _read_text(config: Path, path: Path) -> str:
+    """Read the kubeconfig ``config`` or a text file that it refers to. Raises ConfigError."""
     try:
         return text_files.decode(path.read_bytes())
     except OSError as error:
-        raise ConfigError(f"{config}: {path.name} cannot be read: {error.strerror}") from error
+        raise ConfigError(f"{config}: cannot read {path.name}: {error.strerror}") from error
     except ValueError as error:
         raise ConfigError(f"{path}: {error}") from error
 
 
-def _named(documents: list[tuple[Path, dict[str, Any]]], section: str, name: str) -> tuple[Path, dict[str, Any]]:
+def _find_entry(documents: list[tuple[Path, dict[str, Any]]], section: str, name: str) -> tuple[Path, dict[str, Any]]:
     names = []
     for path, document in documents:
         for entry in document.get(section) or []:
             if isinstance(entry, dict) and entry.get("name") == name:
                 return path, entry.get(section.removesuffix("s")) or {}
             names.append(str(entry.get("name")) if isinstance(entry, dict) else "?")
-    raise ConfigError(f"{documents[0][0]}: {section} has no {name!r}; there are: {', '.join(names) or 'none'}")
+    raise ConfigError(f"{documents[0][0]}: {name!r} not found in {section}; available: {', '.join(names) or 'none'}")
 
 
 def _servers(path: Path, cluster: dict[str, Any]) -> tuple[str, ...]:
@@ -264,7 +266,7 @@ def _tls_server_name(path: Path, cluster: dict[str, Any]) -> str:
     return name
 
 
-def _data(path: Path, section: dict[str, Any], key: str) -> bytes | None:
+def _read_data(path: Path, section: dict[str, Any], key: str) -> bytes | None:
     inline, file = section.get(f"{key}-data"), section.get(key)
     try:
         if inline:
@@ -278,5 +280,5 @@ def _token(path: Path, user: dict[str, Any]) -> str | None:
     if user.get("token"):
         return str(user["token"])
     if user.get("tokenFile"):
-        return _text(path, path.parent / str(user["tokenFile"])).strip()
+        return _read_text(path, path.parent / str(user["tokenFile"])).strip()
     return None

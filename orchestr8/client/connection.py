@@ -1,4 +1,4 @@
-"""Send requests over one HTTP/1.1 connection of the typed client, by h11 over an anyio stream."""
+"""One HTTP/1.1 connection of the typed client, using h11 over an anyio stream."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ JSON = "application/json"
 LOST = (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream, h11.RemoteProtocolError)
 
 _READ_BYTES = 64 * limits.KIB
-_ANSWER_BYTES = 256 * limits.MIB
+_MAX_RESPONSE_BYTES = 256 * limits.MIB
 _LINE_BYTES = 4 * limits.MIB
 
 
 class Connection:
-    """Send one request after another and retry nothing. Raises one of LOST when the server goes away."""
+    """A connection for sequential requests, without retries. Raises one of LOST if it breaks."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class Connection:
     ) -> None:
         self._stream = stream
         self._http = h11.Connection(h11.CLIENT)
-        self._rest = b""
+        self._buffer = b""
         self._headers = [("Host", host), ("User-Agent", f"orchestr8-client/{__version__}"), ("Accept", JSON), *headers]
         if token:
             self._headers.append(("Authorization", f"Bearer {token}"))
@@ -47,38 +47,38 @@ class Connection:
             self._http.start_next_cycle()
         code = await self._send(method, path, body, content_type)
         data = bytearray()
-        while part := await self._part():
-            data += part
-            if len(data) > _ANSWER_BYTES:
-                raise LimitExceeded(f"the answer to {path} is longer than {_ANSWER_BYTES} bytes: ask for less at once")
+        while chunk := await self._read_chunk():
+            data += chunk
+            if len(data) > _MAX_RESPONSE_BYTES:
+                raise LimitExceeded(f"the response to {path} exceeds {_MAX_RESPONSE_BYTES} bytes: request less at once")
         if self._http.their_state is h11.MUST_CLOSE:
             await self.drop()
         return code, bytes(data)
 
     async def begin(self, method: str, path: str) -> None:
-        """Send a request whose answer comes line by line. Raises the error that the server answers with."""
+        """Send a request whose response is read with ``line``. Raises the server's error."""
         code = await self._send(method, path, None, JSON)
         if code >= 400:
             data = b""
-            while (part := await self._part()) and len(data) < _LINE_BYTES:
-                data += part
+            while (chunk := await self._read_chunk()) and len(data) < _LINE_BYTES:
+                data += chunk
             raise from_response(code, data)
 
     async def line(self) -> bytes | None:
-        """Return the next line, None after the last."""
-        while b"\n" not in self._rest:
-            part = await self._part()
-            if not part:
+        """Return the next line, or None at the end of the response."""
+        while b"\n" not in self._buffer:
+            chunk = await self._read_chunk()
+            if not chunk:
                 return None
-            self._rest += part
-            if len(self._rest) > _LINE_BYTES:
-                raise LimitExceeded(f"one event is longer than {_LINE_BYTES} bytes")
-        line, _, self._rest = self._rest.partition(b"\n")
+            self._buffer += chunk
+            if len(self._buffer) > _LINE_BYTES:
+                raise LimitExceeded(f"an event exceeds {_LINE_BYTES} bytes")
+        line, _, self._buffer = self._buffer.partition(b"\n")
         return line
 
     @property
     def was_closed(self) -> bool:
-        """Return whether the server has ended it since the last answer."""
+        """Return whether the server has closed the connection since the last response."""
         return was_closed(self._stream.extra(SocketAttribute.raw_socket))
 
     async def drop(self) -> None:
@@ -93,17 +93,17 @@ class Connection:
         out += (self._http.send(h11.Data(data=data)) or b"") if data else b""
         out += self._http.send(h11.EndOfMessage()) or b""
         await self._stream.send(out)
-        event = await self._next()
+        event = await self._next_event()
         while isinstance(event, h11.InformationalResponse):
-            event = await self._next()
+            event = await self._next_event()
         if not isinstance(event, h11.Response):
             raise anyio.EndOfStream
         return event.status_code
 
-    async def _part(self) -> bytes:
-        """Return a piece of the body, b"" at its end."""
+    async def _read_chunk(self) -> bytes:
+        """Return the next chunk of the body, or b"" at its end."""
         while True:
-            event = await self._next()
+            event = await self._next_event()
             if isinstance(event, h11.Data):
                 if event.data:
                     return bytes(event.data)
@@ -112,7 +112,7 @@ class Connection:
             else:
                 raise anyio.EndOfStream
 
-    async def _next(self) -> Any:
+    async def _next_event(self) -> Any:
         while True:
             event = self._http.next_event()
             if event is not h11.NEED_DATA:

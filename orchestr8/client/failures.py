@@ -1,4 +1,4 @@
-"""Turn a ``Status`` from the API into an error of errors.py, the reverse of master/apiserver/statuses.py."""
+"""Conversion of an API ``Status`` to an exception from errors.py; the API server does the reverse."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ _BY_CODE: dict[int, type[Orchestr8Error]] = {
 
 
 def from_response(code: int, body: bytes) -> Orchestr8Error:
-    """Return the error for an answer with an HTTP code of 400 or more."""
+    """Return the error for a response with a status of 400 or above."""
     try:
         document = json.loads(body)
     except ValueError:
         document = None
     status = document if isinstance(document, dict) and document.get("kind") == "Status" else {}
-    message = str(status.get("message") or f"the server answered HTTP {code}: {body[:200].decode(errors='replace')}")
+    message = str(status.get("message") or f"the server returned HTTP {code}: {body[:200].decode(errors='replace')}")
     return from_status({**status, "message": message, "code": status.get("code") or code})
 
 
 def no_answer(method: str, server: str, error: BaseException) -> Unavailable | OutcomeUnknown:
-    """Return the error for a request that was sent and not answered: only of a read it is known that it did nothing."""
-    reason = f"{server} gave no answer: {error or type(error).__name__}"
+    """Return the error for a request that got no response. Only a read is known to have had no effect."""
+    reason = f"no response from {server}: {error or type(error).__name__}"
     return Unavailable(reason) if method == "GET" else OutcomeUnknown(reason)
 
 

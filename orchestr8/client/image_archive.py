@@ -1,7 +1,7 @@
-"""Read an image from a file that `docker save` or `podman save` wrote: docker-archive, or an OCI layout in a tar.
+"""A reader for the archives of `docker save` and `podman save`: docker-archive, or an OCI layout in a tar.
 
-The result are the parts of an OCI image: manifest, configuration and layers. Nothing is unpacked; a part is read again
-when it is sent. Sources: OCI image layout specification 1.0; Docker Image Specification v1.2.
+The result is the parts of an OCI image: manifest, configuration and layers. Nothing is extracted; each part is read
+again when it is sent. Sources: OCI image layout specification 1.0; Docker Image Specification v1.2.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ import msgspec
 
 from orchestr8.errors import BadRequest
 
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _OCI = "application/vnd.oci.image"
 _LISTS = (f"{_OCI}.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json")
 _REF_NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 _MACHINES = {"x86_64": "amd64", "aarch64": "arm64"}
 _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
-_PACKED: dict[bytes, Any] = {_GZIP: gzip.open, b"BZh": bz2.open, b"\xfd7zXZ\0": lzma.open}
+_DECOMPRESSORS: dict[bytes, Any] = {_GZIP: gzip.open, b"BZh": bz2.open, b"\xfd7zXZ\0": lzma.open}
 
 
 _Shape = TypeVar("_Shape")
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe one part of an image.
+    """One blob of an image.
 
-    ``member`` is its place in the file; a part that was made here has ``data`` instead.
+    ``member`` is its path in the archive. A generated blob has ``data`` instead.
     """
 
     digest: str
@@ -48,14 +48,14 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Found(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe one image: its names as the file has them, and manifest, configuration and layers in this order."""
+    """An image in the archive: its names, and its manifest, configuration and layers, in that order."""
 
     names: tuple[str, ...]
     parts: tuple[Part, ...]
 
 
 class _DockerImage(msgspec.Struct, frozen=True):
-    """Describe an entry of manifest.json. Go writes an empty list as null."""
+    """An entry of manifest.json. Go writes an empty list as null."""
 
     Config: str
     Layers: tuple[str, ...] | None
@@ -67,8 +67,8 @@ class _Platform(msgspec.Struct, frozen=True):
     architecture: str = ""
 
 
-class _Described(msgspec.Struct, frozen=True, rename="camel"):
-    """Describe a part as OCI does."""
+class _Descriptor(msgspec.Struct, frozen=True, rename="camel"):
+    """An OCI content descriptor."""
 
     digest: Annotated[str, msgspec.Meta(pattern="^sha(256:[0-9a-f]{64}|512:[0-9a-f]{128})$")]
     media_type: str = ""
@@ -77,32 +77,30 @@ class _Described(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class _Index(msgspec.Struct, frozen=True):
-    manifests: tuple[_Described, ...]
+    manifests: tuple[_Descriptor, ...]
 
 
 class _Manifest(msgspec.Struct, frozen=True):
-    config: _Described
-    layers: tuple[_Described, ...]
+    config: _Descriptor
+    layers: tuple[_Descriptor, ...]
 
 
 class Archive:
-    """Open an image file, ``with Archive(path) as archive``. Raises BadRequest if it holds no image."""
+    """An image archive, for use as a context manager. Raises BadRequest if it contains no image."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._file = _plain(path)
+        self._file = _open_decompressed(path)
         try:
             self._tar = tarfile.open(fileobj=self._file, mode="r:")  # noqa: SIM115 - closed with the archive
         except tarfile.TarError as error:
             self._file.close()
-            raise BadRequest(
-                f"{path} is not a tar file: give what `podman save` or `docker save` has written"
-            ) from error
+            raise BadRequest(f"{path} is not a tar file: use the output of `podman save` or `docker save`") from error
         try:
             self._members = {member.name.removeprefix("./"): member for member in self._tar}
         except tarfile.TarError as error:
             self._file.close()
-            raise BadRequest(f"{path} is cut off or damaged: copy it again") from error
+            raise BadRequest(f"{path} is truncated or corrupt: copy it again") from error
 
     def __enter__(self) -> Archive:
         return self
@@ -112,34 +110,34 @@ class Archive:
         self._file.close()
 
     def images(self) -> list[Found]:
-        """Return the images in the file, at least one."""
+        """Return the images in the archive. There is at least one."""
         try:
             images = self._images()
         except (tarfile.TarError, EOFError) as error:
-            raise BadRequest(f"{self._path} is cut off or damaged: copy it again") from error
+            raise BadRequest(f"{self._path} is truncated or corrupt: copy it again") from error
         if not images:
-            raise BadRequest(f"{self._path} holds no image: its list is empty")
+            raise BadRequest(f"{self._path} contains no images")
         return images
 
     def _images(self) -> list[Found]:
         if self._has("manifest.json"):
-            return [self._docker(entry) for entry in self._read("manifest.json", tuple[_DockerImage, ...])]
+            return [self._read_docker_image(entry) for entry in self._read("manifest.json", tuple[_DockerImage, ...])]
         if self._has("index.json"):
-            return self._oci(self._read("index.json", _Index))
+            return self._read_oci_images(self._read("index.json", _Index))
         raise BadRequest(
-            f"{self._path} has neither manifest.json nor index.json: it is not an image archive (`podman save` writes"
-            " one, `podman export` only files)"
+            f"{self._path} is not an image archive: it has neither manifest.json nor index.json (use `podman save`, "
+            "not `podman export`)"
         )
 
     def piece(self, part: Part, offset: int, size_bytes: int) -> bytes:
-        """Return at most ``size_bytes`` of a part from ``offset`` on."""
+        """Read up to ``size_bytes`` of a part, starting at ``offset``."""
         if part.data:
             return part.data[offset : offset + size_bytes]
         file = self._open(part.member)
         file.seek(offset)
         return bytes(file.read(size_bytes))
 
-    def _docker(self, entry: _DockerImage) -> Found:
+    def _read_docker_image(self, entry: _DockerImage) -> Found:
         config = self._part(entry.Config)
         layers = [self._part(member) for member in entry.Layers or ()]
         manifest = msgspec.json.encode(
@@ -153,24 +151,24 @@ class Archive:
         manifest_part = Part(digest=_digest(manifest), size_bytes=len(manifest), data=manifest)
         return Found(names=entry.RepoTags or (), parts=(manifest_part, config, *layers))
 
-    def _oci(self, index: _Index) -> list[Found]:
+    def _read_oci_images(self, index: _Index) -> list[Found]:
         images = []
         for listed in index.manifests:
             notes = listed.annotations or {}
             name = next((notes[key] for key in _REF_NAMES if notes.get(key)), "")
-            described = self._for_here(listed)
-            manifest = self._read(_blob(described.digest), _Manifest)
-            digests = [described.digest, manifest.config.digest, *(each.digest for each in manifest.layers)]
+            descriptor = self._for_this_platform(listed)
+            manifest = self._read(_blob(descriptor.digest), _Manifest)
+            digests = [descriptor.digest, manifest.config.digest, *(each.digest for each in manifest.layers)]
             parts = tuple(self._verified(digest) for digest in digests)
             images.append(Found(names=(name,) if "/" in name or ":" in name else (), parts=parts))
         return images
 
-    def _for_here(self, described: _Described) -> _Described:
-        """Return the descriptor for this machine, if the image has several platforms."""
-        if described.media_type not in _LISTS:
-            return described
+    def _for_this_platform(self, descriptor: _Descriptor) -> _Descriptor:
+        """Return the descriptor for this machine's platform if the image is multi-platform."""
+        if descriptor.media_type not in _LISTS:
+            return descriptor
         machine = _MACHINES.get(platform.machine(), platform.machine())
-        for each in self._read(_blob(described.digest), _Index).manifests:
+        for each in self._read(_blob(descriptor.digest), _Index).manifests:
             if each.platform == _Platform("linux", machine):
                 return each
         raise BadRequest(f"{self._path} has no image for linux/{machine}")
@@ -178,20 +176,20 @@ class Archive:
     def _verified(self, digest: str) -> Part:
         part = self._part(_blob(digest))
         if part.digest != digest:
-            raise BadRequest(f"{self._path} is damaged: {digest} has become {part.digest}")
+            raise BadRequest(f"{self._path} is corrupt: blob {digest} has the digest {part.digest}")
         return part
 
     def _part(self, member: str) -> Part:
         file, sha256, size_bytes = self._open(member), hashlib.sha256(), 0
-        while piece := file.read(_PIECE_BYTES):
-            sha256.update(piece)
-            size_bytes += len(piece)
+        while chunk := file.read(_CHUNK_BYTES):
+            sha256.update(chunk)
+            size_bytes += len(chunk)
         return Part(digest=f"sha256:{sha256.hexdigest()}", size_bytes=size_bytes, member=member)
 
     def _layer_type(self, layer: Part) -> str:
         start = self.piece(layer, 0, 4)
-        packed = "+gzip" if start.startswith(_GZIP) else "+zstd" if start.startswith(_ZSTD) else ""
-        return f"{_OCI}.layer.v1.tar{packed}"
+        compression = "+gzip" if start.startswith(_GZIP) else "+zstd" if start.startswith(_ZSTD) else ""
+        return f"{_OCI}.layer.v1.tar{compression}"
 
     def _has(self, member: str) -> bool:
         return member in self._members
@@ -212,30 +210,30 @@ class Archive:
         return file
 
 
-def _plain(path: Path) -> IO[bytes]:
-    """Open the file, or an unpacked temporary copy of a compressed one, because parts are read in any order."""
+def _open_decompressed(path: Path) -> IO[bytes]:
+    """Open the file, or a decompressed temporary copy of it, because parts need random access."""
     with path.open("rb") as file:
         start = file.read(6)
     if start.startswith(_ZSTD):
-        raise BadRequest(f"{path} is packed by zstd: unpack it with `zstd -d {path}`")
-    opener = next((opener for mark, opener in _PACKED.items() if start.startswith(mark)), None)
+        raise BadRequest(f"{path} is compressed with zstd: decompress it with `zstd -d {path}`")
+    opener = next((opener for mark, opener in _DECOMPRESSORS.items() if start.startswith(mark)), None)
     if opener is None:
         return path.open("rb")
     plain = tempfile.TemporaryFile()  # noqa: SIM115 - closed with the archive
     try:
         with opener(path) as source:
-            shutil.copyfileobj(source, plain, _PIECE_BYTES)
+            shutil.copyfileobj(source, plain, _CHUNK_BYTES)
     except (EOFError, OSError, lzma.LZMAError, zlib.error) as error:
         plain.close()
         if isinstance(error, OSError) and error.errno:
-            raise BadRequest(f"{path} cannot be unpacked in {tempfile.gettempdir()}: {error.strerror}") from error
-        raise BadRequest(f"{path} is cut off or damaged: copy it again") from error
+            raise BadRequest(f"cannot decompress {path} in {tempfile.gettempdir()}: {error.strerror}") from error
+        raise BadRequest(f"{path} is truncated or corrupt: copy it again") from error
     plain.seek(0)
     return plain
 
 
 def unique(parts: Sequence[Part]) -> tuple[Part, ...]:
-    """Return each part once, in the order given."""
+    """Remove duplicate parts, keeping the order."""
     return tuple({part.digest: part for part in parts}.values())
 
 

@@ -1,4 +1,4 @@
-"""Read objects from manifest files, folders and addresses. Their text is read by api/manifest_text.py."""
+"""Loading of manifests from files, directories and URLs. api/manifest_text.py parses them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _DOWNLOAD_SECONDS = 30
 
 
 def read(sources: Iterable[str], *, recursive: bool = False) -> list[Manifest]:
-    """Read files, folders, http(s) addresses, or ``-`` for standard input. Raises ManifestError."""
+    """Read manifests from files, directories, HTTP(S) URLs, or ``-`` for standard input. Raises ManifestError."""
     sources = tuple(sources)
     manifests: list[Manifest] = []
     for source in sources:
@@ -33,17 +33,17 @@ def read(sources: Iterable[str], *, recursive: bool = False) -> list[Manifest]:
                 raise ManifestError(str(path), error.strerror or str(error)) from error
             manifests += parse(text, str(path))
     if not manifests:
-        raise ManifestError(", ".join(sources), _why_nothing(sources, recursive))
+        raise ManifestError(", ".join(sources), _explain_empty(sources, recursive))
     return manifests
 
 
-def _why_nothing(sources: Iterable[str], recursive: bool) -> str:
-    folders = [source for source in sources if Path(source).is_dir()]
-    if not folders or any(_files(folder, recursive) for folder in folders):
-        return "there is no object in it, it is empty or has only comments"
-    is_below = any(_files(folder, recursive=True) for folder in folders)
-    hint = ", but there is below it: add -R" if is_below else ""
-    return f"there is no {', '.join(SUFFIXES[:-1])} or {SUFFIXES[-1]} file in this folder{hint}"
+def _explain_empty(sources: Iterable[str], recursive: bool) -> str:
+    directories = [source for source in sources if Path(source).is_dir()]
+    if not directories or any(_files(directory, recursive) for directory in directories):
+        return "no objects found: the input is empty or has only comments"
+    has_nested_files = any(_files(directory, recursive=True) for directory in directories)
+    hint = ", but its subdirectories have some: add -R" if has_nested_files else ""
+    return f"no {', '.join(SUFFIXES[:-1])} or {SUFFIXES[-1]} files in this directory{hint}"
 
 
 def _files(source: str, recursive: bool) -> list[Path]:
@@ -54,12 +54,12 @@ def _files(source: str, recursive: bool) -> list[Path]:
     return sorted(file for file in inside if file.suffix.lower() in SUFFIXES and file.is_file())
 
 
-def _download(address: str) -> bytes:
-    from urllib import request  # takes longer to load than most commands take
+def _download(url: str) -> bytes:
+    from urllib import request  # imported late: it takes longer to load than most commands take to run
 
     try:
-        with request.urlopen(address, timeout=_DOWNLOAD_SECONDS) as answer:
-            data: bytes = answer.read(FILE_BYTES + 1)
+        with request.urlopen(url, timeout=_DOWNLOAD_SECONDS) as response:
+            data: bytes = response.read(FILE_BYTES + 1)
     except (OSError, http.client.HTTPException, ValueError) as error:
-        raise ManifestError(address, f"cannot be fetched: {getattr(error, 'reason', '') or error}") from error
+        raise ManifestError(url, f"download failed: {getattr(error, 'reason', '') or error}") from error
     return data

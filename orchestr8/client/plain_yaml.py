@@ -1,7 +1,7 @@
-"""Read the plain block form of YAML in which programs write kubeconfigs. Pure.
+"""A fast parser for the simple block-style YAML in which programs write kubeconfigs. Pure.
 
-To load the YAML library is a seventh of `orchestr8 get`. Whatever is not surely plain is left to it: comments, quotes,
-numbers, blank lines, anchors, a value over several lines, and every mistake.
+Importing the YAML library would be a seventh of the run time of `orchestr8 get`. Anything that is not clearly simple is
+left to that library: comments, quotes, numbers, blank lines, anchors, multi-line values and all errors.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ from typing import Any
 _KEY = re.compile(r"([A-Za-z][-A-Za-z]{0,60}):(?: (?=.)|$)")
 _TEXT = re.compile(r"[A-Za-z/][-+./:=@_0-9A-Za-z]*(?<!:)")
 _CONSTANTS = {"true": True, "false": False, "null": None, '""': ""}
-_NO_TEXT = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
+_RESERVED_WORDS = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
 _INDENT_MAX = 24
 
-_Lines = list[tuple[int, str]]  # indent and the rest, the next line last
+_Lines = list[tuple[int, str]]  # (indent, text) in reverse order
 
 
 class NotPlain(Exception):
-    """Say that the text needs a reader that knows all of YAML."""
+    """The text needs a full YAML parser."""
 
 
 def read(text: str) -> dict[str, Any]:
-    """Return the object that the text holds. Raise NotPlain."""
+    """Parse the text as a mapping. Raises NotPlain."""
     lines = [(len(line) - len(rest := line.lstrip(" ")), rest) for line in text.removesuffix("\n").split("\n")[::-1]]
     document = _object(lines, 0)
     if lines:
@@ -35,14 +35,14 @@ def _object(lines: _Lines, indent: int) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     while lines and lines[-1][0] == indent:
         key = _KEY.match(line := lines.pop()[1])
-        if key is None or key[1].lower() in _NO_TEXT or indent > _INDENT_MAX:
+        if key is None or key[1].lower() in _RESERVED_WORDS or indent > _INDENT_MAX:
             raise NotPlain
         fields[key[1]] = _scalar(line[key.end() :]) if line[key.end() :] else _block(lines, indent)
     return fields
 
 
 def _block(lines: _Lines, key_indent: int) -> Any:
-    """Return what stands below a key. The items of a list may be indented as far as the key."""
+    """Parse the block under a key. List items may have the same indent as the key."""
     indent, line = lines[-1] if lines else (-1, "")
     if indent < key_indent or not line.startswith("- "):
         return _object(lines, indent) if indent > key_indent else None
@@ -62,6 +62,6 @@ def _scalar(word: str) -> Any:
         return _CONSTANTS[word]
     if word == "{}":
         return {}
-    if not _TEXT.fullmatch(word) or word.lower() in _NO_TEXT:
+    if not _TEXT.fullmatch(word) or word.lower() in _RESERVED_WORDS:
         raise NotPlain
     return word

@@ -1,4 +1,4 @@
-"""Open a connection through the proxy that a kubeconfig names in ``proxy-url``. All functions block.
+"""Blocking tunnels through the proxy in a kubeconfig's ``proxy-url``.
 
 Sources: RFC 9110 (CONNECT), RFC 1928 (SOCKS5) and RFC 1929 (its passwords). The proxy resolves the server's name.
 """
@@ -54,7 +54,7 @@ def open_tunnel(access: Access, host: str, port: int, timeout_seconds: float) ->
             on_error.pop_all()
             return sock
     except (OSError, UnicodeError) as error:
-        # A plain OSError, because callers take a certificate error for one of the API server.
+        # Raise a plain OSError, because callers would attribute a certificate error to the API server.
         raise OSError(f"proxy {host_port(*address)}: {getattr(error, 'strerror', None) or error}") from error
 
 
@@ -65,10 +65,10 @@ def _credentials(url: SplitResult) -> tuple[bytes, bytes]:
 def _receive(sock: socket.socket, size_bytes: int) -> bytes:
     data = b""
     while len(data) < size_bytes:
-        piece = sock.recv(size_bytes - len(data))
-        if not piece:
+        chunk = sock.recv(size_bytes - len(data))
+        if not chunk:
             raise OSError("it closed the connection; check the scheme and port in proxy-url")
-        data += piece
+        data += chunk
     return data
 
 
@@ -82,7 +82,7 @@ def _http_connect(sock: socket.socket, url: SplitResult, host: str, port: int) -
     while not head.endswith((b"\n\r\n", b"\n\n")):
         if len(head) >= _HEAD_BYTES:
             raise OSError(f"its response headers are longer than {_HEAD_BYTES} bytes")
-        head += _receive(sock, 1)  # the bytes after the head belong to the tunnel
+        head += _receive(sock, 1)  # the bytes after the headers belong to the tunnel
     version, _, status = head.splitlines()[0].decode(errors="replace").partition(" ")
     if not version.startswith("HTTP/1."):
         raise OSError("it is not an HTTP proxy; check the scheme and port in proxy-url")

@@ -1,7 +1,7 @@
-"""Find the resources of a cluster by the names that people use, and their API paths.
+"""Lookup of a cluster's resources by name, and their API paths.
 
-The list comes from the server's discovery documents (Kubernetes, "Discovery API", aggregated form), so that a client
-knows every kind of its cluster, under every name that the cluster gives it.
+The list comes from the server's discovery documents (Kubernetes, "Discovery API", aggregated form), so the client knows
+every kind that the cluster serves, under all of its names.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TABLE_ACCEPT = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """Describe one kind as a cluster serves it."""
+    """A resource that the cluster serves."""
 
     group: str
     version: str
@@ -38,12 +38,12 @@ class Resource:
 
     @property
     def full_name(self) -> str:
-        """Return the name in `-o name` and in acknowledgements: ``deployment.apps``."""
+        """Return the name used by `-o name` and in result lines, such as ``deployment.apps``."""
         name = self.singular or self.kind.lower()
         return f"{name}.{self.group}" if self.group else name
 
     def path(self, namespace: str | None = None, name: str = "", subresource: str = "") -> str:
-        """Return the API path. Without ``namespace`` it is that of all namespaces, or of a kind that has none."""
+        """Return the API path. Omit ``namespace`` for all namespaces or for a cluster-scoped kind."""
         parts = ["apis", self.group, self.version] if self.group else ["api", self.version]
         if self.namespaced and namespace is not None:
             parts += ["namespaces", namespace]
@@ -53,7 +53,7 @@ class Resource:
 
 
 def with_query(path: str, query: dict[str, Any]) -> str:
-    """Append a query to a path. None, "" and False are left out, and True becomes ``true``."""
+    """Append a query string to a path. None, "" and False are omitted, and True becomes ``true``."""
     parameters = {
         key: "true" if value is True else value for key, value in query.items() if value not in (None, "", False)
     }
@@ -61,9 +61,9 @@ def with_query(path: str, query: dict[str, Any]) -> str:
 
 
 class Catalogue:
-    """Hold every resource of one cluster under all its names.
+    """All resources of one cluster, indexed by each of their names.
 
-    If two groups have a name, it stands for that of the core group; if several versions have it, for the first.
+    If several groups use a name, the core group wins. If several versions use it, the first wins.
     """
 
     def __init__(self, resources: Iterable[Resource]) -> None:
@@ -78,18 +78,18 @@ class Catalogue:
                     self._by_name.setdefault(f"{name}.{resource.version}.{resource.group}", resource)
 
     def find(self, name: str) -> Resource:
-        """Return the resource of this name. Raises BadRequest that suggests a similar name."""
+        """Return the resource with this name. Raises BadRequest with a suggestion."""
         resource = self._by_name.get(name.lower())
         if resource is None:
-            import difflib  # takes a millisecond, which only a mistyped name costs
+            import difflib  # imported late: it takes a millisecond and is only needed for typos
 
             similar = difflib.get_close_matches(name.lower(), self._by_name, n=1)
-            hint = f"did you mean {similar[0]}?" if similar else "first comes a kind, as in `get pod NAME`"
-            raise BadRequest(f"this cluster has no kind {name!r}: {hint}")
+            hint = f"did you mean {similar[0]}?" if similar else "the kind comes first, as in `get pod NAME`"
+            raise BadRequest(f"unknown kind {name!r}: {hint}")
         return resource
 
     def find_all(self, names: str) -> list[Resource]:
-        """Return the resources of ``pods,svc``, or of a category such as ``all``."""
+        """Return the resources for a list such as ``pods,svc`` or a category such as ``all``."""
         resources: dict[str, Resource] = {}
         for name in filter(None, names.split(",")):
             members = [resource for resource in self.resources if name in resource.categories]
@@ -98,7 +98,7 @@ class Catalogue:
         return list(resources.values())
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
-        """Return the resource of a kind, None if this cluster does not serve it in that version."""
+        """Return the resource for a kind, or None if the cluster does not serve it in that version."""
         return next((each for each in self.resources if (each.api_version, each.kind) == (api_version, kind)), None)
 
     def plurals(self) -> list[str]:
@@ -106,11 +106,11 @@ class Catalogue:
 
 
 def parse(documents: Iterable[Any]) -> Catalogue:
-    """Read the JSON answers to DISCOVERY_PATHS. Raises BadRequest if they are no discovery documents."""
+    """Parse the responses from DISCOVERY_PATHS. Raises BadRequest if they are not discovery documents."""
     try:
         return Catalogue(resource for document in documents for resource in _resources(document))
     except (KeyError, TypeError, AttributeError) as error:
-        raise BadRequest(f"the server's discovery document is not understood: {error!r}") from error
+        raise BadRequest(f"cannot parse the server's discovery document: {error!r}") from error
 
 
 def _resources(document: Any) -> Iterable[Resource]:

@@ -1,10 +1,10 @@
-"""Do what `kubectl apply` does and server-side apply leaves out.
+"""The parts of `kubectl apply` that server-side apply does not cover.
 
-An annotation holds the manifest that was applied last, whoever applied it (api/apply/last_applied.py). Fields that it
-has and the new manifest lacks must go. The server leaves alone what others manage, so whoever wrote them (client-side
-apply, or a person) first hands them over to us.
+An annotation holds the last applied manifest, whichever tool applied it (api/apply/last_applied.py). Fields that it has
+and the new manifest lacks must be removed. The server does not remove fields that other managers own, so we first take
+ownership from the manager that wrote them (client-side apply or a user).
 
-A list may also name a key twice, such as an environment variable. The server refuses to merge such lists.
+A list may also contain a duplicate key, such as an environment variable. The server rejects merges of such lists.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ Object = dict[str, Any]
 
 
 def layout_for(document: Object) -> Layout:
-    """Return the layout of an object's fields. Of a custom kind only the cluster knows more than that anything goes."""
+    """Return the layout of an object's fields. The client has no schema for a custom kind, so it allows any field."""
     return layout_of(kinds.model_of(document) or Head)
 
 
 def take_over_dropped(live: Object, document: Object) -> list[Object]:
-    """Return managedFields in which we own all fields that ``document`` drops, [] if nobody else had any of them.
+    """Return managedFields in which we own every field that ``document`` drops, or [] if nothing changes.
 
-    Other appliers keep what is theirs, and so do those who write through subresources, as autoscalers do.
+    Other appliers keep their fields, and so do managers that write through subresources, such as autoscalers.
     """
     layout = layout_for(document)
     dropped = _dropped(layout, _manifest_fields(last_applied(live)), _manifest_fields(with_last_applied(document)))
@@ -59,9 +59,9 @@ def take_over_dropped(live: Object, document: Object) -> list[Object]:
 
 
 def without_dropped(value: Object, document: Object, entries: list[Object]) -> Object:
-    """Return ``value`` without the fields that go once ``entries`` are its managers.
+    """Return ``value`` without the fields that would be pruned if ``entries`` were its managers.
 
-    The first entry is the applier's.
+    The first entry belongs to the applier.
     """
     layout = layout_for(document)
     remaining = reduce(
@@ -74,7 +74,7 @@ def without_dropped(value: Object, document: Object, entries: list[Object]) -> O
 
 
 def without_repeated_keys(layout: Layout, config: Any) -> Any:
-    """Return ``config`` with only the last of several list items that have the same key."""
+    """Return ``config`` with only the last of any list items that share a key."""
     parts = layout.parts(config)
     if parts is None:
         return config
@@ -85,7 +85,7 @@ def without_repeated_keys(layout: Layout, config: Any) -> Any:
 
 
 def with_repeated_keys(layout: Layout, value: Any, config: Any) -> Any:
-    """Return ``value`` with the lists of ``config`` that repeat a key. It was merged from ``without_repeated_keys``."""
+    """Put the lists with duplicate keys from ``config`` back into ``value``; undoes ``without_repeated_keys``."""
     parts, config_parts = layout.parts(value), layout.parts(config)
     if parts is None or config_parts is None:
         return value
@@ -105,7 +105,7 @@ def with_repeated_keys(layout: Layout, value: Any, config: Any) -> Any:
 def _dropped(layout: Layout, before: Any, now: Any) -> Fields:
     """Return the fields that ``before`` has and ``now`` lacks.
 
-    An object stands for all that is below it; of maps and lists only the named items count.
+    A dropped object includes all its fields. For maps and lists, only the items that ``before`` names count.
     """
     fields: Fields = {}
     after = layout.parts(now) or {}
@@ -116,7 +116,7 @@ def _dropped(layout: Layout, before: Any, now: Any) -> Fields:
                 inner, is_whole = (
                     {},
                     item != after[step],
-                )  # only the cluster knows whether its items have managers of their own
+                )  # only the server knows whether its items are managed separately
             else:
                 inner, is_whole = _dropped(layout_below, item, after[step]), False
         else:
@@ -129,7 +129,7 @@ def _dropped(layout: Layout, before: Any, now: Any) -> Fields:
 
 
 def _manifest_fields(document: Object) -> Object:
-    """Return the fields of a manifest in the form in which managers have them."""
+    """Return the part of a manifest that field managers track."""
     metadata = {name: item for name, item in (document.get("metadata") or {}).items() if name not in SERVER_METADATA}
     fields = {name: item for name, item in document.items() if name not in ("apiVersion", "kind", "metadata", "status")}
     return {"metadata": metadata, **fields}

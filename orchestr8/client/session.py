@@ -1,8 +1,7 @@
-"""Read, write and watch typed objects of a cluster, under asyncio or trio (anyio).
+"""The typed API client, for asyncio and trio (through anyio).
 
-Objects are those of ``orchestr8.api``; errors are those of ``orchestr8.errors``. Deadlines are the caller's cancel
-scopes. A master that cannot be reached, or that was replaced, is skipped. A write that may have been applied is not
-repeated but raises OutcomeUnknown.
+Objects come from ``orchestr8.api`` and errors from ``orchestr8.errors``. Use cancel scopes for timeouts. Unreachable
+and replaced masters are skipped. A write that may have been applied is not retried and raises OutcomeUnknown.
 """
 
 from __future__ import annotations
@@ -36,13 +35,13 @@ T = TypeVar("T", bound=Object)
 MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"
 
-_PAGE = 500
+_PAGE_SIZE = 500
 _RETRY_SECONDS = 1.0
 
 
 @asynccontextmanager
 async def open_client(access: Access | None = None) -> AsyncIterator[Client]:
-    """Open a client of the cluster that ``access`` describes; by default of the one that kubectl would use."""
+    """Open a client for the cluster in ``access``, which defaults to the one that kubectl would use."""
     client = Client(load() if access is None else access)
     try:
         yield client
@@ -51,26 +50,26 @@ async def open_client(access: Access | None = None) -> AsyncIterator[Client]:
 
 
 class Client:
-    """Send requests over one kept connection, one at a time. Each watch has its own connection."""
+    """A client that sends one request at a time over a persistent connection. Each watch opens its own."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
         self._ssl = ssl_context(access)
-        others = access.servers[1:]  # in any order, so that the clients of a lost master do not all go to the same one
+        others = access.servers[1:]  # shuffled, so that the clients of a lost master spread over the others
         self._servers = [*access.servers[:1], *random.sample(others, len(others))]
         self._kept: Connection | None = None
-        self._turn = anyio.Lock()
+        self._lock = anyio.Lock()
 
     async def get(self, cls: type[T], namespace: str, name: str) -> T:
-        """Return one object. ``namespace`` is "" for kinds without one. Raises NotFound."""
+        """Return one object. ``namespace`` is "" for cluster-scoped kinds. Raises NotFound."""
         return self._object(cls, await self.request("GET", _path(cls, namespace, name)))
 
     async def list(
         self, cls: type[T], namespace: str | None = None, *, labels: str = "", fields: str = ""
     ) -> builtins.list[T]:
-        """Return all objects that match, of every namespace if ``namespace`` is None.
+        """Return all matching objects, in all namespaces if ``namespace`` is None.
 
-        Selectors are written as in Kubernetes: ``app=web,tier!=db``.
+        Selectors use the Kubernetes syntax: ``app=web,tier!=db``.
         """
         return (await self._list(cls, namespace, labels, fields))[0]
 
@@ -90,7 +89,8 @@ class Client:
     async def delete(self, cls: type[T], namespace: str, name: str, options: Mapping[str, Any] | None = None) -> None:
         """Delete an object. ``options`` are fields of DeleteOptions, such as ``{"gracePeriodSeconds": 0}``.
 
-        The pods of a Job or ReplicationController go with it, as with kubectl, unless the options say otherwise.
+        As with kubectl, deleting a Job or ReplicationController also deletes its pods, unless ``options`` overrides
+        that.
         """
         body = dict(options or {})
         if cls.__name__ in ("Job", "ReplicationController") and "orphanDependents" not in body:
@@ -101,10 +101,10 @@ class Client:
     async def watch(
         self, cls: type[T], namespace: str | None = None, *, labels: str = "", fields: str = "", revision: str = ""
     ) -> AsyncIterator[Watch[T]]:
-        """Open a watch that yields (ADDED, MODIFIED or DELETED; the object) for ever, to read with ``async for``.
+        """Open a watch. Iterate over it with ``async for`` to get (ADDED, MODIFIED or DELETED, object) pairs.
 
-        Without ``revision`` it begins with what exists. It continues at another master when one is lost. It raises
-        Expired when the changes in between are no longer kept: then list and watch again.
+        Without ``revision``, it starts with the existing objects. It resumes on another master if one is lost. It
+        raises Expired if the missed changes are no longer available; list and watch again in that case.
         """
         objects: builtins.list[T] = []
         if not revision:
@@ -117,9 +117,9 @@ class Client:
             await watch._drop()
 
     async def request(self, method: str, path: str, body: Any = None, *, content_type: str = JSON) -> Any:
-        """Send any request and return the answer's JSON, for subresources, ``/orchestr8/v1/status`` and the like."""
+        """Send any request and return the JSON response, for example for subresources or ``/orchestr8/v1/status``."""
         replaced: set[str] = set()
-        async with self._turn:
+        async with self._lock:
             while True:
                 try:
                     return await self._request_once(method, path, body, content_type)
@@ -143,7 +143,7 @@ class Client:
                 if attempt == 2 or method != "GET":
                     raise no_answer(method, self._servers[0], error) from error
             except BaseException:
-                self._kept = None  # cancelled in the middle of an answer
+                self._kept = None  # cancelled in the middle of a response
                 await connection.drop()
                 raise
         if code >= 400:
@@ -161,7 +161,7 @@ class Client:
         objects: builtins.list[T] = []
         token = revision = ""
         while True:
-            query = {"limit": _PAGE, "labelSelector": labels, "fieldSelector": fields, "continue": token}
+            query = {"limit": _PAGE_SIZE, "labelSelector": labels, "fieldSelector": fields, "continue": token}
             page = await self.request("GET", with_query(_path(cls, namespace), query))
             objects += [self._object(cls, item) for item in page.get("items") or ()]
             revision = revision or str(page["metadata"].get("resourceVersion") or "")
@@ -178,9 +178,9 @@ class Client:
                     stream = await self._open_tls(server)
                 return Connection(stream, urlsplit(server).netloc, headers=self._access.headers)
             except (OSError, anyio.BrokenResourceError, anyio.EndOfStream) as error:
-                problems.append(f"{self._servers[0]}: {error or 'no answer'}")
+                problems.append(f"{self._servers[0]}: {error or 'no response'}")
                 self._next_server()
-        raise Unavailable("no master answers: " + "; ".join(problems))
+        raise Unavailable("no master is reachable: " + "; ".join(problems))
 
     async def _open_tls(self, server: str) -> TLSStream:
         url = urlsplit(server)
@@ -210,13 +210,13 @@ class Client:
 
 
 class Watch(Generic[T]):
-    """Yield the changes of a watch. ``Client.watch`` makes it."""
+    """An async iterator over the events of a watch. Create it with ``Client.watch``."""
 
     def __init__(self, client: Client, cls: type[T], path: str, revision: str, found: list[T]) -> None:
         self._client = client
         self._cls = cls
         self._path = path
-        self._found = deque(found)
+        self._initial = deque(found)
         self._connection: Connection | None = None
         self.revision = revision
 
@@ -224,17 +224,17 @@ class Watch(Generic[T]):
         return self
 
     async def __anext__(self) -> tuple[str, T]:
-        if self._found:
-            return "ADDED", self._found.popleft()
+        if self._initial:
+            return "ADDED", self._initial.popleft()
         while True:
-            event = await self._event()
+            event = await self._next_event()
             if event["type"] == "ERROR":
                 raise from_status(event["object"])
             self.revision = event["object"]["metadata"]["resourceVersion"]
             if event["type"] != "BOOKMARK":
                 return event["type"], self._client._object(self._cls, event["object"])
 
-    async def _event(self) -> dict[str, Any]:
+    async def _next_event(self) -> dict[str, Any]:
         while True:
             try:
                 if self._connection is None:
@@ -248,7 +248,7 @@ class Watch(Generic[T]):
                     if event["type"] == "ERROR" and isinstance(error := from_status(event["object"]), MasterReplaced):
                         raise error
                     return event
-                await self._drop()  # the server ended the watch in good order
+                await self._drop()  # the server closed the watch normally
             except (Unavailable, *LOST):
                 await self._drop()
                 self._client._next_server()

@@ -1,1 +1,1 @@
-"""Set up this host and take it down again: the program, packages, units and roles."""
+"""Setup and removal of orchestr8 on this host: the binary, packages, units and roles."""

@@ -1,4 +1,4 @@
-"""Open the cluster with what this host holds, whatever the kubeconfig says: a master's CA or a worker's certificate."""
+"""Cluster access with this host's own credentials (a master's CA or a worker's certificate), not a kubeconfig."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ from orchestr8.pki import files, kubeconfig
 
 @contextmanager
 def as_administrator(settings: MasterSettings) -> Iterator[Cluster]:
-    """Open the cluster as its administrator, at this host's master first. Raises ConfigError without a CA."""
-    with _opened(kubeconfig_document(settings, None, for_this_host=True)) as cluster:
+    """Connect as the administrator, preferring the local master. Raises ConfigError if there is no CA."""
+    with _connect(kubeconfig_document(settings, None, for_this_host=True)) as cluster:
         yield cluster
 
 
 @contextmanager
 def as_node(settings: WorkerSettings) -> Iterator[Cluster]:
-    """Open the cluster as this host's node, which has rights to itself and its pods. Raises ConfigError."""
+    """Connect as this host's node, which may access itself and its pods. Raises ConfigError."""
     from orchestr8.worker.main import known_masters
 
-    folder = Path(settings.worker.data_dir)
-    identity = files.load_identity(folder / "pki")
-    hosts = [address.rpartition(":")[0] for address in known_masters(folder, settings.worker.masters)]
+    directory = Path(settings.worker.data_dir)
+    identity = files.load_identity(directory / "pki")
+    hosts = [address.rpartition(":")[0] for address in known_masters(directory, settings.worker.masters)]
     if identity is None or not hosts:
         raise ConfigError("this host has not joined a cluster as a worker")
     servers = [kubeconfig.server_url(host, MasterSection().api_port) for host in hosts]
-    with _opened(kubeconfig.of_identity(identity, settings.worker.name, servers)) as cluster:
+    with _connect(kubeconfig.of_identity(identity, settings.worker.name, servers)) as cluster:
         yield cluster
 
 
 @contextmanager
-def _opened(document: dict[str, Any]) -> Iterator[Cluster]:
+def _connect(document: dict[str, Any]) -> Iterator[Cluster]:
     with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
         json.dump(document, file)
         file.flush()

@@ -1,7 +1,7 @@
-"""Hand a cluster that `orchestr8 up` created over to the systemd units. Its pods keep running.
+"""Handover of a cluster created by `orchestr8 up` to the systemd units. Its pods keep running.
 
 `up` and the units use the same state directories and certificates. Only the settings differ: `up` computes them at each
-start, while the units read them from /etc/orchestr8. Every step may be repeated.
+start, while the units read them from /etc/orchestr8. Every step is idempotent.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _Sections = dict[str, dict[str, Any]]
 
 
 def is_cluster_of_up(settings: config.MasterSettings, data_dir: Path) -> bool:
-    """Return whether the master in ``data_dir`` belongs to `orchestr8 up`. ``settings`` are those of its files."""
+    """Return whether the master in ``data_dir`` belongs to `orchestr8 up`. ``settings`` come from its files."""
     if (data_dir / config.UP_FILE).exists():
         return True
     if settings.members or files.load_authority(data_dir / "pki") is None:
@@ -64,7 +64,7 @@ def changed_settings(saved: _Sections, current: _Sections) -> _Sections:
 
 
 def saved_address(role: str) -> str:
-    """Return the address that `up` ran this role with. It is "" if unknown, or if the worker followed the host's."""
+    """Return the address that `up` used for this role, or "" if it is unknown or follows the host's address."""
     return str(_saved_settings(role).get(role, {}).get("address", ""))
 
 
@@ -80,7 +80,7 @@ def stop_up() -> None:
     pid = lifecycle.running_pid(Path(worker.run_dir))
     if state_lock.is_held(data_dir) and not units.main_pid("master"):
         if not pid or pid == units.main_pid("worker"):
-            hint = "stop it with ^C (its pods keep running), then repeat this command"
+            hint = "stop it with Ctrl-C (its pods keep running), then repeat this command"
             raise Failure(f"a master that systemd did not start is running on {data_dir}", hint, 4)
         click.echo(f"stopping `orchestr8 up` (process {pid}); its pods keep running")
         _terminate(pid)

@@ -1,4 +1,4 @@
-"""Find what an earlier `up` or `master init` left on this host, and decide whether `master init` continues from it."""
+"""Detection of an earlier `up` or `master init` on this host, and whether `master init` can resume it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from orchestr8.raft.membership.founding import IDENTITY
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EarlierSetup:
-    """Describe the master that a state directory already holds. ``name`` and ``address`` are "" until chosen."""
+    """The master that a state directory already contains. ``name`` and ``address`` are "" until chosen."""
 
     has_ca: bool = False
     name: str = ""
@@ -26,20 +26,20 @@ class EarlierSetup:
     unfinished_command: str = ""
     is_from_up: bool = False
     is_from_join: bool = False
-    is_in_default_place: bool = True
+    uses_default_paths: bool = True
     lacks_worker: bool = False
 
     @property
     def has_worker(self) -> bool:
-        """Return whether the host is meant to run pods. Its worker then stays, even without --worker."""
+        """Return whether the host is meant to run pods. If so, its worker is kept even without --worker."""
         return self.is_from_up or self.unfinished_command == unfinished.INIT_WITH_WORKER
 
     def is_resumable(self, *, starts: bool, also_worker: bool) -> bool:
-        """Return whether `master init` has work left. A master that is completely set up is refused."""
+        """Return whether `master init` has work left to do."""
         if self.is_from_join:
             return False
         if self.is_from_up:
-            return starts and self.is_in_default_place
+            return starts and self.uses_default_paths
         # Released versions left no record of an interrupted `master init --worker`, only a missing worker.
         return bool(self.unfinished_command) or (also_worker and self.lacks_worker)
 
@@ -69,16 +69,16 @@ def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
         unfinished_command=command,
         is_from_up=is_from_up,
         is_from_join=is_from_join,
-        is_in_default_place=is_default,
+        uses_default_paths=is_default,
         lacks_worker=is_default and files.load_identity(Path(config.load_worker().worker.data_dir) / "pki") is None,
     )
 
 
 def choose_name(earlier: EarlierSetup, name: str | None, other_members: Collection[str]) -> str:
-    """Return this master's name. Raises Failure for options that contradict what the earlier setup has fixed."""
+    """Return this master's name. Raises Failure if the options contradict the earlier setup."""
     if name and earlier.name and name != earlier.name:
         raise Failure(f"this master is already named {earlier.name}", f"omit --name, or use --name {earlier.name}", 4)
     if (earlier.has_run or earlier.is_from_up) and not earlier.members.issuperset(other_members):
-        hint = "omit --member; other masters can join with the lines that this command prints"
+        hint = "omit --member; other masters can use the join commands that this command prints"
         raise Failure("--member cannot add masters to a cluster that already exists", hint, 4)
     return name or earlier.name or host_name()

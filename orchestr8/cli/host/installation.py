@@ -1,4 +1,4 @@
-"""Put the program and its units in place, and make the host fit for its roles. Every step may be repeated."""
+"""Installation of the binary, its units and the packages that its roles need. Every step is idempotent."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from orchestr8.upgrade.systemd import unit_of
 
 
 def place_program() -> None:
-    """Make the file that this program came from the host's version. A virtual environment stays where it is."""
+    """Install the running binary as the host's current version. Do nothing in a virtual environment."""
     source = tree.running_file()
     if source is None:
         return
     installed = versions.Versions()
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         version = file.read_manifest(source).version
         if source.parent != installed.folder / version:
             installed.place(file.load(source, keys.trusted_keys()), unpacked=source.parent)
@@ -33,8 +33,8 @@ def place_program() -> None:
 
 
 def place_files() -> None:
-    """Write what the host's own programs read of this version: completion, manual pages, and systemd's units."""
-    with reporting_errors(of_api=False):
+    """Install this version's shell completion, man pages and systemd units."""
+    with reporting_errors(api_hints=False):
         terminal_files.place()
     click.echo("wrote completion for bash, zsh and fish, and manual pages")
     if units.has_systemd():
@@ -42,34 +42,35 @@ def place_files() -> None:
             click.echo(f"wrote {path}")
 
 
-def will_start(asked: bool | None, *, has_own_places: bool) -> bool:
-    """Return whether a verb that sets up a role also starts it. Raises Failure if that is asked for and cannot be.
+def will_start(requested: bool | None, *, has_custom_paths: bool) -> bool:
+    """Return whether a setup command should also start the role. Raises Failure if --start is impossible.
 
-    Scripts for a virtual environment, or with folders of their own, start the role themselves and in their own way.
+    By default it does not when run from a virtual environment or with custom directories, because such setups start the
+    role in their own way.
     """
-    if asked and not units.systemd_runs():
-        raise Failure("systemd does not run on this host", "leave out --start, and run: orchestr8 master (or worker)")
-    if asked is not None:
-        return asked
-    return tree.running_tree() is not None and units.systemd_runs() and not has_own_places
+    if requested and not units.systemd_runs():
+        raise Failure("systemd is not running on this host", "omit --start, and run: orchestr8 master (or worker)")
+    if requested is not None:
+        return requested
+    return tree.running_tree() is not None and units.systemd_runs() and not has_custom_paths
 
 
 def prepare_for(roles: Collection[str], verb: str, name: str, data_dir: Path | None = None) -> None:
-    """Install whatever the roles lack. Raises Failure if one of them cannot work here."""
+    """Install whatever the roles need. Raises Failure if the host cannot run one of them."""
     needs_root(verb)
     units.refuse_unreachable_program()
     packages.install_missing(roles)
     checks.require_fit_host(roles, name=name, data_dir=data_dir)
-    if units.active_roles():  # only an upgrade changes the version of a role that runs
+    if units.active_roles():  # only an upgrade may change the version of a running role
         return
     place_program()
-    # The units of a virtual environment may be its owner's own.
+    # With a virtual environment, the existing units may have been written by the administrator.
     if tree.running_tree() is not None or not all((units.UNIT_DIR / unit_of(role)).exists() for role in roles):
         place_files()
 
 
 def prepare_for_up(name: str, data_dir: Path | None) -> None:
-    """Install the file on a host that has no orchestr8 yet, so that the next terminal finds the command."""
+    """Install the binary if the host has no orchestr8 yet, so that other terminals can find the command."""
     if tree.running_tree() is not None and not os.path.lexists(versions.COMMAND):
         prepare_for(units.ROLES, "up", name, data_dir)
     elif _was_interrupted():
@@ -77,7 +78,7 @@ def prepare_for_up(name: str, data_dir: Path | None) -> None:
 
 
 def _was_interrupted() -> bool:
-    """Return whether this version is installed, but not yet the units that are written after it."""
+    """Return whether an installation of this version stopped before writing the units."""
     source = tree.running_file()
     if source is None or not units.has_systemd() or (units.UNIT_DIR / unit_of("worker")).exists():
         return False

@@ -1,6 +1,6 @@
-"""Take this host out of its cluster: move its pods away, and give up its node and its place among the masters.
+"""Removal of this host from its cluster: drain its pods, delete its Node and remove its master.
 
-Each role's keys are deleted last, so a run that was interrupted is continued by the next one.
+Each role's keys are deleted last, so an interrupted run can be resumed.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from orchestr8.worker.agent.images import garbage_collection
 from orchestr8.worker.disk import remove_tree
 
 _CLAIMS = "volumes"
-_KEPT = (_CLAIMS, "seccomp", garbage_collection.FILE)  # what is the owner's, and which images `uninstall` may remove
-_WRITTEN = ("10-join.toml", "20-init.toml", "20-restore.toml", "20-masters.toml")
+_KEPT = (_CLAIMS, "seccomp", garbage_collection.FILE)  # user data, and the list of images that `uninstall` may remove
+_GENERATED_DROP_INS = ("10-join.toml", "20-init.toml", "20-restore.toml", "20-masters.toml")
 
 
 def own_roles() -> tuple[MasterSettings | None, WorkerSettings | None]:
-    """Return the settings of each role in which this host belongs to a cluster. Raises ConfigError."""
+    """Return the settings of each role in which this host has joined a cluster. Raises ConfigError."""
     master, worker = local_master_settings(None, None), config.load_worker()
     is_master = files.load_authority(Path(master.master.data_dir) / "pki") is not None
     is_worker = files.load_identity(Path(worker.worker.data_dir) / "pki") is not None
@@ -43,7 +43,7 @@ def own_roles() -> tuple[MasterSettings | None, WorkerSettings | None]:
 
 
 def is_whole_cluster(master: MasterSettings | None, worker: WorkerSettings | None) -> bool:
-    """Return whether the cluster has no other host than this one. Raises Unavailable."""
+    """Return whether this is the cluster's only host. Raises Unavailable."""
     if master is None:
         return False
     if (Path(master.master.data_dir) / config.UP_FILE).exists():
@@ -55,12 +55,12 @@ def is_whole_cluster(master: MasterSettings | None, worker: WorkerSettings | Non
 
 
 def leave(master: MasterSettings | None, worker: WorkerSettings | None, *, force: bool, seconds: float) -> None:
-    """Leave in these roles. Raises Failure and the API's errors; what would be lost is refused before any change."""
+    """Leave the cluster in these roles. Raises Failure and API errors; data loss is detected before any change."""
     if worker is not None and not force:
-        _refuse_claims(worker)
+        _require_no_claims(worker)
     if master is not None:
         with access.as_administrator(master) as cluster:
-            is_member = _turn_to_other_masters(cluster, master.master.name)
+            is_member = _connect_to_other_masters(cluster, master.master.name)
             if worker is not None:
                 _leave_as_worker(cluster, worker, force, seconds)
             _leave_as_master(cluster, master, is_member=is_member)
@@ -69,18 +69,21 @@ def leave(master: MasterSettings | None, worker: WorkerSettings | None, *, force
             _leave_as_worker(cluster, worker, force, seconds)
 
 
-def _refuse_claims(settings: WorkerSettings) -> None:
-    folder = Path(settings.worker.data_dir) / _CLAIMS
-    if folder.is_dir() and any(each.is_dir() for each in folder.iterdir()):
-        hint = "on a master, move it first (orchestr8 volume list, volume move); or leave it behind with --force"
-        raise Failure(f"node {settings.worker.name} holds the data of claims, in {folder}", hint, 4)
+def _require_no_claims(settings: WorkerSettings) -> None:
+    directory = Path(settings.worker.data_dir) / _CLAIMS
+    if directory.is_dir() and any(each.is_dir() for each in directory.iterdir()):
+        hint = "move them first, from a master (orchestr8 volume list, volume move), or abandon them with --force"
+        raise Failure(f"node {settings.worker.name} stores the data of volume claims in {directory}", hint, 4)
 
 
-def _turn_to_other_masters(cluster: Cluster, name: str) -> bool:
-    """Ask the other masters from now on, and return whether they count this one. Raises Failure for the last one."""
+def _connect_to_other_masters(cluster: Cluster, name: str) -> bool:
+    """Connect to the other masters and return whether this one is still a member.
+
+    Raises Failure if it is the last master or is needed for the quorum.
+    """
     others = [each for each in hosts.list_masters(cluster) if each["name"] != name]
     if all(each["role"] == "learner" for each in others):
-        hint = "add another master first; to end the cluster: orchestr8 uninstall --all --force"
+        hint = "add another master first; to destroy the cluster: orchestr8 uninstall --all --force"
         raise Failure(f"{name} is the only master", hint, 4)
     cluster.use_masters(sorted(others, key=lambda each: not each["connected"]))
     masters = hosts.list_masters(cluster)
@@ -92,10 +95,10 @@ def _turn_to_other_masters(cluster: Cluster, name: str) -> bool:
 
 
 def _leave_as_worker(cluster: Cluster, settings: WorkerSettings, force: bool, seconds: float) -> None:
-    name, folder = settings.worker.name, Path(settings.worker.data_dir)
+    name, directory = settings.worker.name, Path(settings.worker.data_dir)
     try:
         _drain(cluster, settings, force, seconds)
-    except (Unavailable, Forbidden) as error:  # masters of the first release let no node cordon itself
+    except (Unavailable, Forbidden) as error:  # masters of the first release do not allow a node to cordon itself
         raise type(error)(f"{error.message}; on a master instead: orchestr8 node remove {name}") from error
     stop_worker(settings, with_pods=True)
     leftovers = removal.podman_leftovers(settings)
@@ -103,15 +106,15 @@ def _leave_as_worker(cluster: Cluster, settings: WorkerSettings, force: bool, se
     trio.run(removal.leave_cluster, settings)
     click.echo(f"node {name} has left the cluster")
     remove_worker_from_kernel(settings)
-    for path in sorted(folder.iterdir(), key=lambda path: path.name == "pki"):
+    for path in sorted(directory.iterdir(), key=lambda path: path.name == "pki"):
         if path.name not in _KEPT:
             remove_tree(path)
     remove_tree(Path(settings.worker.run_dir))
-    _forget_settings("worker")
+    _remove_settings("worker")
 
 
 def _drain(cluster: Cluster, settings: WorkerSettings, force: bool, seconds: float) -> None:
-    """Evict the node's pods, unless no worker is there to end them."""
+    """Evict the node's pods, unless no worker is running to terminate them."""
     name = settings.worker.name
     try:
         node = cluster.api.get(f"/api/v1/nodes/{name}")
@@ -123,13 +126,13 @@ def _drain(cluster: Cluster, settings: WorkerSettings, force: bool, seconds: flo
 
 
 def stop_worker(settings: WorkerSettings, *, with_pods: bool) -> None:
-    """Stop and disable the worker. Raises Failure if it runs without systemd."""
+    """Stop and disable the worker. Raises Failure if it is running outside systemd."""
     run_dir = Path(settings.worker.run_dir)
     if with_pods and lifecycle.running_pid(run_dir):
-        lifecycle.mark_shutdown(run_dir)  # the worker then stops its pods in order first
+        lifecycle.mark_shutdown(run_dir)  # the worker then stops its pods gracefully first
     units.disable("worker")
     if pid := lifecycle.running_pid(run_dir):
-        raise Failure(f"orchestr8 still runs on this host (process {pid})", f"end it first: kill {pid}", 4)
+        raise Failure(f"orchestr8 is still running on this host (process {pid})", f"stop it first: kill {pid}", 4)
 
 
 def remove_worker_from_kernel(settings: WorkerSettings) -> None:
@@ -141,52 +144,52 @@ def remove_worker_from_kernel(settings: WorkerSettings) -> None:
 
 
 def _leave_as_master(cluster: Cluster, settings: MasterSettings, *, is_member: bool) -> None:
-    name, folder = settings.master.name, Path(settings.master.data_dir)
+    name, directory = settings.master.name, Path(settings.master.data_dir)
     if is_member:
         output.print_warnings(hosts.remove_master(cluster, name).get("warnings") or ())
     click.echo(f"master {name} has left the cluster")
     units.disable("master")
-    with exclusive_state(folder):
-        forget_kubeconfig(folder)
-        remove_tree(folder)
-    _forget_settings("master")
+    with exclusive_state(directory):
+        forget_kubeconfig(directory)
+        remove_tree(directory)
+    _remove_settings("master")
 
 
-def _forget_settings(role: str) -> None:
-    """Remove the settings that say which cluster the role belongs to. Those of the host's owner stay."""
-    for name in _WRITTEN:
+def _remove_settings(role: str) -> None:
+    """Remove the settings that tie the role to a cluster, and keep those that the administrator wrote."""
+    for name in _GENERATED_DROP_INS:
         (config.CONFIG_DIR / f"{role}.d" / name).unlink(missing_ok=True)
     file = config.CONFIG_DIR / f"{role}.toml"
     sections = read_file(file) if file.exists() else {}
     if sections.keys() == {"master", "members"} and sections["master"].keys() <= {"name", "address", "data_dir"}:
         file.unlink()
     elif "members" in sections:
-        click.echo(f"left: [members] in {file}; take it out before this host joins as a master again")
+        click.echo(f"not removed: [members] in {file}; delete it before this host joins as a master again")
 
 
 def forget_kubeconfig(master_dir: Path) -> None:
-    """Remove the administrator's context of the cluster whose master has this state directory."""
+    """Remove the administrator's kubeconfig context for the cluster in this state directory."""
     try:
         authority = files.load_authority(master_dir / "pki")
     except Orchestr8Error:
         return
     if authority is None:
         return
-    _forget_context(kubeconfig.default_path(os.environ.get("KUBECONFIG", ""), Path.home()), authority.certificate_pem)
+    _remove_context(kubeconfig.default_path(os.environ.get("KUBECONFIG", ""), Path.home()), authority.certificate_pem)
     with contextlib.suppress(OSError), sudo_user.acting_as_sudo_user() as path:
         if path is not None:
-            _forget_context(path, authority.certificate_pem)
+            _remove_context(path, authority.certificate_pem)
 
 
-def _forget_context(path: Path, ca_pem: bytes) -> None:
+def _remove_context(path: Path, ca_pem: bytes) -> None:
     existed = path.exists()
     try:
         context = kubeconfig.remove_cluster(path, ca_pem)
-    except Orchestr8Error:  # a file that is not a kubeconfig has no context of ours
+    except Orchestr8Error:  # the file is not a kubeconfig, so it has no context of ours
         return
     if context:
-        click.echo(f"left: context {context} in {path}; remove it: kubectl config delete-context {context}")
+        click.echo(f"not removed: context {context} in {path}; to remove it: kubectl config delete-context {context}")
     elif existed and not path.exists():
         click.echo(f"removed {path}")
-        with contextlib.suppress(OSError):  # the folder holds something else
+        with contextlib.suppress(OSError):  # the directory is not empty
             path.parent.rmdir()

@@ -1,4 +1,4 @@
-"""Install those packages of Debian that a role needs and this host lacks."""
+"""Installation of the Debian packages that a role needs."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ _HALF_DONE = ("half-installed", "unpacked", "half-configured")
 
 
 def install_missing(roles: Collection[str]) -> None:
-    """Install what is missing, and say what. A host without apt is left to the checks that follow, as is a failure."""
+    """Install the missing packages. If apt is absent or fails, the preflight checks report what is missing."""
     if shutil.which("apt-get") is None:
         return
     wanted = list(dict.fromkeys(package for role in roles for package in PACKAGES[role]))
     listed = _run("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package}\n", *wanted).stdout.splitlines()
     states = {name: state for state, _, name in (line.partition(" ") for line in listed)}
-    # A Podman that the user has built is not replaced, but a package whose installation was interrupted is completed.
+    # Keep a Podman that the user built, but complete any package whose installation was interrupted.
     missing = [
         name
         for name in wanted
@@ -39,29 +39,29 @@ def install_missing(roles: Collection[str]) -> None:
         return
     click.echo(f"installing Debian packages: {' '.join(missing)}")
     deadline = time.monotonic() + _LOCK_SECONDS
-    run_when_unlocked(deadline, *_APT, "update")  # one source that is down does not keep the others from serving
+    run_when_unlocked(deadline, *_APT, "update")  # ignore failures: the other sources still work if one is down
     install = (*_APT, "install", "--yes", "--no-install-recommends", "--no-remove", *missing)
-    done = run_when_unlocked(deadline, *install)
-    if _INTERRUPTED in done.stderr:
+    result = run_when_unlocked(deadline, *install)
+    if _INTERRUPTED in result.stderr:
         click.echo("completing an interrupted package installation: dpkg --configure -a")
         run_when_unlocked(deadline, *_ENVIRONMENT, "dpkg", "--force-confold", "--configure", "-a")
-        done = run_when_unlocked(deadline, *install)
-    if done.returncode != 0:
-        reason = "; ".join(done.stderr.strip().splitlines()[-3:])
+        result = run_when_unlocked(deadline, *install)
+    if result.returncode != 0:
+        reason = "; ".join(result.stderr.strip().splitlines()[-3:])
         command = advice.as_root(f"apt install --no-install-recommends {' '.join(missing)}")
-        output.print_warnings([f"the packages were not installed ({reason}): {command}"])
+        output.print_warnings([f"could not install the packages ({reason}); to retry: {command}"])
 
 
 def run_when_unlocked(deadline: float, *words: str) -> subprocess.CompletedProcess[str]:
-    """Run apt or dpkg, and retry until the deadline while another one holds a lock, as is common after first boot.
+    """Run apt or dpkg, retrying until the deadline while another process holds a lock (common after first boot).
 
-    apt's own DPkg::Lock::Timeout does not cover the locks of the package lists and of the download cache.
+    apt's own DPkg::Lock::Timeout does not cover the locks on the package lists and the download cache.
     """
     is_announced = False
     while True:
-        done = _run(*words)
-        if not done.returncode or not any(text in done.stderr for text in _LOCKED) or time.monotonic() >= deadline:
-            return done
+        result = _run(*words)
+        if not result.returncode or not any(text in result.stderr for text in _LOCKED) or time.monotonic() >= deadline:
+            return result
         if not is_announced:
             click.echo(f"waiting for another apt to finish, for up to {_LOCK_SECONDS // 60} minutes")
             is_announced = True
@@ -80,4 +80,4 @@ def _run(*words: str) -> subprocess.CompletedProcess[str]:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        return subprocess.CompletedProcess(words, 1, "", f"apt has not ended within {_APT_SECONDS} s")
+        return subprocess.CompletedProcess(words, 1, "", f"apt did not finish within {_APT_SECONDS} s")

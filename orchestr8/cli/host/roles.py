@@ -1,4 +1,4 @@
-"""Start a role that has been set up, and wait until the cluster says that it is ready."""
+"""Starting a role after its setup, and waiting until the cluster reports it as ready."""
 
 from __future__ import annotations
 
@@ -20,69 +20,80 @@ _API_SECONDS = 30.0
 
 
 def start_master(settings: MasterSettings, *, must_vote: bool = True, restart: bool = True) -> None:
-    """Start this host's master, and return when it follows or leads, or cannot before others come. Raises Failure."""
+    """Start the local master and wait until it is ready, or until it needs other masters for a quorum.
+
+    Raises Failure.
+    """
     name = settings.master.name
     starting.enable("master", restart=restart)
     with access.as_administrator(settings) as cluster:
-        answer: dict[str, Any] = {}
+        response: dict[str, Any] = {}
 
-        def awaited() -> str:
-            answer.update(cluster.api.get(hosts.MASTERS_PATH))
-            return awaited_of_new_master(name, answer, must_vote=must_vote)
+        def pending() -> str:
+            response.update(cluster.api.get(hosts.MASTERS_PATH))
+            return awaited_of_new_master(name, response, must_vote=must_vote)
 
-        _wait_until_ready("master", awaited)
-    if answer["quorum"]:
+        _wait_until_ready("master", pending)
+    if response["quorum"]:
         click.echo(f"master {name} is ready")
-        output.print_warnings(answer.get("warnings") or ())
+        output.print_warnings(response.get("warnings") or ())
     else:
-        click.echo(f"master {name} runs; the cluster has a quorum when these run too: {', '.join(_absent(answer))}")
+        click.echo(
+            f"master {name} is running; the cluster will have a quorum once these start: "
+            f"{', '.join(_disconnected_voters(response))}"
+        )
 
 
-def awaited_of_new_master(name: str, answer: Mapping[str, Any], *, must_vote: bool) -> str:
-    """Return what a master that has just started still waits for according to its list of masters, or ""."""
-    role = next((each["role"] for each in answer["masters"] if each["name"] == name), "learner")
+def awaited_of_new_master(name: str, response: Mapping[str, Any], *, must_vote: bool) -> str:
+    """Describe what a newly started master is waiting for, given its list of masters, or return ""."""
+    role = next((each["role"] for each in response["masters"] if each["name"] == name), "learner")
     if role == "learner":
-        return f"master {name} catches up" if must_vote or not answer["quorum"] else ""
-    voters = sum(each["role"] != "learner" for each in answer["masters"])
-    return "the masters choose a leader" if not answer["quorum"] and 2 * len(_absent(answer)) < voters else ""
+        return f"master {name} is catching up" if must_vote or not response["quorum"] else ""
+    voters = sum(each["role"] != "learner" for each in response["masters"])
+    return (
+        "the masters are electing a leader"
+        if not response["quorum"] and 2 * len(_disconnected_voters(response)) < voters
+        else ""
+    )
 
 
-def _wait_until_ready(role: str, awaited: Callable[[], str]) -> None:
-    """Wait until ``awaited`` returns "". A role that systemd is restarting at the deadline gets a second chance."""
+def _wait_until_ready(role: str, pending: Callable[[], str]) -> None:
+    """Wait until ``pending`` returns "". A role that systemd is restarting at the deadline gets a second chance."""
     try:
-        hosts.wait_while(awaited, _READY_SECONDS, starting.failure_hint(role))
+        hosts.wait_while(pending, _READY_SECONDS, starting.failure_hint(role))
     except Failure:
         if not starting.is_starting(role):
             raise
         starting.wait_until_active(role)
-        hosts.wait_while(awaited, _READY_SECONDS, starting.failure_hint(role))
+        hosts.wait_while(pending, _READY_SECONDS, starting.failure_hint(role))
 
 
-def _absent(answer: Mapping[str, Any]) -> list[str]:
-    return [each["name"] for each in answer["masters"] if each["role"] != "learner" and not each["connected"]]
+def _disconnected_voters(response: Mapping[str, Any]) -> list[str]:
+    return [each["name"] for each in response["masters"] if each["role"] != "learner" and not each["connected"]]
 
 
 def start_worker(settings: WorkerSettings, *, restart: bool = True) -> None:
-    """Start this host's worker, and return when its node is Ready. Raises Failure."""
+    """Start the local worker and wait until its node is Ready. Raises Failure."""
     name = settings.worker.name
     starting.enable("worker", restart=restart)
-    answered_at = time.monotonic()
+    last_response_at = time.monotonic()
     is_ready = False
     with access.as_node(settings) as cluster:
 
-        def awaited() -> str:
-            nonlocal answered_at, is_ready
+        def pending() -> str:
+            nonlocal last_response_at, is_ready
             try:
                 is_ready = document_is_ready(cluster.api.get(f"/api/v1/nodes/{name}"))
             except NotFound:
                 pass
-            except (Unavailable, DeadlineExceeded):  # a worker needs only the masters' other port
-                return "no master answers" if time.monotonic() < answered_at + _API_SECONDS else ""
-            answered_at = time.monotonic()
+            # the worker only needs the RPC port, so it may work without the API
+            except (Unavailable, DeadlineExceeded):
+                return "no master is reachable" if time.monotonic() < last_response_at + _API_SECONDS else ""
+            last_response_at = time.monotonic()
             return "" if is_ready else f"node {name} is not Ready"
 
-        _wait_until_ready("worker", awaited)
+        _wait_until_ready("worker", pending)
     if is_ready:
         click.echo(f"node {name} is ready")
     else:
-        output.print_warnings([f"worker {name} runs, but {cluster.api.server} does not say whether it is Ready"])
+        output.print_warnings([f"worker {name} is running, but {cluster.api.server} cannot confirm that it is Ready"])

@@ -1,7 +1,7 @@
-"""Start a role's systemd unit, and wait for as long as systemd is still starting it.
+"""Starting a role's systemd unit, and waiting for as long as systemd is still starting it.
 
-On a slow host a start can exceed the unit's timeout, after which systemd tries again. A unit that keeps crashing is
-also "activating" forever, so crashes are counted and end the wait early.
+On a slow host a start can exceed the unit's timeout, after which systemd retries. A unit that keeps crashing also stays
+"activating" forever, so crashes are counted and end the wait early.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ _PROPERTIES = ("ActiveState", "SubState", "Result", "NRestarts", "Job")
 
 @dataclass(slots=True)
 class UnitStart:
-    """Judge one start of a unit from successive outputs of `systemctl show`."""
+    """The state of one unit start, derived from successive outputs of `systemctl show`."""
 
     crashes: set[str] = field(default_factory=set)  # the restart counter at each crash
 
-    def judge(self, shown: Mapping[str, str]) -> Literal["active", "starting", "failed"]:
+    def classify(self, shown: Mapping[str, str]) -> Literal["active", "starting", "failed"]:
         if shown["SubState"].startswith("auto-restart") and shown["Result"] not in ("timeout", "watchdog"):
             self.crashes.add(shown["NRestarts"])
         if len(self.crashes) >= _MAX_CRASHES:
@@ -46,20 +46,20 @@ def enable(role: str, *, restart: bool) -> None:
 
 
 def is_starting(role: str) -> bool:
-    return UnitStart().judge(units.show(role, *_PROPERTIES)) == "starting"
+    return UnitStart().classify(units.show(role, *_PROPERTIES)) == "starting"
 
 
 def wait_until_active(role: str) -> None:
-    """Return when systemd reports the role as active. Raises Failure."""
+    """Wait until systemd reports the role as active. Raises Failure."""
     unit, start = unit_of(role), UnitStart()
 
-    def awaited() -> str:
-        state = start.judge(units.show(role, *_PROPERTIES))
+    def pending() -> str:
+        state = start.classify(units.show(role, *_PROPERTIES))
         if state == "failed":
-            raise Failure(f"this host is set up as a {role}, but {unit} does not start", failure_hint(role))
+            raise Failure(f"this host is set up as a {role}, but {unit} failed to start", failure_hint(role))
         return f"{unit} is starting" if state == "starting" else ""
 
-    hosts.wait_while(awaited, _START_SECONDS, failure_hint(role))
+    hosts.wait_while(pending, _START_SECONDS, failure_hint(role))
 
 
 def failure_hint(role: str) -> str:

@@ -1,4 +1,4 @@
-"""Give the user who ran a setup command through sudo a kubeconfig, so that the next commands work without sudo."""
+"""A kubeconfig for the user who ran a setup command with sudo, so that later commands work without sudo."""
 
 from __future__ import annotations
 

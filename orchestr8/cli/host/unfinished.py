@@ -1,6 +1,6 @@
-"""Record that a setup command has started, so that repeating it after a failure resumes instead of refusing.
+"""A marker for a setup command in progress, so that repeating the command after a failure resumes it.
 
-The record is a file in the role's state directory. It holds the command, and is removed when the command succeeds.
+The marker is a file in the role's state directory. It contains the command and is removed when the command succeeds.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Place and remove the systemd units, and inspect and disable a role by its unit.
+"""Installation, inspection and removal of the systemd units.
 
-The units hide home directories from a master, so a program that lies in one is refused.
+The master's unit hides home directories, so an installation inside one is rejected.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _HOMES = (Path("/home"), Path("/root"), Path("/run/user"))
 
 
 def has_systemd() -> bool:
-    """Return whether systemd is installed, be it in an image that has not booted yet."""
+    """Return whether systemd is installed, even in an image that has not booted yet."""
     return shutil.which("systemctl") is not None
 
 
@@ -38,11 +38,11 @@ def systemd_runs() -> bool:
 
 
 def active_roles() -> list[str]:
-    """Return the roles that systemd runs on this host."""
+    """Return the roles that systemd is running on this host."""
     if not systemd_runs():
         return []
-    asking = ["systemctl", "is-active", *map(unit_of, ROLES)]
-    states = subprocess.run(asking, capture_output=True, text=True, check=False).stdout.split()
+    command = ["systemctl", "is-active", *map(unit_of, ROLES)]
+    states = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
     return [role for role, state in zip(ROLES, states, strict=False) if state in ("active", "reloading")]
 
 
@@ -53,23 +53,23 @@ def show(role: str, *properties: str) -> dict[str, str]:
 
 
 def main_pid(role: str) -> int:
-    """Return the process that systemd runs for the role, or 0. Raises Failure."""
+    """Return the PID of the role's main process, or 0. Raises Failure."""
     return int(show(role, "MainPID")["MainPID"])
 
 
 def disable(role: str) -> None:
-    """Stop the role, and start it at no later boot. A host without its unit is left as it is. Raises Failure."""
+    """Stop and disable the role's unit, if it exists. Raises Failure."""
     if systemd_runs() and (UNIT_DIR / unit_of(role)).exists():
         call("systemctl", "disable", "--now", unit_of(role))
 
 
 def place_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
-    """Write the units of this program, and return the files that have changed. Raises Failure."""
+    """Write the units and return the files that changed. Raises Failure."""
     program, source = _program(), _source()
     if unit_dir == UNIT_DIR:
-        _make_user()
+        _ensure_user()
     command, changed = " ".join(map(in_unit, program)), []
-    for name in _names():
+    for name in _unit_files():
         text = (source / name).read_text().replace(f"ExecStart={versions.COMMAND} ", f"ExecStart={command} ")
         if _write(unit_dir / name, text):
             changed.append(unit_dir / name)
@@ -78,9 +78,9 @@ def place_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
 
 
 def remove_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
-    """Stop and remove the units, and return the files that were there. Raises Failure."""
-    present = [unit_dir / name for name in _names() if (unit_dir / name).exists()]
-    # A path unit goes before the service that it would start, and the worker before the master that it talks to.
+    """Stop and remove the units, and return the removed files. Raises Failure."""
+    present = [unit_dir / name for name in _unit_files() if (unit_dir / name).exists()]
+    # Stop a path unit before the service that it would start, and the worker before its master.
     for path in sorted(present, key=lambda path: (path.suffix != ".path", path.name != unit_of("worker"))):
         if unit_dir == UNIT_DIR and path.parent == unit_dir and systemd_runs():
             call("systemctl", "disable", "--now", path.name)
@@ -89,7 +89,7 @@ def remove_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
         except OSError as error:
             raise failure_of_file(error) from error
         if path.parent != unit_dir:
-            with contextlib.suppress(OSError):  # the folder holds somebody else's file
+            with contextlib.suppress(OSError):  # the directory contains other files
                 path.parent.rmdir()
     if present:
         _reload(unit_dir)
@@ -97,22 +97,22 @@ def remove_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
 
 
 def refuse_unreachable_program() -> None:
-    """Raise Failure for a program that masters cannot read: they run as their own user and see no home directories."""
-    if tree.running_tree() is not None:  # it is copied to its place
+    """Raise Failure if the master cannot read this installation, as its own user and without home directories."""
+    if tree.running_tree() is not None:  # the binary is copied to a readable location
         return
     for path in (Path(_program()[0]), _PACKAGE, Path(sys.base_prefix)):
         real = path.resolve()
-        closed = [str(folder) for folder in real.parents if not folder.stat().st_mode & 0o001]
-        closed += [str(home) for home in _HOMES if real.is_relative_to(home)]
-        if closed:
+        unreadable = [str(directory) for directory in real.parents if not directory.stat().st_mode & 0o001]
+        unreadable += [str(home) for home in _HOMES if real.is_relative_to(home)]
+        if unreadable:
             raise Failure(
-                f"{path} lies in {closed[0]}, where the user {USER} that masters run as cannot read it",
+                f"{path} is inside {unreadable[0]}, which the masters' user {USER} cannot read",
                 "install it for all users: python3 -m venv /opt/orchestr8 && /opt/orchestr8/bin/pip install SOURCE",
             )
 
 
 def in_unit(word: str) -> str:
-    """Quote one word of a command line for a unit. Source: systemd.service(5), COMMAND LINES."""
+    """Quote one argument for a unit's command line. Source: systemd.service(5), COMMAND LINES."""
     if re.fullmatch(r"[\w@/.:+-]+", word):
         return word
     escaped = re.sub(r'[\\"]', r"\\\g<0>", word).replace("%", "%%").replace("$", "$$").replace("\n", "\\n")
@@ -127,26 +127,28 @@ def call(*words: str) -> str:
     try:
         return subprocess.run(words, check=True, stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout
     except FileNotFoundError as error:
-        raise Failure(f"{words[0]} is not on this host", "install needs systemd and passwd") from error
+        raise Failure(
+            f"{words[0]} is not installed on this host", "installation requires systemd and passwd"
+        ) from error
     except subprocess.CalledProcessError as error:
         raise Failure(f"{' '.join(words)}: {error.stderr.strip()}", root_hint()) from error
 
 
 def _source() -> Path:
-    """Return the folder with the units, in the installed package or beside it in a source tree."""
-    for folder in (_PACKAGE / "systemd", _PACKAGE.parent / "systemd"):
-        if (folder / unit_of("master")).exists():
-            return folder
+    """Return the directory with the units: in the installed package, or next to it in a source tree."""
+    for directory in (_PACKAGE / "systemd", _PACKAGE.parent / "systemd"):
+        if (directory / unit_of("master")).exists():
+            return directory
     raise Failure("this installation has no systemd units", "install orchestr8 with pip from its source tree")
 
 
-def _names() -> list[Path]:
+def _unit_files() -> list[Path]:
     source = _source()
     return sorted(path.relative_to(source) for path in source.rglob("*") if path.is_file())
 
 
 def _program() -> list[str]:
-    """Return the command with which systemd is to start the running program."""
+    """Return the command that systemd should use to run this installation."""
     if tree.running_tree() is not None:
         return [str(versions.COMMAND)]
     called = Path(sys.argv[0])
@@ -156,7 +158,7 @@ def _program() -> list[str]:
 
 
 def _write(path: Path, text: str) -> bool:
-    """Replace the file whole, unless it has this text, and return whether it had another."""
+    """Replace the file atomically if its contents differ, and return whether they did."""
     new = path.with_name(f".{path.name}.new")
     try:
         if path.is_file() and path.read_bytes() == text.encode():
@@ -178,7 +180,7 @@ def _reload(unit_dir: Path) -> None:
         call("systemctl", "daemon-reload")
 
 
-def _make_user() -> None:
+def _ensure_user() -> None:
     if not has_user():
         call("useradd", "--system", "--user-group", "--home-dir", "/nonexistent", "--shell", "/usr/sbin/nologin", USER)
-        click.echo(f"made the system user {USER}")
+        click.echo(f"created the system user {USER}")

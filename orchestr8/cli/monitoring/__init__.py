@@ -1,1 +1,1 @@
-"""Hold what ships for Prometheus and Grafana; `orchestr8 monitoring` prints it."""
+"""The Prometheus rules and Grafana dashboard that `orchestr8 monitoring` prints."""

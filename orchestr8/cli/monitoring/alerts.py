@@ -1,7 +1,7 @@
-"""Define the alert rules for Prometheus. Pure.
+"""The Prometheus alert rules. Pure.
 
-Every master tells of the same problems, and the series of objects move with the leadership. So the rules drop the label
-``instance`` there: else one fault would be three alerts, or begin anew after an election.
+Every master reports the same problems, and object metrics move with the leadership. Those rules therefore drop the
+``instance`` label. Otherwise one fault would fire three alerts, or restart after an election.
 """
 
 from __future__ import annotations
@@ -12,24 +12,24 @@ _CRITICAL, _WARNING = "critical", "warning"
 _POD = "{{ $labels.pod }} -n {{ $labels.namespace }}"
 
 
-def _rule(name: str, expression: str, lasts: str, severity: str, summary: str, remedy: str) -> dict[str, Any]:
+def _rule(name: str, expression: str, duration: str, severity: str, summary: str, remedy: str) -> dict[str, Any]:
     annotations = {"summary": summary, "remedy": remedy}
     return {
         "alert": name,
         "expr": expression,
-        "for": lasts,
+        "for": duration,
         "labels": {"severity": severity},
         "annotations": annotations,
     }
 
 
-_OF_THE_CLUSTER = [
+_CLUSTER_RULES = [
     _rule(
         "Orchestr8MasterDown",
         'up{job="apiserver"} == 0 or absent(up{job="apiserver"})',
         "5m",
         _CRITICAL,
-        "Master {{ $labels.instance }} does not answer Prometheus.",
+        "Prometheus cannot scrape master {{ $labels.instance }}.",
         "orchestr8 master list",
     ),
     _rule(
@@ -37,7 +37,7 @@ _OF_THE_CLUSTER = [
         "max(orchestr8_has_quorum) == 0",
         "1m",
         _CRITICAL,
-        "The masters have no quorum: nothing can be changed.",
+        "The masters have no quorum, so the cluster cannot be changed.",
         "orchestr8 status",
     ),
     _rule(
@@ -45,7 +45,7 @@ _OF_THE_CLUSTER = [
         "max(orchestr8_state_digest_mismatch) > 0",
         "0m",
         _CRITICAL,
-        "The masters hold different states.",
+        "The masters' copies of the cluster state differ.",
         "orchestr8 status",
     ),
     _rule(
@@ -53,7 +53,7 @@ _OF_THE_CLUSTER = [
         'max by (reason, hurts) (orchestr8_problem{severity="failure", reason!~"NoQuorum|StateDiffers|NodeNotReady"})',
         "5m",
         _CRITICAL,
-        "A part of the cluster does not work: {{ $labels.reason }} hurts {{ $labels.hurts }}.",
+        "A cluster component is failing: {{ $labels.reason }} affects {{ $labels.hurts }}.",
         "orchestr8 status",
     ),
     _rule(
@@ -61,7 +61,7 @@ _OF_THE_CLUSTER = [
         "orchestr8_backup_failing > 0 or orchestr8_backup_age_seconds > 26 * 3600",
         "15m",
         _WARNING,
-        "The backups of master {{ $labels.instance }} fail or are older than 26 hours.",
+        "Backups on master {{ $labels.instance }} are failing or older than 26 hours.",
         "orchestr8 backup create",
     ),
     _rule(
@@ -69,7 +69,7 @@ _OF_THE_CLUSTER = [
         "histogram_quantile(0.99, rate(orchestr8_fsync_seconds_bucket[5m])) > 0.1",
         "10m",
         _WARNING,
-        "The disk of master {{ $labels.instance }} takes {{ $value | humanizeDuration }} to make a write safe.",
+        "The disk of master {{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync a write.",
         "orchestr8 doctor --all",
     ),
     _rule(
@@ -77,7 +77,7 @@ _OF_THE_CLUSTER = [
         'max by (namespace, hurts) (orchestr8_problem{reason=~"CAEnds|.*CertificateEnds"})',
         "15m",
         _WARNING,
-        "A certificate of {{ $labels.hurts }} ends soon.",
+        "A certificate of {{ $labels.hurts }} expires soon.",
         "orchestr8 status",
     ),
     _rule(
@@ -85,7 +85,7 @@ _OF_THE_CLUSTER = [
         'sum(rate(apiserver_request_total{code=~"5.."}[5m])) / sum(rate(apiserver_request_total[5m])) > 0.05',
         "10m",
         _WARNING,
-        "The API fails {{ $value | humanizePercentage }} of its requests.",
+        "{{ $value | humanizePercentage }} of API requests are failing.",
         "journalctl -u orchestr8-master",
     ),
     _rule(
@@ -105,14 +105,14 @@ _OF_THE_CLUSTER = [
         "orchestr8 describe node {{ $labels.node }}",
     ),
 ]
-_OF_APPLICATIONS = [
+_APPLICATION_RULES = [
     _rule(
         "KubePodCrashLooping",
         "max by (namespace, pod, container)"
         ' (max_over_time(kube_pod_container_status_waiting_reason{reason="CrashLoopBackOff"}[5m])) > 0',
         "15m",
         _WARNING,
-        "Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} ends again and again.",
+        "Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} keeps crashing.",
         f"orchestr8 logs {_POD} -c {{{{ $labels.container }}}} --previous",
     ),
     _rule(
@@ -121,7 +121,7 @@ _OF_APPLICATIONS = [
         ' unless on (namespace, pod) kube_pod_status_ready{condition="true"} == 1',
         "15m",
         _WARNING,
-        "Pod {{ $labels.namespace }}/{{ $labels.pod }} does not become ready.",
+        "Pod {{ $labels.namespace }}/{{ $labels.pod }} is not ready.",
         f"orchestr8 why {_POD}",
     ),
     _rule(
@@ -153,7 +153,7 @@ _OF_APPLICATIONS = [
 ]
 RULES = {
     "groups": [
-        {"name": "orchestr8-cluster", "rules": _OF_THE_CLUSTER},
-        {"name": "orchestr8-applications", "rules": _OF_APPLICATIONS},
+        {"name": "orchestr8-cluster", "rules": _CLUSTER_RULES},
+        {"name": "orchestr8-applications", "rules": _APPLICATION_RULES},
     ]
 }

@@ -1,4 +1,4 @@
-"""Define the dashboard for Grafana. Pure."""
+"""The Grafana dashboard. Pure."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Any, NamedTuple
 
 _SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 _COLUMNS = 24
-_CHOSEN = 'namespace=~"$namespace"'
-_OF_CONTAINERS = f'{{{_CHOSEN}, container!="", image!=""}}'
+_NAMESPACE_FILTER = 'namespace=~"$namespace"'
+_CONTAINER_FILTER = f'{{{_NAMESPACE_FILTER}, container!="", image!=""}}'
 _RATE = "[$__rate_interval]"
 
 
 class _Panel(NamedTuple):
-    """Describes a panel. ``queries`` are by their legend. A figure turns red from ``bad_from`` on."""
+    """A panel. ``queries`` maps legends to queries. A stat turns red at ``bad_from`` and above."""
 
     title: str
     unit: str
@@ -22,7 +22,7 @@ class _Panel(NamedTuple):
     bad_from: float | None = None
 
 
-def _figure(title: str, query: str, unit: str = "none", bad_from: float | None = None) -> _Panel:
+def _stat(title: str, query: str, unit: str = "none", bad_from: float | None = None) -> _Panel:
     return _Panel(title, unit, {title: query}, "stat", bad_from)
 
 
@@ -37,12 +37,12 @@ def _share_of_node(used: str, resource: str) -> str:
 _ROWS: dict[str, list[list[_Panel]]] = {
     "Cluster": [
         [
-            _figure("Failures", 'max(orchestr8_problems{severity="failure"})', bad_from=1),
-            _figure("Warnings", 'max(orchestr8_problems{severity="warning"})', bad_from=1),
-            _figure("Masters with a quorum", "sum(orchestr8_has_quorum)"),
-            _figure("Nodes ready", 'sum(max by (node) (kube_node_status_condition{condition="Ready", status="true"}))'),
-            _figure("Pods running", 'sum(max by (uid) (kube_pod_status_phase{phase="Running"}))'),
-            _figure("Newest backup", "min(orchestr8_backup_age_seconds)", "s", 26 * 3600),
+            _stat("Failures", 'max(orchestr8_problems{severity="failure"})', bad_from=1),
+            _stat("Warnings", 'max(orchestr8_problems{severity="warning"})', bad_from=1),
+            _stat("Masters with a quorum", "sum(orchestr8_has_quorum)"),
+            _stat("Nodes ready", 'sum(max by (node) (kube_node_status_condition{condition="Ready", status="true"}))'),
+            _stat("Pods running", 'sum(max by (uid) (kube_pod_status_phase{phase="Running"}))'),
+            _stat("Latest backup age", "min(orchestr8_backup_age_seconds)", "s", 26 * 3600),
         ],
         [
             _Panel(
@@ -51,12 +51,12 @@ _ROWS: dict[str, list[list[_Panel]]] = {
                 {"{{reason}}: {{hurts}}": "max by (reason, hurts) (orchestr8_problem) or max(orchestr8_problems) == 0"},
             ),
             _Panel(
-                "CPU of nodes",
+                "Node CPU",
                 "percentunit",
                 {"{{node}}": _share_of_node(f'rate(container_cpu_usage_seconds_total{{id="/"}}{_RATE})', "cpu")},
             ),
             _Panel(
-                "Memory of nodes",
+                "Node memory",
                 "percentunit",
                 {"{{node}}": _share_of_node('container_memory_working_set_bytes{id="/"}', "memory")},
             ),
@@ -65,27 +65,27 @@ _ROWS: dict[str, list[list[_Panel]]] = {
     "Applications": [
         [
             _Panel(
-                "CPU of the ten busiest pods, in cores",
+                "Top 10 pods by CPU (cores)",
                 "none",
                 {
                     "{{namespace}}/{{pod}}": "topk(10, sum by (namespace, pod)"
-                    f" (rate(container_cpu_usage_seconds_total{_OF_CONTAINERS}{_RATE})))"
+                    f" (rate(container_cpu_usage_seconds_total{_CONTAINER_FILTER}{_RATE})))"
                 },
             ),
             _Panel(
-                "Memory of the ten largest pods",
+                "Top 10 pods by memory",
                 "bytes",
                 {
                     "{{namespace}}/{{pod}}": "topk(10, sum by (namespace, pod)"
-                    f" (container_memory_working_set_bytes{_OF_CONTAINERS}))"
+                    f" (container_memory_working_set_bytes{_CONTAINER_FILTER}))"
                 },
             ),
             _Panel(
                 "Network",
                 "Bps",
                 {
-                    way: f"sum(rate(container_network_{way}_bytes_total{{{_CHOSEN}}}{_RATE}))"
-                    for way in ("receive", "transmit")
+                    direction: f"sum(rate(container_network_{direction}_bytes_total{{{_NAMESPACE_FILTER}}}{_RATE}))"
+                    for direction in ("receive", "transmit")
                 },
             ),
         ],
@@ -93,22 +93,22 @@ _ROWS: dict[str, list[list[_Panel]]] = {
             _Panel(
                 "Pods by phase",
                 "none",
-                {"{{phase}}": f"sum by (phase) (max by (uid, phase) (kube_pod_status_phase{{{_CHOSEN}}}))"},
+                {"{{phase}}": f"sum by (phase) (max by (uid, phase) (kube_pod_status_phase{{{_NAMESPACE_FILTER}}}))"},
             ),
             _Panel(
-                "Restarts within an hour",
+                "Restarts in the last hour",
                 "none",
                 {
                     "{{namespace}}/{{pod}}": "topk(10, sum by (namespace, pod)"
-                    f" (increase(kube_pod_container_status_restarts_total{{{_CHOSEN}}}[1h])))"
+                    f" (increase(kube_pod_container_status_restarts_total{{{_NAMESPACE_FILTER}}}[1h])))"
                 },
             ),
             _Panel(
-                "Disks of claims, used",
+                "Volume usage",
                 "percentunit",
                 {
                     "{{namespace}}/{{persistentvolumeclaim}}": "max by (namespace, persistentvolumeclaim)"
-                    f" (kubelet_volume_stats_used_bytes{{{_CHOSEN}}} / kubelet_volume_stats_capacity_bytes)"
+                    f" (kubelet_volume_stats_used_bytes{{{_NAMESPACE_FILTER}}} / kubelet_volume_stats_capacity_bytes)"
                 },
             ),
         ],
@@ -116,15 +116,15 @@ _ROWS: dict[str, list[list[_Panel]]] = {
     "Masters": [
         [
             _Panel("Requests", "reqps", {"{{code}}": f"sum by (code) (rate(apiserver_request_total{_RATE}))"}),
-            _Panel("Time of requests, p99", "s", {"{{verb}}": _quantile("apiserver_request_duration_seconds", "verb")}),
+            _Panel("Request latency, p99", "s", {"{{verb}}": _quantile("apiserver_request_duration_seconds", "verb")}),
             _Panel("fsync, p99", "s", {"{{instance}}": _quantile("orchestr8_fsync_seconds", "instance")}),
         ],
         [
             _Panel(
-                "CPU, in cores", "none", {"{{instance}}": f'rate(process_cpu_seconds_total{{job="apiserver"}}{_RATE})'}
+                "CPU (cores)", "none", {"{{instance}}": f'rate(process_cpu_seconds_total{{job="apiserver"}}{_RATE})'}
             ),
             _Panel("Memory", "bytes", {"{{instance}}": 'process_resident_memory_bytes{job="apiserver"}'}),
-            _Panel("Size of the store", "bytes", {"objects": "max(orchestr8_store_bytes)"}),
+            _Panel("Store size", "bytes", {"objects": "max(orchestr8_store_bytes)"}),
         ],
     ],
 }
@@ -136,7 +136,7 @@ def dashboard() -> dict[str, Any]:
         "type": "query",
         "datasource": _SOURCE,
         "query": "label_values(kube_namespace_created, namespace)",
-        "refresh": 2,  # with each change of the time range
+        "refresh": 2,  # whenever the time range changes
         "multi": True,
         "includeAll": True,
         "allValue": ".+",
@@ -149,11 +149,11 @@ def dashboard() -> dict[str, Any]:
         "refresh": "1m",
         "time": {"from": "now-6h", "to": "now"},
         "templating": {"list": [{"name": "datasource", "type": "datasource", "query": "prometheus"}, namespaces]},
-        "panels": [{"id": number, **panel} for number, panel in enumerate(_laid_out(), 1)],
+        "panels": [{"id": number, **panel} for number, panel in enumerate(_lay_out_panels(), 1)],
     }
 
 
-def _laid_out() -> Iterator[dict[str, Any]]:
+def _lay_out_panels() -> Iterator[dict[str, Any]]:
     top = 0
     for title, lines in _ROWS.items():
         yield {"type": "row", "title": title, "gridPos": {"x": 0, "y": top, "w": _COLUMNS, "h": 1}}

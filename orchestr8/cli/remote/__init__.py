@@ -1,1 +1,1 @@
-"""Make, extend, upgrade and destroy a cluster over ssh, for `orchestr8 cluster`."""
+"""Cluster management over SSH, for `orchestr8 cluster`."""

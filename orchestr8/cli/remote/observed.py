@@ -1,4 +1,4 @@
-"""Hold what hosts and their cluster are like now, and read it from what they print. Pure."""
+"""The observed state of hosts and their cluster, parsed from command output. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from orchestr8.api.status import document_is_ready
 from orchestr8.cli.remote.cluster_file import WantedHost
 
-# It needs no orchestr8 on the host, and fits every released version.
+# This script works without orchestr8 on the host, and with every released version.
 HOST_SCRIPT = r"""set +e
 setting() {
   cat "/etc/orchestr8/$1.toml" "/etc/orchestr8/$1.d/"*.toml 2>/dev/null | awk -F "[\"']" -v section="[$1]" -v key="$2" '
@@ -55,10 +55,10 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-
 
 @dataclass(frozen=True, slots=True)
 class JoinedRole:
-    """Describe a role that a host has joined in.
+    """A role in which a host has joined a cluster.
 
-    ``authorities`` are the CAs that it trusts, two while they change. ``unfinished`` is the setup command that was
-    interrupted, or "".
+    ``authorities`` are the CAs that it trusts; there are two during a rotation. ``unfinished`` is the setup command
+    that was interrupted, or "".
     """
 
     name: str
@@ -69,9 +69,9 @@ class JoinedRole:
 
 @dataclass(frozen=True, slots=True)
 class SeenHost:
-    """Describe a host. ``file_version`` is "" unless its `orchestr8` came from the file.
+    """An inspected host. ``file_version`` is "" unless orchestr8 was installed from the binary.
 
-    ``reached_at`` and ``reached_from`` are the two addresses of the ssh connection, "" without one.
+    ``reached_at`` and ``reached_from`` are the server and client addresses of the SSH connection, or "" without one.
     """
 
     wanted: WantedHost
@@ -91,7 +91,7 @@ class SeenHost:
         return self.wanted.login.host
 
     def name_as(self, role: str) -> str:
-        """Return the name that it has in this role, or will get."""
+        """Return the host's current or future name in this role."""
         if role in self.roles:
             return self.roles[role].name
         return self.wanted.name or next((each.name for each in self.roles.values()), self.host_name)
@@ -99,7 +99,7 @@ class SeenHost:
 
 @dataclass(frozen=True, slots=True)
 class SeenMember:
-    """Describe a master or a node. ``address`` is without a port; ``is_up`` means connected, or Ready."""
+    """A master or node. ``address`` has no port, and ``is_up`` means connected or Ready."""
 
     address: str
     version: str
@@ -108,7 +108,7 @@ class SeenMember:
 
 @dataclass(frozen=True, slots=True)
 class ClusterState:
-    """Describe a cluster. ``leader`` is "" without a quorum; ``join_address`` is where new hosts turn to."""
+    """An inspected cluster. ``leader`` is "" without a quorum. New hosts join at ``join_address``."""
 
     leader: str
     join_address: str
@@ -120,46 +120,46 @@ class ClusterState:
 
 
 def parse_host(wanted: WantedHost, printed: str) -> SeenHost:
-    """Return the host that HOST_SCRIPT has printed. Other lines, such as a greeting, are passed over."""
-    said = dict(line.split("=", 1) for line in printed.splitlines() if "=" in line)
-    host_name = said.get("host_name", "").partition(".")[0].lower()
-    client, _, server, *_ = (*said.get("connection", "").split(), "", "", "")
+    """Parse the output of HOST_SCRIPT, ignoring other lines such as a login banner."""
+    facts = dict(line.split("=", 1) for line in printed.splitlines() if "=" in line)
+    host_name = facts.get("host_name", "").partition(".")[0].lower()
+    client, _, server, *_ = (*facts.get("connection", "").split(), "", "", "")
     roles = {
         role: JoinedRole(
-            said.get(f"{role}.name") or host_name,
-            frozenset(_CERTIFICATE.findall(base64.b64decode(said[f"{role}.ca"]))),
-            said.get(f"{role}.unit") in ("active", "reloading"),
-            said.get(f"{role}.unfinished", ""),
+            facts.get(f"{role}.name") or host_name,
+            frozenset(_CERTIFICATE.findall(base64.b64decode(facts[f"{role}.ca"]))),
+            facts.get(f"{role}.unit") in ("active", "reloading"),
+            facts.get(f"{role}.unfinished", ""),
         )
         for role in ("master", "worker")
-        if f"{role}.ca" in said
+        if f"{role}.ca" in facts
     }
     return SeenHost(
         wanted,
         host_name,
-        architecture=said.get("architecture", ""),
-        addresses=tuple(said.get("addresses", "").split()),
+        architecture=facts.get("architecture", ""),
+        addresses=tuple(facts.get("addresses", "").split()),
         reached_at=server,
         reached_from=client,
-        has_systemd="systemd" in said,
-        has_program="program" in said,
-        has_units="units" in said,
-        has_run_up="up" in said,
-        file_version=said.get("file_version", ""),
+        has_systemd="systemd" in facts,
+        has_program="program" in facts,
+        has_units="units" in facts,
+        has_run_up="up" in facts,
+        file_version=facts.get("file_version", ""),
         roles=roles,
     )
 
 
 def parse_cluster(master_list: str, node_list: str) -> ClusterState:
-    """Return the cluster of `orchestr8 master list -o json` and of `orchestr8 get nodes -o json`."""
-    answer = json.loads(master_list)
-    versions = {each["name"]: each.get("version") or "" for each in answer["masters"]}
-    versions[answer["answeredBy"]] = answer["version"]
+    """Parse the output of `orchestr8 master list -o json` and `orchestr8 get nodes -o json`."""
+    response = json.loads(master_list)
+    versions = {each["name"]: each.get("version") or "" for each in response["masters"]}
+    versions[response["answeredBy"]] = response["version"]
     masters = {
         each["name"]: SeenMember(
             each["address"].rpartition(":")[0].strip("[]"), versions[each["name"]], each["connected"]
         )
-        for each in answer["masters"]
+        for each in response["masters"]
     }
     nodes = {}
     for node in json.loads(node_list).get("items") or ():
@@ -167,6 +167,6 @@ def parse_cluster(master_list: str, node_list: str) -> ClusterState:
         addresses = (each["address"] for each in status.get("addresses") or () if each["type"] == "InternalIP")
         version = (status.get("nodeInfo") or {}).get("kubeletVersion", "").removeprefix("v")
         nodes[node["metadata"]["name"]] = SeenMember(next(addresses, ""), version, document_is_ready(node))
-    asked = answer["leader"] or answer["answeredBy"]
-    join_address = next((each["address"] for each in answer["masters"] if each["name"] == asked), "")
-    return ClusterState(answer["leader"] or "", join_address, masters, nodes)
+    join_master = response["leader"] or response["answeredBy"]
+    join_address = next((each["address"] for each in response["masters"] if each["name"] == join_master), "")
+    return ClusterState(response["leader"] or "", join_address, masters, nodes)

@@ -1,7 +1,7 @@
-"""Decide the steps that bring hosts from what they are to what they shall be. Pure.
+"""Planning of the steps that bring hosts from their observed state to the desired state. Pure.
 
-A plan has nothing for what is done already, so a command may be repeated, also after it has failed half-way. Whatever
-stands in the way is refused as a whole, with Conflict, before the first step.
+A plan omits what is already done, so a command can be repeated, even after failing halfway. All obstacles are reported
+together, as one Conflict, before the first step.
 """
 
 from __future__ import annotations
@@ -32,24 +32,24 @@ Action = Literal[
     "uninstall",
 ]
 
-_WORDS: dict[Action, str] = {
+_DESCRIPTIONS: dict[Action, str] = {
     "install": "install orchestr8",
     "start": "start its {role}",
     "init": "create the cluster, as master {name}",
-    "adopt": "adopt the cluster of `orchestr8 up` with its pods and volumes, as master {name}",
+    "adopt": "adopt the cluster from `orchestr8 up` with its pods and volumes, as master {name}",
     "resume init": "resume creating the cluster, as master {name}",
-    "delete node": "delete node {name}, whose disk is gone",
+    "delete node": "delete node {name}, whose disk was lost",
     "join": "join as {role} {name}",
-    "back up": "make a backup",
-    "replace": "install the new version and restart; its pods run on",
-    "upgrade": "have the cluster upgrade itself",
+    "back up": "create a backup",
+    "replace": "install the new version and restart; its pods keep running",
+    "upgrade": "start a cluster upgrade",
     "uninstall": "remove orchestr8 with all its pods and data",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class SshStep:
-    """Hold one thing to do on a host. ``address`` is the one at which others are to reach it, "" for its own choice."""
+    """One step on one host. ``address`` is where other hosts reach it, or "" to let the host choose."""
 
     action: Action
     host: SeenHost
@@ -57,45 +57,45 @@ class SshStep:
     address: str = ""
 
     def __str__(self) -> str:
-        return f"{self.host}: " + _WORDS[self.action].format(role=self.role, name=self.host.name_as(self.role))
+        return f"{self.host}: " + _DESCRIPTIONS[self.action].format(role=self.role, name=self.host.name_as(self.role))
 
 
 def without_doubles(hosts: Sequence[SeenHost]) -> list[SeenHost]:
-    """Drop the hosts that were looked at only to find the cluster, and are among the wanted ones too."""
+    """Drop hosts that were inspected only to find the cluster and duplicate one of the desired hosts."""
     wanted = [(host.host_name, host.addresses) for host in hosts if host.wanted.roles]
     return [host for host in hosts if host.wanted.roles or (host.host_name, host.addresses) not in wanted]
 
 
 def masters_among(hosts: Sequence[SeenHost]) -> list[SeenHost]:
-    """Return the hosts that are masters now, those that run first. Raises Conflict for hosts of several clusters."""
+    """Return the current masters, running ones first. Raises Conflict if the hosts are in different clusters."""
     joined = [(host, role) for name in ("master", "worker") for host in hosts if (role := host.roles.get(name))]
-    _refuse(
-        f"{host} belongs to another cluster than {joined[0][0]}"
+    _raise_conflicts(
+        f"{host} belongs to a different cluster than {joined[0][0]}"
         + (
             ", and clusters cannot be merged: omit one of them, and copy its objects with `orchestr8 export`"
             if host.has_run_up or joined[0][0].has_run_up
-            else ": leave it out, or type there: orchestr8 leave"
+            else ": omit it, or run on that host: orchestr8 leave"
         )
         for host, role in joined
         if not role.authorities & joined[0][1].authorities
     )
-    return sorted((host for host in hosts if "master" in host.roles), key=lambda host: not _runs(host, "master"))
+    return sorted((host for host in hosts if "master" in host.roles), key=lambda host: not _is_running(host, "master"))
 
 
 def plan_growth(
     hosts: Sequence[SeenHost], cluster: ClusterState | None, program: ReleaseManifest | None
 ) -> list[SshStep]:
-    """Return the steps that give the hosts their roles. ``cluster`` is None if no master answers.
+    """Return the steps that give the hosts their roles. ``cluster`` is None if no master is reachable.
 
-    While masters that have been set up do not run, the plan only starts them: what else is to do, they have to say.
+    Without a quorum, the plan only starts the stopped masters, because the remaining steps depend on their state.
     """
-    _refuse(_unfit(hosts))
+    _raise_conflicts(_host_problems(hosts))
     masters = masters_among(hosts)
     stopped = [
         SshStep("start", host, role)
         for role in ("master", "worker")
         for host in hosts
-        if role in host.wanted.roles and role in host.roles and not _runs(host, role)
+        if role in host.wanted.roles and role in host.roles and not _is_running(host, role)
     ]
     # Repeating `join` completes an interrupted one, and also starts the role.
     interrupted = [
@@ -107,75 +107,79 @@ def plan_growth(
     missing = [(host, role) for role in ("master", "worker") for host in hosts if _lacks(host, role)]
     if not any(host.roles for host in hosts):
         if not missing or missing[0][1] != "master":
-            raise Conflict("none of these hosts is a master or shall be one: name one with --masters")
+            raise Conflict("none of these hosts is a master: specify one with --masters")
         first = missing[0][0]
         steps = [SshStep("init", first, "master", _first_address(first, hosts)), *_joins(missing[1:])]
     elif not masters:
         raise Conflict(
-            f"{next(host for host in hosts if host.roles)} belongs to a cluster, but none of these hosts is a master"
-            " of it: name one too, or bring the cluster back with `orchestr8 master init --restore`"
+            f"{next(host for host in hosts if host.roles)} belongs to a cluster, but none of these hosts is one of "
+            "its masters: add one, or restore the cluster with `orchestr8 master init --restore`"
         )
-    elif founding := _resumed_founding(masters, hosts):
-        steps = founding
+    elif first_master_steps := _resume_first_master(masters, hosts):
+        steps = first_master_steps
     elif cluster is None or not cluster.leader:
         steps = [step for step in stopped if step.role == "master"]
         if not steps:
-            raise Conflict(f"the cluster of {masters[0]} has no quorum: see `orchestr8 status` there")
+            raise Conflict(f"the cluster of {masters[0]} has no quorum: run `orchestr8 status` on that host")
     else:
-        _refuse([*_removed(masters, cluster), *_names_taken(missing, cluster)])
+        _raise_conflicts([*_removed_master_problems(masters, cluster), *_name_conflicts(missing, cluster)])
         lost = [host for host, role in missing if role == "worker" and host.name_as(role) in cluster.nodes]
         stopped = [step for step in stopped if (step.host, step.role) not in interrupted]
         resumed = [SshStep("join", host, role) for host, role in interrupted]
         steps = [*stopped, *resumed, *(SshStep("delete node", host, "worker") for host in lost), *_joins(missing)]
-    bare = [host for host in hosts if any(step.host is host for step in steps) and _needs_program(host, program)]
-    if bare:
-        _refuse(_unfit_program(bare, program))
+    need_binary = [host for host in hosts if any(step.host is host for step in steps) and _needs_program(host, program)]
+    if need_binary:
+        _raise_conflicts(_binary_problems(need_binary, program))
         assert program is not None
         if not any(step.action == "adopt" for step in steps):
-            _refuse(_other_versions(cluster, program))
-    return [*(SshStep("install", host) for host in bare), *steps]
+            _raise_conflicts(_version_mismatches(cluster, program))
+    return [*(SshStep("install", host) for host in need_binary), *steps]
 
 
 def plan_upgrade(hosts: Sequence[SeenHost], cluster: ClusterState, program: ReleaseManifest) -> list[SshStep]:
-    """Return the steps that bring the hosts to the program's version: masters, the leader last, then workers."""
+    """Return the steps that upgrade the hosts: first the masters, with the leader last, and then the workers."""
     masters = masters_among(hosts)
     members = [host for host in hosts if host.roles]
     versions = {id(host): _running_versions(host, cluster) for host in members}
-    behind = [host for host in members if {host.file_version, *versions[id(host)]} != {program.version}]
+    outdated = [host for host in members if {host.file_version, *versions[id(host)]} != {program.version}]
     if all(host.file_version and versions[id(host)] <= {host.file_version} for host in members):
         everywhere = {each.version for each in (*cluster.masters.values(), *cluster.nodes.values())}
-        return [SshStep("upgrade", masters[0])] if behind or everywhere != {program.version} else []
+        return [SshStep("upgrade", masters[0])] if outdated or everywhere != {program.version} else []
     named = {host.name_as("master") for host in masters}
-    _refuse(
+    _raise_conflicts(
         [
-            *_unfit(behind),
-            *(f"{host} is run by `orchestr8 up`: adopt it with `cluster create`" for host in behind if host.has_run_up),
-            *_unfit_program(behind, program),
-            *(() if cluster.leader else ("the cluster has no quorum: see `orchestr8 status`",)),
-            *(f"master {name} is not among the hosts: name it too" for name in cluster.masters if name not in named),
+            *_host_problems(outdated),
             *(
-                f"its {role} does not run on {host}: systemctl start orchestr8-{role}"
+                f"{host} is run by `orchestr8 up`: adopt it with `cluster create`"
+                for host in outdated
+                if host.has_run_up
+            ),
+            *_binary_problems(outdated, program),
+            *(() if cluster.leader else ("the cluster has no quorum: see `orchestr8 status`",)),
+            *(f"master {name} is not among the hosts: add it" for name in cluster.masters if name not in named),
+            *(
+                f"the {role} on {host} is not running: systemctl start orchestr8-{role}"
                 for host in members
                 for role in host.roles
-                if not _runs(host, role)
+                if not _is_running(host, role)
             ),
             *(
-                f"master {name} is not there: bring it back first"
+                f"master {name} is not connected: bring it back first"
                 for name, at in cluster.masters.items()
                 if not at.is_up
             ),
-            *(problem for host in behind for problem in _no_way(host, versions[id(host)], program)),
+            *(problem for host in outdated for problem in _upgrade_path_problems(host, versions[id(host)], program)),
         ]
     )
-    behind.sort(key=lambda host: 2 if "master" not in host.roles else host.name_as("master") == cluster.leader)
-    return [SshStep("back up", masters[0]), *(SshStep("replace", host) for host in behind)]
+    outdated.sort(key=lambda host: 2 if "master" not in host.roles else host.name_as("master") == cluster.leader)
+    return [SshStep("back up", masters[0]), *(SshStep("replace", host) for host in outdated)]
 
 
 def plan_destruction(hosts: Sequence[SeenHost]) -> list[SshStep]:
-    """Return the steps that remove everything from the hosts, from the masters last."""
+    """Return the steps that remove orchestr8 from the hosts, masters last."""
     masters_among(hosts)
-    _refuse(
-        f"{host} has state but no program to remove it with: install orchestr8 there first"
+    _raise_conflicts(
+        f"{host} has cluster state but no orchestr8 to remove it: install orchestr8 there first"
         for host in hosts
         if host.roles and not host.has_program
     )
@@ -186,7 +190,7 @@ def plan_destruction(hosts: Sequence[SeenHost]) -> list[SshStep]:
 
 
 def unlisted(hosts: Sequence[SeenHost], cluster: ClusterState) -> list[str]:
-    """Return the masters and nodes that none of the hosts is wanted as."""
+    """Return the cluster's masters and nodes that are not among the desired hosts."""
     return [
         f"{word} {name}"
         for role, word in (("master", "master"), ("worker", "node"))
@@ -196,7 +200,7 @@ def unlisted(hosts: Sequence[SeenHost], cluster: ClusterState) -> list[str]:
 
 
 def other_hosts(master: SeenHost, cluster: ClusterState) -> list[WantedHost]:
-    """Return where the cluster's other hosts are logged in to: at their addresses, as the user of this master."""
+    """Return logins for the cluster's other hosts, using their addresses and this master's SSH user."""
     own = {master.name_as(role) for role in master.roles}
     masters = {name: each.address for name, each in cluster.masters.items()}
     addresses = {name: each.address for name, each in cluster.nodes.items()} | masters
@@ -207,20 +211,20 @@ def other_hosts(master: SeenHost, cluster: ClusterState) -> list[WantedHost]:
 
 
 def refuse_strangers(hosts: Sequence[SeenHost]) -> None:
-    """Raise Conflict for a host that was found by an address which the cluster knows, and is no member of it."""
-    _refuse(
-        f"{host} is not the host that the cluster knows there: name the hosts with --masters and --workers"
+    """Raise Conflict if a host that was found through a member's address is not a member."""
+    _raise_conflicts(
+        f"{host} is not the host that the cluster has at that address: specify the hosts with --masters and --workers"
         for host in hosts
         if not host.roles
     )
 
 
-def _refuse(problems: Iterable[str]) -> None:
+def _raise_conflicts(problems: Iterable[str]) -> None:
     if found := list(dict.fromkeys(problems)):
         raise Conflict("\n".join(found))
 
 
-def _runs(host: SeenHost, role: str) -> bool:
+def _is_running(host: SeenHost, role: str) -> bool:
     return role in host.roles and host.roles[role].is_running
 
 
@@ -232,8 +236,8 @@ def _joins(missing: Sequence[tuple[SeenHost, str]]) -> list[SshStep]:
     return [SshStep("join", host, role, host.wanted.address) for host, role in missing]
 
 
-def _resumed_founding(masters: Sequence[SeenHost], hosts: Sequence[SeenHost]) -> list[SshStep]:
-    """Return the step that completes a first master which `up` or an interrupted `master init` has left, if any."""
+def _resume_first_master(masters: Sequence[SeenHost], hosts: Sequence[SeenHost]) -> list[SshStep]:
+    """Return the step that completes a first master left by `up` or an interrupted `master init`, if any."""
     for host in masters:
         if host.has_run_up:
             return [SshStep("adopt", host, "master", _first_address(host, hosts))]
@@ -243,69 +247,72 @@ def _resumed_founding(masters: Sequence[SeenHost], hosts: Sequence[SeenHost]) ->
 
 
 def _needs_program(host: SeenHost, program: ReleaseManifest | None) -> bool:
-    """Return whether the host gets the file. A member keeps its version until an upgrade, unless it is adopted."""
+    """Return whether to install the binary. A member keeps its version until an upgrade, unless it is adopted."""
     if not (host.has_program and host.has_units):
         return True
     return (not host.roles or host.has_run_up) and program is not None and host.file_version != program.version
 
 
 def _first_address(first: SeenHost, hosts: Sequence[SeenHost]) -> str:
-    """Return the address at which the first master was reached, or from which it has reached the others."""
+    """Return the first master's address, as seen in the SSH connections to it or from it."""
     seen = [first.reached_at, *(host.reached_from for host in hosts)]
     usable = (each for each in seen if each in first.addresses and not ipaddress.ip_address(each).is_link_local)
     return first.wanted.address or next(usable, "")
 
 
-def _unfit(hosts: Sequence[SeenHost]) -> Iterator[str]:
+def _host_problems(hosts: Sequence[SeenHost]) -> Iterator[str]:
     named: dict[tuple[str, str], SeenHost] = {}
     for host in hosts:
         if not host.has_systemd:
-            yield f"systemd does not run on {host}: set it up by hand, with `orchestr8 join`"
+            yield f"systemd is not running on {host}: set it up manually with `orchestr8 join`"
         if host.has_run_up and host.wanted.roles == ("worker",):
-            yield f"{host} has the cluster of `orchestr8 up`: to keep and grow it, name the host in --masters too"
+            yield f"{host} has a cluster from `orchestr8 up`: to keep and extend it, add the host to --masters too"
         if host.wanted.address and host.wanted.address not in host.addresses and not host.roles:
-            yield f"{host} has no address {host.wanted.address}: take one of {', '.join(host.addresses)}"
+            yield f"{host} does not have the address {host.wanted.address}: use one of {', '.join(host.addresses)}"
         for role in (*host.wanted.roles, *host.roles):
             name = host.name_as(role)
             section = f'[hosts."{host.wanted.login}"] of cluster.toml'
             if not HOST_NAME.fullmatch(name):
-                yield f"{name!r} cannot be the name of {host}: give it another in {section}"
+                yield f"{name!r} is not a valid name for {host}: set another in {section}"
             elif (other := named.setdefault((role, name), host)) is not host:
-                yield f"{other} and {host} are both called {name}: give one another name in {section}"
+                yield f"{other} and {host} are both named {name}: rename one in {section}"
 
 
-def _removed(masters: Sequence[SeenHost], cluster: ClusterState) -> Iterator[str]:
+def _removed_master_problems(masters: Sequence[SeenHost], cluster: ClusterState) -> Iterator[str]:
     for host in masters:
         if "master" in host.wanted.roles and host.name_as("master") not in cluster.masters:
-            yield f"{host} was removed as a master; before it can be one again, type there: orchestr8 leave"
+            yield f"{host} was removed as a master; before adding it again, run on that host: orchestr8 leave"
 
 
-def _names_taken(missing: Sequence[tuple[SeenHost, str]], cluster: ClusterState) -> Iterator[str]:
-    """Yield the names that the cluster knows at another address. At the host's own, they are its own from before."""
+def _name_conflicts(missing: Sequence[tuple[SeenHost, str]], cluster: ClusterState) -> Iterator[str]:
+    """Yield an error for each name in use at another address. At the same address, the host is rejoining."""
     for host, role in missing:
         name = host.name_as(role)
         known = cluster.members(role).get(name)
         if known is not None and known.address not in (*host.addresses, name, host.wanted.login.host):
             yield (
-                f"the cluster has a {role} {name} at {known.address}, which is not {host}: choose another name, or"
-                f" if that host is gone for good: orchestr8 node remove {name}"
+                f"the cluster already has a {role} {name} at {known.address}, which is not {host}: choose another "
+                f"name or, if that host is permanently lost: orchestr8 node remove {name}"
             )
 
 
-def _unfit_program(hosts: Sequence[SeenHost], program: ReleaseManifest | None) -> Iterator[str]:
+def _binary_problems(hosts: Sequence[SeenHost], program: ReleaseManifest | None) -> Iterator[str]:
     for host in hosts:
         if program is None:
-            yield "this orchestr8 did not come from the one file, which the hosts get: name that with --program"
+            yield "this orchestr8 is not a release binary, which the hosts need: specify one with --program"
         elif host.architecture != program.architecture:
-            yield f"{host} is {host.architecture}, the file is for {program.architecture}: name another with --program"
+            yield (
+                f"{host} is {host.architecture}, but the binary is for {program.architecture}: specify another "
+                "with --program"
+            )
 
 
-def _other_versions(cluster: ClusterState | None, program: ReleaseManifest) -> Iterator[str]:
+def _version_mismatches(cluster: ClusterState | None, program: ReleaseManifest) -> Iterator[str]:
     running = {each.version for each in cluster.masters.values() if each.is_up} if cluster else set()
     if others := sorted(running - {program.version, ""}):
         yield (
-            f"the masters run {', '.join(others)} and the file is {program.version}: name their file with --program,"
-            " or first: orchestr8 cluster upgrade"
+            f"the masters run {', '.join(others)}, but the binary is {program.version}: specify their version with "
+            "--program, or first run: orchestr8 cluster upgrade"
         )
 
 
@@ -314,9 +321,12 @@ def _running_versions(host: SeenHost, cluster: ClusterState) -> set[str]:
     return {each.version for each in known if each is not None and each.version}
 
 
-def _no_way(host: SeenHost, versions: set[str], program: ReleaseManifest) -> Iterator[str]:
+def _upgrade_path_problems(host: SeenHost, versions: set[str], program: ReleaseManifest) -> Iterator[str]:
     for version in sorted(versions):
         if version_order(version) < version_order(program.upgrades_from):
-            yield f"{host} runs {version}, and the file needs {program.upgrades_from} or newer: take that first"
+            yield (
+                f"{host} runs {version}, but the binary requires {program.upgrades_from} or newer: upgrade to "
+                "that first"
+            )
         elif version_order(version) > version_order(program.version):
-            yield f"{host} runs {version}, which is newer than the file's {program.version}: take a newer file"
+            yield f"{host} runs {version}, which is newer than the binary ({program.version}): use a newer binary"

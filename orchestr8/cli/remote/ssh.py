@@ -1,7 +1,7 @@
-"""Run shell scripts as root on hosts, through the system's ssh with its owner's keys, settings and known hosts.
+"""Running shell scripts as root on hosts, using the system's ssh with the user's keys and configuration.
 
-A script is always one of ours. Whatever a user or a host has said is passed as its arguments, and secrets on its
-standard input. Each host is logged in to once; the host that this program runs on needs no login.
+Scripts are always constants of ours. Input from users or hosts is passed as arguments, and secrets on standard input.
+Each host is logged in to once, and the local host needs no login.
 
 A sudo password is requested at the terminal and kept only in memory. It reaches sudo as the first line of standard
 input, never through a command line, the environment or a file.
@@ -35,7 +35,7 @@ from orchestr8.terminal_text import sanitized
 
 _SSH_FAILED = 255
 _NO_SUDO = 254
-_ASK_SECONDS = 300
+_CAPTURE_SECONDS = 300
 _RUN_SECONDS = 3600
 _LINE_BYTES = 4096
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/orchestr8/bin"
@@ -59,39 +59,39 @@ _OTHER_USER = re.compile(r'^Please login as the (?:user "([\w.-]+)"|([\w.-]+) us
 
 
 class Ssh:
-    """Reach hosts. Its methods may be called from several threads, and raise Failure."""
+    """SSH connections to hosts. The methods are thread-safe and raise Failure."""
 
-    def __init__(self, settings: SshSection, folder: Path) -> None:
+    def __init__(self, settings: SshSection, directory: Path) -> None:
         self._options = [
             *(["-F", settings.config] if settings.config else []),
             *(["-i", settings.key] if settings.key else []),
             *("-T", "-oConnectTimeout=20", "-oServerAliveInterval=15", "-oServerAliveCountMax=8"),
-            *("-oControlMaster=auto", f"-oControlPath={folder}/%C", "-oControlPersist=300"),
+            *("-oControlMaster=auto", f"-oControlPath={directory}/%C", "-oControlPersist=300"),
             *([] if may_ask() else ["-oBatchMode=yes"]),
         ]
         self._used: set[Login] = set()
         self._passwords: dict[Login, str] = {}
         self._prompting = threading.Lock()
 
-    def ask(self, login: Login, script: str, *arguments: str, stdin: bytes = b"") -> str:
-        """Return what the script prints."""
-        done = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
-        if done.returncode == _NO_SUDO and _NEEDS_PASSWORD.search(_last_words(done)) and may_ask():
-            self._ask_for_password(login)
-            done = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
-        printed = done.stdout.decode(errors="replace")
+    def capture(self, login: Login, script: str, *arguments: str, stdin: bytes = b"") -> str:
+        """Run a script and return its output."""
+        result = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
+        if result.returncode == _NO_SUDO and _NEEDS_PASSWORD.search(_error_text(result)) and may_ask():
+            self._prompt_for_password(login)
+            result = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
+        printed = result.stdout.decode(errors="replace")
         if other := _OTHER_USER.search(printed):
             user = other[1] or other[2]
-            hint = f"log in as {user}: name the host {replace(login, user=user)}, or add --ssh-user {user}"
+            hint = f"log in as {user}: specify the host as {replace(login, user=user)}, or add --ssh-user {user}"
             raise Failure(f"{login}: {sanitized(printed.strip()[-_LINE_BYTES:])}", hint, DENIED)
-        if done.returncode != 0:
-            raise _failure(login, done.returncode, _last_words(done))
+        if result.returncode != 0:
+            raise _failure(login, result.returncode, _error_text(result))
         return printed
 
     def run(self, login: Login, script: str, *arguments: str, stdin: bytes | Path = b"") -> None:
-        """Show what the script prints, line by line behind the name of the host."""
+        """Run a script and print its output, prefixing each line with the host name."""
         command, last_lines = self.command(login, script, arguments), deque[str](maxlen=1)
-        with _readable(self._password_input(login), stdin) as source:
+        with _input_pipe(self._password_input(login), stdin) as source:
             process = subprocess.Popen(command, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         limit = threading.Timer(_RUN_SECONDS, process.kill)
         limit.daemon = True
@@ -100,13 +100,15 @@ class Ssh:
             assert process.stdout is not None
             while line := process.stdout.readline(_LINE_BYTES):
                 text = line.decode(errors="replace").rstrip()
-                if text and not text.startswith("Next"):  # what comes next is up to us
+                if text and not text.startswith("Next"):  # the host's next-step hints do not apply here
                     last_lines.append(text)
                     click.echo(f"{login.host}: {text}")
         limit.cancel()
         if process.returncode != 0:
             is_ours = process.returncode in (_SSH_FAILED, _NO_SUDO)
-            raise _failure(login, process.returncode, "".join(last_lines) if is_ours else "failed, as said above")
+            raise _failure(
+                login, process.returncode, "".join(last_lines) if is_ours else "failed; see the output above"
+            )
 
     def command(self, login: Login, script: str, arguments: Sequence[str]) -> list[str]:
         become_root = _WITH_PASSWORD if login in self._passwords else _AS_ROOT
@@ -115,29 +117,29 @@ class Ssh:
     def _password_input(self, login: Login) -> bytes:
         return f"{self._passwords[login]}\n{_END_OF_PASSWORD}\n".encode() if login in self._passwords else b""
 
-    def _ask_for_password(self, login: Login) -> None:
+    def _prompt_for_password(self, login: Login) -> None:
         """Prompt until sudo on the host accepts a password. Another host's password is sent only on request."""
         with self._prompting:
             previous = next(reversed(self._passwords.values()), None)
             prompt = f"sudo password for {login}" + (" (Enter for the previous one)" if previous else "")
             for _ in range(_PASSWORD_TRIES):
                 password = click.prompt(prompt, default=previous, show_default=False, hide_input=True, err=True)
-                done = _capture(login, self._on_host(login, ["sh", "-c", _CHECK_PASSWORD]), f"{password}\n".encode())
-                if done.returncode == 0:
+                result = _capture(login, self._on_host(login, ["sh", "-c", _CHECK_PASSWORD]), f"{password}\n".encode())
+                if result.returncode == 0:
                     self._passwords[login] = password
                     return
-                if not _WRONG_PASSWORD.search(_last_words(done)):
+                if not _WRONG_PASSWORD.search(_error_text(result)):
                     break
                 click.echo(f"{login}: sudo did not accept the password", err=True)
-        if done.returncode == _SSH_FAILED:
-            raise _failure(login, done.returncode, _last_words(done))
-        raise Failure(f"{login}: {_last_words(done)}", "log in as root, or as a user who may use sudo", DENIED)
+        if result.returncode == _SSH_FAILED:
+            raise _failure(login, result.returncode, _error_text(result))
+        raise Failure(f"{login}: {_error_text(result)}", "log in as root, or as a user who may use sudo", DENIED)
 
     def _on_host(self, login: Login, words: list[str]) -> list[str]:
         if is_this_host(login):
             return words
         if shutil.which("ssh") is None:
-            raise Failure("this needs ssh", "apt install openssh-client")
+            raise Failure("ssh is not installed", "apt install openssh-client")
         self._used.add(login)
         return [*self._ssh(login), "--", login.host, shlex.join(words)]
 
@@ -153,8 +155,8 @@ class Ssh:
 
 @contextmanager
 def opened(settings: SshSection) -> Iterator[Ssh]:
-    with tempfile.TemporaryDirectory(prefix="o8-", dir="/tmp") as folder:  # the path of a socket must be short
-        ssh = Ssh(settings, Path(folder))
+    with tempfile.TemporaryDirectory(prefix="o8-", dir="/tmp") as directory:  # socket paths must be short
+        ssh = Ssh(settings, Path(directory))
         try:
             yield ssh
         finally:
@@ -162,12 +164,12 @@ def opened(settings: SshSection) -> Iterator[Ssh]:
 
 
 def may_ask() -> bool:
-    """Return whether somebody is there whom ssh may ask about a new host key or for a password."""
+    """Return whether there is a terminal at which ssh can prompt for a host key or password."""
     return sys.stdin is not None and sys.stdin.isatty()
 
 
 def is_this_host(login: Login) -> bool:
-    """Return whether the login names this host by its name or an address. A port may lead anywhere, as a tunnel's."""
+    """Return whether the login refers to this host. A login with a port never does, because it may be a tunnel."""
     if login.port:
         return False
     if login.host.lower() in (host_name(), socket.gethostname().lower()):
@@ -176,26 +178,26 @@ def is_this_host(login: Login) -> bool:
         family, _, _, _, address = socket.getaddrinfo(login.host, 0, flags=socket.AI_NUMERICHOST)[0]
     except (OSError, UnicodeError):
         return False
-    # The route to an address of its own begins there. Binding proves nothing where ip_nonlocal_bind is set.
+    # A route to a local address has that address as its source. Binding proves nothing if ip_nonlocal_bind is set.
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
         return probe.connect_ex((address[0], 22)) == 0 and probe.getsockname()[0] == address[0]
 
 
 def _capture(login: Login, command: Sequence[str], stdin: bytes) -> subprocess.CompletedProcess[bytes]:
     try:
-        return subprocess.run(command, input=stdin, capture_output=True, timeout=_ASK_SECONDS, check=False)
+        return subprocess.run(command, input=stdin, capture_output=True, timeout=_CAPTURE_SECONDS, check=False)
     except subprocess.TimeoutExpired as error:
-        raise Failure(f"{login}: no answer within {_ASK_SECONDS} s", "", TIMED_OUT) from error
+        raise Failure(f"{login}: no response within {_CAPTURE_SECONDS} s", "", TIMED_OUT) from error
 
 
-def _last_words(done: subprocess.CompletedProcess[bytes]) -> str:
+def _error_text(result: subprocess.CompletedProcess[bytes]) -> str:
     """Return why a command failed. A forced command or a login shell such as nologin explains that on stdout."""
-    text = (done.stderr.strip() or done.stdout.strip()).decode(errors="replace")[-_LINE_BYTES:]
-    return sanitized(text) or f"the command exited with code {done.returncode} and printed nothing"
+    text = (result.stderr.strip() or result.stdout.strip()).decode(errors="replace")[-_LINE_BYTES:]
+    return sanitized(text) or f"the command exited with code {result.returncode} and printed nothing"
 
 
 @contextmanager
-def _readable(head: bytes, content: bytes | Path) -> Iterator[int]:
+def _input_pipe(head: bytes, content: bytes | Path) -> Iterator[int]:
     """Yield a descriptor that delivers ``head`` and then ``content``. It is a pipe, so no secret reaches the disk."""
 
     def feed(source: BinaryIO, descriptor: int) -> None:
@@ -212,10 +214,12 @@ def _readable(head: bytes, content: bytes | Path) -> Iterator[int]:
         os.close(reading)
 
 
-def _failure(login: Login, code: int, words: str) -> Failure:
+def _failure(login: Login, code: int, message: str) -> Failure:
     if code == _SSH_FAILED:
-        return Failure(f"{login}: {words}", f"see that this logs in without a question: ssh ssh://{login}", UNREACHABLE)
+        return Failure(
+            f"{login}: {message}", f"check that this logs in without a prompt: ssh ssh://{login}", UNREACHABLE
+        )
     if code == _NO_SUDO:
         hint = "run this in a terminal to enter the password, or log in as root or a user whose sudo needs no password"
-        return Failure(f"{login}: {words}", hint, DENIED)
-    return Failure(f"{login}: {words}", "", code if 1 < code < 12 else FAILED)
+        return Failure(f"{login}: {message}", hint, DENIED)
+    return Failure(f"{login}: {message}", "", code if 1 < code < 12 else FAILED)

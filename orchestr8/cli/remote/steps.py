@@ -1,4 +1,4 @@
-"""Look at hosts and their cluster over ssh, and carry out the steps of a plan there."""
+"""Inspection of hosts and their cluster over SSH, and execution of a plan's steps."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ from orchestr8.terminal_text import sanitized
 T = TypeVar("T")
 R = TypeVar("R")
 
-_AT_ONCE = 5
+_CONCURRENCY = 5
 _SHOWN_CHARACTERS = 500
 _HEALTHY_SECONDS = 180.0
 _POLL_SECONDS = 2.0
 
 _ORCHESTR8 = 'exec orchestr8 "$@"'
-# /var/tmp and /tmp are often mounted so that nothing in them may run.
+# /var/tmp and /tmp are often mounted noexec.
 _WITH_INPUT = """folder=$(mktemp -d /var/cache/orchestr8.XXXXXX); trap 'rm -rf "$folder"' EXIT
 trap exit HUP INT PIPE TERM; cat >"$folder/input"
 """
@@ -39,7 +39,7 @@ _RUN_FILE = _WITH_INPUT + 'XDG_CACHE_HOME=$folder sh "$folder/input" "$@"'
 _UPGRADE = (
     _WITH_INPUT + 'orchestr8 kubeconfig >"$folder/access"; KUBECONFIG=$folder/access orchestr8 upgrade "$folder/input"'
 )
-# On a slow host a start can time out, after which systemd tries again. A crash ends the wait.
+# On a slow host a start can time out, after which systemd retries. A crash ends the wait.
 _START = """unit=orchestr8-$1; systemctl enable --quiet "$unit"
 for try in $(seq 20); do
   systemctl start "$unit" && exit
@@ -49,19 +49,19 @@ for try in $(seq 20); do
   esac
 done
 exit 1"""
-# What a run that was interrupted has kept is what worked last.
-_KEPT = "/var/lib/orchestr8/before-upgrade.tar"
-_KEEP = f"""test -e {_KEPT} && exit; mkdir -p /var/lib/orchestr8; cd /
-tar -cf {_KEPT}.new $(ls -d etc/systemd/system/orchestr8-*.service usr/local/bin/orchestr8 \\
+# A backup left by an interrupted run is kept, because it holds the last working version.
+_BACKUP_PATH = "/var/lib/orchestr8/before-upgrade.tar"
+_BACK_UP = f"""test -e {_BACKUP_PATH} && exit; mkdir -p /var/lib/orchestr8; cd /
+tar -cf {_BACKUP_PATH}.new $(ls -d etc/systemd/system/orchestr8-*.service usr/local/bin/orchestr8 \\
   usr/local/lib/orchestr8/current 2>/dev/null)
-mv {_KEPT}.new {_KEPT}"""
+mv {_BACKUP_PATH}.new {_BACKUP_PATH}"""
 _RESTART = 'for role; do systemctl restart "orchestr8-$role"; done'
-_PUT_BACK = f"""rm -f /usr/local/bin/orchestr8 /usr/local/lib/orchestr8/current; tar -xf {_KEPT} -C /
-systemctl daemon-reload; {_RESTART}; rm {_KEPT}"""
+_ROLL_BACK = f"""rm -f /usr/local/bin/orchestr8 /usr/local/lib/orchestr8/current; tar -xf {_BACKUP_PATH} -C /
+systemctl daemon-reload; {_RESTART}; rm {_BACKUP_PATH}"""
 
 
 class Hosts:
-    """Stand for the hosts of one command. ``program`` is the file that they get. Methods raise Failure."""
+    """The hosts of one command. ``program`` is the binary to install on them. The methods raise Failure."""
 
     def __init__(self, ssh: Ssh, program: Path | None) -> None:
         self.all: list[SeenHost] = []
@@ -70,45 +70,49 @@ class Hosts:
         self._master: SeenHost | None = None
         self._kubeconfig = ""
 
-    def look_at(self, wanted: Sequence[WantedHost]) -> None:
-        """Add these hosts, as they are now. Raises Conflict if they are of several clusters."""
+    def inspect_hosts(self, wanted: Sequence[WantedHost]) -> None:
+        """Inspect these hosts and add them. Raises Conflict if they belong to different clusters."""
 
-        def look(host: WantedHost) -> SeenHost:
-            printed = self._ssh.ask(host.login, observed.HOST_SCRIPT)
+        def inspect(host: WantedHost) -> SeenHost:
+            printed = self._ssh.capture(host.login, observed.HOST_SCRIPT)
             if "host_name=" not in printed:
-                answer = sanitized(printed.strip()[-_SHOWN_CHARACTERS:]) or "no output"
-                hint = "log in as a user who has a shell there: --ssh-user USER"
-                raise Failure(f"{host.login}: the login does not run commands: {answer}", hint, DENIED)
+                response = sanitized(printed.strip()[-_SHOWN_CHARACTERS:]) or "no output"
+                hint = "log in as a user who has a shell: --ssh-user USER"
+                raise Failure(f"{host.login}: this login cannot run commands: {response}", hint, DENIED)
             return observed.parse_host(host, printed)
 
-        seen = _on_each(look, wanted, at_once=1 if may_ask() else _AT_ONCE)  # ssh's questions come one at a time
+        seen = _run_all(inspect, wanted, concurrency=1 if may_ask() else _CONCURRENCY)  # ssh prompts must not overlap
         self.all = without_doubles([*(host for host in self.all if host.wanted not in wanted), *seen])
         self._master = next((host for host in masters_among(self.all) if host.has_program), None)
 
     def kubeconfig(self) -> str:
-        """Return an administrator's kubeconfig, which names all masters."""
+        """Return an administrator's kubeconfig that lists all masters."""
         assert self._master is not None
         if not self._kubeconfig:
-            printed = self._ssh.ask(self._master.wanted.login, _ORCHESTR8, "kubeconfig")
-            self._kubeconfig = printed[printed.find("apiVersion:") :]  # a login shell may have greeted
+            printed = self._ssh.capture(self._master.wanted.login, _ORCHESTR8, "kubeconfig")
+            self._kubeconfig = printed[printed.find("apiVersion:") :]  # skip any login banner
         return self._kubeconfig
 
     def cluster(self) -> ClusterState | None:
-        """Return the cluster as its masters know it, or None if none of the hosts runs one."""
+        """Return the cluster state, or None if none of the hosts is running a master."""
         if self._master is None or not self._master.roles["master"].is_running:
             return None
         return self._cluster()
 
-    def carry_out(self, steps: Sequence[SshStep]) -> None:
-        """Do the steps in their order; those that do not depend on each other at the same time."""
+    def execute(self, steps: Sequence[SshStep]) -> None:
+        """Execute the steps in order, running independent steps concurrently."""
         for (action, role), same in itertools.groupby(steps, lambda step: (step.action, step.role)):
-            is_in_turn = action == "replace" or (action == "join" and role == "master")
+            is_sequential = action == "replace" or (action == "join" and role == "master")
             join_address = self._cluster().join_address if action == "join" else ""
-            # This host goes last: the program that runs here may be removed with it.
+            # Handle this host last, because the step may remove the running program.
             for _, group in itertools.groupby(sorted(same, key=_removes_this_host), _removes_this_host):
-                _on_each(lambda step, at=join_address: self._do(step, at), list(group), 1 if is_in_turn else _AT_ONCE)  # type: ignore[misc]
+                _run_all(
+                    lambda step, at=join_address: self._execute_step(step, at),
+                    list(group),
+                    1 if is_sequential else _CONCURRENCY,
+                )  # type: ignore[misc]
 
-    def _do(self, step: SshStep, join_address: str) -> None:
+    def _execute_step(self, step: SshStep, join_address: str) -> None:
         click.echo(str(step))
         host, run = step.host, self._ssh.run
         login, name = host.wanted.login, host.name_as(step.role)
@@ -134,39 +138,39 @@ class Hosts:
             case "replace":
                 self._replace(host)
             case "upgrade":
-                run(login, _UPGRADE, stdin=self._file())
+                run(login, _UPGRADE, stdin=self._binary())
             case "uninstall":
                 everything = ["--all", "--force"] if host.file_version else ["--purge", "--pods"]
                 run(login, _ORCHESTR8, "uninstall", "--yes", *everything)
 
     def _install(self, host: SeenHost, roles: Sequence[str]) -> None:
         options = [f"--role={role}" for role in roles]
-        self._ssh.run(host.wanted.login, _RUN_FILE, "install", *options, stdin=self._file())
+        self._ssh.run(host.wanted.login, _RUN_FILE, "install", *options, stdin=self._binary())
 
     def _replace(self, host: SeenHost) -> None:
-        """Install the file and restart the host's roles. Put back what was there unless they become healthy."""
-        login, version = host.wanted.login, read_manifest(self._file()).version
-        self._ssh.run(login, _KEEP)
+        """Install the binary and restart the host's roles. Roll back if they do not become healthy."""
+        login, version = host.wanted.login, read_manifest(self._binary()).version
+        self._ssh.run(login, _BACK_UP)
         try:
             self._install(host, list(host.roles))
             self._ssh.run(login, _RESTART, *host.roles)
             self._wait_until_healthy(host, version)
         except Failure as error:
-            self._ssh.run(login, _PUT_BACK, *host.roles)
+            self._ssh.run(login, _ROLL_BACK, *host.roles)
             raise Failure(
-                f"{error.message}; {host} runs its old version again, and the hosts after it were not touched",
-                "see why, there: journalctl -u orchestr8-master -u orchestr8-worker; then repeat this command",
+                f"{error.message}; {host} was rolled back, and the remaining hosts were not changed",
+                "on that host, check: journalctl -u orchestr8-master -u orchestr8-worker; then repeat this command",
                 error.exit_code,
             ) from error
-        self._ssh.run(login, f"rm {_KEPT}")
+        self._ssh.run(login, f"rm {_BACKUP_PATH}")
         click.echo(f"{host}: runs {version}")
 
     def _wait_until_healthy(self, host: SeenHost, version: str) -> None:
-        if "master" in host.roles:  # masters of the first release do not tell each other's versions: ask this one
+        if "master" in host.roles:  # masters of the first release do not report each other's versions
             self._master, self._kubeconfig = host, ""
         deadline = time.monotonic() + _HEALTHY_SECONDS
         while True:
-            with contextlib.suppress(Failure):  # the masters may be choosing a leader
+            with contextlib.suppress(Failure):  # the masters may be electing a leader
                 cluster = self._cluster()
                 members = [cluster.members(role).get(host.name_as(role)) for role in host.roles]
                 if cluster.leader and all(each and each.is_up and each.version == version for each in members):
@@ -176,38 +180,38 @@ class Hosts:
             time.sleep(_POLL_SECONDS)
 
     def _cluster(self) -> ClusterState:
-        masters = _json_in(self._as_administrator("master", "list", "--output=json"))
+        masters = _extract_json(self._as_administrator("master", "list", "--output=json"))
         without_nodes = observed.parse_cluster(masters, "{}")
         if not without_nodes.leader:
             return without_nodes
-        return observed.parse_cluster(masters, _json_in(self._as_administrator("get", "nodes", "--output=json")))
+        return observed.parse_cluster(masters, _extract_json(self._as_administrator("get", "nodes", "--output=json")))
 
     def _as_administrator(self, *words: str) -> str:
         assert self._master is not None
-        return self._ssh.ask(self._master.wanted.login, _AS_ADMINISTRATOR, *words, stdin=self.kubeconfig().encode())
+        return self._ssh.capture(self._master.wanted.login, _AS_ADMINISTRATOR, *words, stdin=self.kubeconfig().encode())
 
-    def _file(self) -> Path:
-        assert self._program is not None  # no plan has a step that needs it without one
+    def _binary(self) -> Path:
+        assert self._program is not None  # the plan has no such step without a binary
         return self._program
 
 
-def _json_in(printed: str) -> str:
-    return printed[printed.find("{") :]  # a login shell may have greeted
+def _extract_json(printed: str) -> str:
+    return printed[printed.find("{") :]  # skip any login banner
 
 
 def _removes_this_host(step: SshStep) -> bool:
     return step.action == "uninstall" and is_this_host(step.host.wanted.login)
 
 
-def _on_each(work: Callable[[T], R], items: Sequence[T], at_once: int) -> list[R]:
-    """Return the results in order. One at a time, the first failure ends it; otherwise all failures are reported."""
-    if at_once == 1:
+def _run_all(work: Callable[[T], R], items: Sequence[T], concurrency: int) -> list[R]:
+    """Return the results in order. Sequential runs stop at the first failure; concurrent runs report all."""
+    if concurrency == 1:
         return [work(item) for item in items]
-    with ThreadPoolExecutor(at_once) as pool:
-        begun = [pool.submit(work, item) for item in items]
-    failures = [error for each in begun if isinstance(error := each.exception(), Failure)]
+    with ThreadPoolExecutor(concurrency) as pool:
+        futures = [pool.submit(work, item) for item in items]
+    failures = [error for each in futures if isinstance(error := each.exception(), Failure)]
     for earlier in failures[1:]:
         earlier.show()
     if failures:
         raise failures[0]
-    return [each.result() for each in begun]
+    return [each.result() for each in futures]

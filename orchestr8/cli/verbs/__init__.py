@@ -1,1 +1,1 @@
-"""Hold the verbs: one module for each family. The table in main.py says which."""
+"""The commands, one module per family. The table in main.py maps each command to its module."""

@@ -1,5 +1,4 @@
-"""List the kinds that the cluster serves and explain their fields, for `api-resources`, `api-versions` and
-`explain`."""
+"""The `api-resources`, `api-versions` and `explain` commands."""
 
 from __future__ import annotations
 
@@ -30,18 +29,18 @@ Examples:
 @click.option(
     "--api-group",
     metavar="GROUP",
-    help='Show only kinds of this API group; "" is the core group, with pods and Services.',
+    help='Show only resources in this API group. Use "" for the core group.',
 )
 @click.option(
     "--namespaced",
     type=click.BOOL,
     metavar="true|false",
-    help="Show only kinds that are in namespaces, or only those that are not.",
+    help="Show only namespaced (true) or cluster-scoped (false) resources.",
 )
-@click.option("--verbs", default="", metavar="VERBS", help="Show only kinds that have all of these verbs: list,delete.")
+@click.option("--verbs", default="", metavar="VERBS", help="Show only resources that support all of these verbs.")
 @click.option("--sort-by", type=click.Choice(("name", "kind")), help="Sort by name or kind; default: by group.")
 @click.option("-o", "--output", "output_format", type=click.Choice(("wide", "name")), help="Output format.")
-@click.option("--no-headers", is_flag=True, help="Leave out the line of column names.")
+@click.option("--no-headers", is_flag=True, help="Do not print column headers.")
 @with_cluster
 def api_resources(
     cluster: Cluster,
@@ -52,7 +51,7 @@ def api_resources(
     output_format: str | None,
     no_headers: bool,
 ) -> None:
-    """List the kinds that the cluster serves."""
+    """List the API resources that the cluster supports."""
     required_verbs = {verb for verb in verbs.split(",") if verb}
     preferred = {(each.group, each.plural): each for each in reversed(cluster.catalogue(fresh=True).resources)}
     resources = [
@@ -89,13 +88,13 @@ Examples:
 )
 @with_cluster
 def api_versions(cluster: Cluster) -> None:
-    """List the API versions that the cluster serves."""
+    """List the API versions that the cluster supports."""
     for version in sorted({each.api_version for each in cluster.catalogue(fresh=True).resources}):
         click.echo(version)
 
 
 class Schemas:
-    """Look up schemas of one group and version. ``components`` has them by name."""
+    """The OpenAPI schemas of one group and version. ``components`` maps names to schemas."""
 
     def __init__(self, components: dict[str, Schema]) -> None:
         self._components = components
@@ -106,15 +105,15 @@ class Schemas:
         for schema in self._components.values():
             if identity in schema.get("x-kubernetes-group-version-kind", ()):
                 return schema
-        raise BadRequest(f"this cluster publishes no schema of {kind}")
+        raise BadRequest(f"the cluster does not publish a schema for {kind}")
 
     def field(self, schema: Schema, path: list[str]) -> Schema:
-        """Return the schema at the end of ``path``. Raises BadRequest that names the missing field."""
+        """Return the schema of the field at ``path``. Raises BadRequest if the field does not exist."""
         for name in path:
             fields = self._fields(schema)
             if name not in fields:
                 available = ", ".join(sorted(fields)) or "none"
-                raise BadRequest(f'field "{name}" does not exist; there are: {available}')
+                raise BadRequest(f'field "{name}" does not exist; available fields: {available}')
             schema = fields[name]
         return schema
 
@@ -132,19 +131,19 @@ class Schemas:
 
     def describe(self, schema: Schema, *, recursive: bool) -> Iterator[str]:
         """Yield the lines that describe a schema and its fields."""
-        texts = [each["description"] for each in self._ways_down(schema) if each.get("description")]
+        texts = [each["description"] for each in self._unwrap(schema) if each.get("description")]
         yield "DESCRIPTION:"
         yield from _wrapped("\n".join(texts), 4) if texts else ["    <empty>"]
         if texts:
             yield ""
         if self._fields(schema):
             yield "FIELDS:"
-            yield from self._list(schema, 2, recursive, ())
+            yield from self._field_lines(schema, 2, recursive, ())
         yield ""
 
-    def _list(self, schema: Schema, indent: int, recursive: bool, outer_types: tuple[str, ...]) -> Iterator[str]:
-        """Yield a line for each field. ``above`` are the types around it, because some types contain themselves."""
-        required = {name for each in self._ways_down(schema) for name in each.get("required") or ()}
+    def _field_lines(self, schema: Schema, indent: int, recursive: bool, outer_types: tuple[str, ...]) -> Iterator[str]:
+        """Yield a line for each field. ``outer_types`` are the enclosing types, which stop recursive types."""
+        required = {name for each in self._unwrap(schema) for name in each.get("required") or ()}
         pad = " " * indent
         for name, field in sorted(self._fields(schema).items()):
             kind = self.type_of(field)
@@ -155,23 +154,23 @@ class Schemas:
                 yield from _wrapped(field.get("description") or "<no description>", indent + 2)
                 yield ""
             elif kind not in outer_types:
-                yield from self._list(field, indent + 2, True, (*outer_types, kind))
+                yield from self._field_lines(field, indent + 2, True, (*outer_types, kind))
 
     def _fields(self, schema: Schema) -> dict[str, Schema]:
-        return next((each["properties"] for each in self._ways_down(schema) if each.get("properties")), {})
+        return next((each["properties"] for each in self._unwrap(schema) if each.get("properties")), {})
 
-    def _ways_down(self, schema: Schema) -> Iterator[Schema]:
-        """Yield the schema and those it takes its fields from: of list items, of map values, or by reference."""
+    def _unwrap(self, schema: Schema) -> Iterator[Schema]:
+        """Yield the schema and those that it wraps: list items, map values and references."""
         yield schema
         for nested in (schema.get("items"), schema.get("additionalProperties"), *(schema.get("allOf") or ())):
             if isinstance(nested, dict):
-                yield from self._ways_down(nested)
+                yield from self._unwrap(nested)
         if "$ref" in schema:
-            yield from self._ways_down(self._components.get(str(schema["$ref"]).rpartition("/")[2], {}))
+            yield from self._unwrap(self._components.get(str(schema["$ref"]).rpartition("/")[2], {}))
 
 
 def enumerated(schema: Schema) -> list[str]:
-    """Return the values that a field may have, [] if any value will do."""
+    """Return the allowed values of a field, or [] if it is not an enum."""
     return [str(value) if value != "" else '""' for value in schema.get("enum") or ()]
 
 
@@ -190,20 +189,20 @@ Examples:
 """
 )
 @click.argument("what", metavar="KIND[.FIELD...]", shell_complete=complete_names())
-@click.option("--recursive", is_flag=True, help="List the names of all fields below.")
+@click.option("--recursive", is_flag=True, help="List the names of all nested fields.")
 @click.option(
-    "--api-version", metavar="GROUP/VERSION", help="Use this version of the kind; default: the preferred one."
+    "--api-version", metavar="GROUP/VERSION", help="API version of the resource; default: the preferred version."
 )
 @click.option("-o", "--output", type=click.Choice(("plaintext",)), expose_value=False, hidden=True)
 @with_cluster
 def explain(cluster: Cluster, what: str, recursive: bool, api_version: str | None) -> None:
-    """Explain a kind and its fields."""
+    """Show the documentation of a resource and its fields."""
     name, *path = what.strip("./").split(".")
     resource = cluster.find(name)
     if api_version:
         versioned = cluster.by_kind(api_version, resource.kind)
         if versioned is None:
-            raise BadRequest(f"this cluster serves no {resource.kind} of {api_version}")
+            raise BadRequest(f"the cluster does not serve {resource.kind} in {api_version}")
         resource = versioned
     api_path = f"apis/{resource.group}" if resource.group else "api"
     document = cluster.api.get(f"/openapi/v3/{api_path}/{resource.version}")

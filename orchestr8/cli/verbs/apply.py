@@ -1,4 +1,4 @@
-"""Apply the objects of files, for `orchestr8 apply`. Applying them again changes nothing.
+"""The `apply` command, which creates or updates objects from manifests and is idempotent.
 
 The server merges each object (docs/development/design/server-side-apply.md).
 """
@@ -25,25 +25,27 @@ from orchestr8.client.manifests import Manifest, ManifestError
 from orchestr8.client.resources import with_query
 from orchestr8.errors import AlreadyExists, Cause, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
 
-_SERVED_SECONDS, _LOOK_SECONDS = 10, 0.1
-_TRIES = 5
+_SERVED_SECONDS, _POLL_SECONDS = 10, 0.1
+_MAX_ATTEMPTS = 5
 _BY_SCALE = 'with subresource "scale"'
-_HANDS = (
+_INTERACTIVE_MANAGERS = (
     '"kubectl',
     '"orchestr8',
     '"before-first-apply"',
-)  # a command that a person typed: the next one may overrule it
+)  # field managers of interactive commands; a later apply overrides their fields without a warning
 Object = dict[str, Any]
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 apply -f web.yaml                     a file with one or more objects: `orchestr8 example` prints one
-  orchestr8 apply -f manifests/ -R                every .yaml, .yml and .json below a folder
-  cat web.yaml | orchestr8 apply -f -             standard input
-  orchestr8 apply -f web.yaml --dry-run           what would change, changing nothing
-  orchestr8 apply -f web.yaml --wait              until its Deployments have rolled out
+  orchestr8 apply -f web.yaml            # Apply the objects in a file
+  orchestr8 apply -f manifests/ -R       # Apply all .yaml, .yml and .json files in a tree
+  cat web.yaml | orchestr8 apply -f -    # Read from standard input
+  orchestr8 apply -f web.yaml --dry-run  # Show what would change
+  orchestr8 apply -f web.yaml --wait     # Wait until the rollout is complete
+
+To get a first manifest, run `orchestr8 example > web.yaml`.
 """
 )
 @files.with_file_options(required=True)
@@ -57,16 +59,24 @@ Examples:
     flag_value="server",
     default="none",
     callback=lambda _, __, value: value != "none",
-    help="Let the server check the objects and change nothing.",
+    help="Validate the objects on the server without changing anything.",
 )
 @click.option(
-    "--server-side", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
+    "--server-side",
+    is_flag=True,
+    expose_value=False,
+    hidden=True,
+    help="Accepted for compatibility with kubectl; always on.",
 )
 @click.option(
-    "--force-conflicts", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
+    "--force-conflicts",
+    is_flag=True,
+    expose_value=False,
+    hidden=True,
+    help="Accepted for compatibility with kubectl; always on.",
 )
-@click.option("--wait", is_flag=True, help="Wait until workloads have rolled out, pods are ready and Jobs complete.")
-@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long --wait waits.")
+@click.option("--wait", is_flag=True, help="Wait for rollouts to finish, pods to be ready and Jobs to complete.")
+@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_cluster
 def apply(
     cluster: Cluster,
@@ -77,10 +87,10 @@ def apply(
     wait: bool,
     timeout: str,
 ) -> None:
-    """Create or update the objects in files.
+    """Create or update objects from manifest files.
 
-    Fields in the files are set. Fields that the files had last time and no longer have are removed. Everything else
-    stays. It works like `kubectl apply`, and you can use both in turn.
+    Fields in the manifest are set, and fields that were removed from it since the last apply are deleted. All other
+    fields are left unchanged. You can alternate between this command and `kubectl apply`.
     """
     wait_seconds = duration_seconds(timeout)
     applied: list[tuple[ResourceRef, dict[str, Any]]] = []
@@ -93,7 +103,9 @@ def apply(
             placed = files.place(cluster, manifest)
             item = placed.item
             if not item.name:
-                raise ManifestError(manifest.where, "metadata.name is missing: apply needs it to find the object again")
+                raise ManifestError(
+                    manifest.where, "metadata.name is missing: apply requires a name to identify the object"
+                )
             with output.ProgressLine() as progress:
                 progress.update(f"applying {item.text}")
                 result = apply_manifest(cluster.api, placed, dry_run=dry_run)
@@ -103,7 +115,7 @@ def apply(
             continue
         output.print_warnings(result.warnings)
         if item.resource.kind == "CustomResourceDefinition" and not dry_run:
-            defined |= _kinds_of(result.value["spec"])
+            defined |= _defined_kinds(result.value["spec"])
         applied.append((item, result.value))
         cluster.applied.append(ResourceRef(item.resource, item.name, placed.namespace))
         if output_format == "name":
@@ -119,23 +131,25 @@ def apply(
     if failed:
         raise SystemExit(failed[0].exit_code)
     if wait and not dry_run:
-        _wait(cluster, applied, wait_seconds)
+        _wait_for_workloads(cluster, applied, wait_seconds)
 
 
-def _kinds_of(definition: dict[str, Any]) -> set[tuple[str, str]]:
+def _defined_kinds(definition: dict[str, Any]) -> set[tuple[str, str]]:
     versions = [version["name"] for version in definition["versions"] if version["served"]]
     return {(f"{definition['group']}/{version}", definition["names"]["kind"]) for version in versions}
 
 
 def wait_until_served(cluster: Cluster, manifest: Manifest) -> None:
-    """Wait until a kind that the same files define is served, which takes a moment; after some seconds give up."""
+    """Wait a few seconds at most for the API to serve a kind that an earlier manifest defined."""
     deadline = time.monotonic() + _SERVED_SECONDS
     while cluster.catalogue().by_kind(manifest.api_version, manifest.kind) is None and time.monotonic() < deadline:
-        time.sleep(_LOOK_SECONDS)
+        time.sleep(_POLL_SECONDS)
         cluster.catalogue(fresh=True)
 
 
-def _wait(cluster: Cluster, applied: list[tuple[ResourceRef, dict[str, Any]]], wait_seconds: float) -> None:
+def _wait_for_workloads(
+    cluster: Cluster, applied: list[tuple[ResourceRef, dict[str, Any]]], wait_seconds: float
+) -> None:
     from orchestr8.cli.verbs.rollout import wait_rolled_out
 
     for item, result in applied:
@@ -145,7 +159,7 @@ def _wait(cluster: Cluster, applied: list[tuple[ResourceRef, dict[str, Any]]], w
 
 @dataclass(frozen=True, slots=True)
 class ApplyResult:
-    """Hold what applying an object did. ``verb`` is created, configured or unchanged; ``warnings`` are for the user."""
+    """The result of applying an object. ``verb`` is created, configured or unchanged."""
 
     verb: str
     value: Object
@@ -153,14 +167,14 @@ class ApplyResult:
 
 
 def apply_manifest(api: ApiClient, placed: PlacedManifest, *, dry_run: bool) -> ApplyResult:
-    """Make the object what the file says, except for the number of replicas that an autoscaler sets."""
-    for _ in range(_TRIES):
+    """Apply one manifest. The replica count is left alone if an autoscaler manages it."""
+    for _ in range(_MAX_ATTEMPTS):
         try:
             return _Attempt(api, placed, dry_run).run()
         except (AlreadyExists, Conflict):
             if placed.document["metadata"].get("resourceVersion"):
-                raise  # the file is meant for one version of the object, which is no longer the present one
-    raise Conflict(f"{placed.item.text} is being changed by somebody else all the time: try again")
+                raise  # the manifest pins a resourceVersion that is out of date, so a retry cannot succeed
+    raise Conflict(f"{placed.item.text} keeps being modified by another client: try again")
 
 
 class _Attempt:
@@ -172,20 +186,22 @@ class _Attempt:
         self._warnings: list[str] = []
 
     def run(self) -> ApplyResult:
-        once = server_side.without_repeated_keys(self._layout, self._document)
-        repeats = once != self._document
+        deduplicated = server_side.without_repeated_keys(self._layout, self._document)
+        has_duplicates = deduplicated != self._document
         merge = partial(self._merge, dry_run=self._dry_run)
         try:
             live = self._api.get(self._placed.path)
         except NotFound:
-            return self._result(self._send_with_annotation(self._create if repeats else merge, self._document), None)
+            return self._result(
+                self._send_with_annotation(self._create if has_duplicates else merge, self._document), None
+            )
         entries = server_side.take_over_dropped(live, self._document)
         if entries and not self._dry_run:
             metadata = {"managedFields": entries, "resourceVersion": live["metadata"]["resourceVersion"]}
             self._write("PATCH", self._placed.path, {"metadata": metadata}, MERGE)
-        if not repeats and not (entries and self._dry_run):
+        if not has_duplicates and not (entries and self._dry_run):
             return self._result(self._send_with_annotation(merge, self._document), live)
-        value = self._send_with_annotation(partial(self._merge, dry_run=True), once).json()
+        value = self._send_with_annotation(partial(self._merge, dry_run=True), deduplicated).json()
         if entries and self._dry_run:
             value = server_side.without_dropped(value, self._document, entries)
         value = server_side.with_repeated_keys(self._layout, value, self._document)
@@ -194,15 +210,15 @@ class _Attempt:
             annotations[LAST_APPLIED] = with_last_applied(self._document)["metadata"]["annotations"][LAST_APPLIED]
         return self._result(self._write("PUT", self._placed.path, value), live)
 
-    def _result(self, answer: ApiResponse, live: Object | None) -> ApplyResult:
-        value = answer.json()
+    def _result(self, response: ApiResponse, live: Object | None) -> ApplyResult:
+        value = response.json()
         verb = "unchanged" if _user_content(value) == _user_content(live) else "configured"
-        if answer.code == 201:
+        if response.code == 201:
             verb = "created"
-        return ApplyResult(verb, value, (*answer.warnings, *self._warnings))
+        return ApplyResult(verb, value, (*response.warnings, *self._warnings))
 
     def _create(self, document: Object) -> ApiResponse:
-        """Create the object exactly as the file has it, including keys that a list repeats."""
+        """Create the object exactly as written, including list items with duplicate keys."""
         return self._write("POST", self._placed.item.resource.path(self._placed.namespace or None), document)
 
     def _send_with_annotation(self, send: Callable[[Object], ApiResponse], document: Object) -> ApiResponse:
@@ -224,26 +240,24 @@ class _Attempt:
         return self._write("PATCH", self._placed.path, config, APPLY, dry_run=dry_run, force=True)
 
     def _without_autoscaled(self, config: Object, causes: tuple[Cause, ...]) -> Object:
-        """Return ``config`` without what an autoscaler sets.
+        """Return ``config`` without the fields that an autoscaler manages.
 
-        In every other conflict the file wins, as with `kubectl apply`.
+        The manifest wins every other conflict, as with `kubectl apply`.
         """
         for cause in causes:
             scaler = self._autoscaler() if _BY_SCALE in cause.message and cause.field == ".spec.replicas" else ""
             if scaler:
                 config = {**config, "spec": {name: item for name, item in config["spec"].items() if name != "replicas"}}
-                self._warnings.append(f"spec.replicas is left to {scaler}, which sets it: take it out of the file")
-            elif not any(f"conflict with {hand}" in cause.message for hand in _HANDS):
+                self._warnings.append(f"spec.replicas was ignored because {scaler} manages it: remove it from the file")
+            elif not any(f"conflict with {prefix}" in cause.message for prefix in _INTERACTIVE_MANAGERS):
                 manager = cause.message.removeprefix("conflict with ")
-                self._warnings.append(
-                    f"{cause.field.removeprefix('.')} was set by {manager}, and is now as the file says"
-                )
+                self._warnings.append(f"{cause.field.removeprefix('.')} was set by {manager} and has been overwritten")
         return config
 
     def _autoscaler(self) -> str:
-        """Return the autoscaler of this workload, "" if it has none.
+        """Return a description of the workload's autoscaler, or "" if it has none.
 
-        For somebody who may not list them there might be one.
+        If the user may not list autoscalers, assume that there is one.
         """
         try:
             autoscalers = self._api.get(
@@ -279,7 +293,7 @@ class _Attempt:
 
 
 def _user_content(value: Object | None) -> Object:
-    """Return the part of an object that people write, without its managers and what controllers add."""
+    """Return the user-written part of an object, without managedFields and what controllers add."""
     if value is None:
         return {}
     metadata = value["metadata"]

@@ -1,4 +1,4 @@
-"""Show the requests that the masters have recorded, for `orchestr8 audit`."""
+"""The `audit` command, which searches the audit logs of all masters."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ _SINCE_SECONDS_MAX = 10 * 365 * 86_400
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 audit                              the newest requests that changed something or read a Secret
-  orchestr8 audit --user jo --since 2h         what one person did
-  orchestr8 audit secrets -n shop --verb get   who read Secrets there
-  orchestr8 audit deploy/web -o json           all about one object
-  orchestr8 audit --failed                     what was refused
+  orchestr8 audit                             # Show recent changes and Secret reads
+  orchestr8 audit --user jo --since 2h        # Show what one user did
+  orchestr8 audit secrets -n shop --verb get  # Show who read Secrets in a namespace
+  orchestr8 audit deploy/web -o json          # Show all requests for one object
+  orchestr8 audit --failed                    # Show failed and denied requests
 """
 )
 @click.argument("what", nargs=-1, metavar="[KIND[/NAME]]", shell_complete=complete_names())
-@click.option("--user", "by", metavar="NAME", help="Show only requests of this user.")
-@click.option("--name", metavar="NAME", help="Show only requests about objects of this name, of any kind.")
+@click.option("--user", "by", metavar="NAME", help="Show only requests from this user.")
+@click.option("--name", metavar="NAME", help="Show only requests for objects with this name, of any kind.")
 @click.option("--verb", metavar="VERB", help="Show only this verb: create, update, patch, delete, get.")
-@click.option("--failed", is_flag=True, help="Show only requests that were refused or failed.")
-@click.option("--since", metavar="TIME", help="Show only requests of the last 30m, 2h or 7d.")
-@click.option("--limit", type=click.IntRange(1), default=100, show_default=True, help="How many of the newest.")
+@click.option("--failed", is_flag=True, help="Show only failed and denied requests.")
+@click.option("--since", metavar="TIME", help="Show only requests newer than this, such as 30m, 2h or 7d.")
+@click.option("--limit", type=click.IntRange(1), default=100, show_default=True, help="Maximum number of entries.")
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def audit(
@@ -44,19 +44,24 @@ def audit(
     output_format: str | None,
     **query: Any,
 ) -> None:
-    """Show who changed what and who read Secrets, from the audit logs of all masters; with -n of one namespace."""
+    """Search the audit logs of all masters.
+
+    The logs record every change and every read of a Secret. Use -n to search one namespace.
+    """
     if what:
         item, *others = cluster.items(what)
         if others:
-            raise BadRequest("name one kind or one object")
+            raise BadRequest("specify one kind or one object")
         query |= {"resource": resource_name(item), "name": item.name or query["name"]}
     if since:
         seconds = min(duration_seconds(since), _SINCE_SECONDS_MAX)
         query["since"] = (dt.datetime.now(dt.UTC) - dt.timedelta(seconds=seconds)).isoformat()
-    entries, page = newest_entries(cluster, "audit", None, limit, user=by, namespace=cluster.namespace_asked, **query)
+    entries, page = newest_entries(
+        cluster, "audit", None, limit, user=by, namespace=cluster.explicit_namespace, **query
+    )
     for master in page["masters"]:
         if master["problem"]:
-            output.print_warnings([f"the requests of master {master['name']} are missing: {master['problem']}"])
+            output.print_warnings([f"cannot read the audit log of master {master['name']}: {master['problem']}"])
         elif master["lost"]:
             output.print_warnings([f"master {master['name']} could not record {master['lost']} requests"])
     if output_format is not None:
@@ -65,7 +70,7 @@ def audit(
         columns = ["Time", "User", "Verb", "Namespace", "Object", "Code", "From", "Master"]
         output.TextTable(columns).show(map(_row, entries))
     else:
-        click.echo("No such requests are on record.", err=True)
+        click.echo("No matching requests found.", err=True)
 
 
 def _row(entry: Document) -> list[Any]:

@@ -1,7 +1,8 @@
-"""Make, list, check, fetch and restore backups from any host with a kubeconfig, for `orchestr8 backup`.
+"""The `backup` command, which works from any host that has a kubeconfig.
 
-Masters also make backups every day by themselves. A FILE that exists here is sent to the master that answers. Any other
-word is the name of a backup on some master. "latest" is the newest of all, except for copies that a restore made.
+Masters also create a backup every day. An argument that names a local file is uploaded to the connected master. Any
+other argument is the name of a backup on a master. "latest" is the newest backup on any master, not counting the safety
+copies that a restore creates.
 """
 
 from __future__ import annotations
@@ -24,40 +25,41 @@ from orchestr8.client.failures import from_status
 from orchestr8.errors import Conflict, OutcomeUnknown, Unavailable
 
 _PATH = "/orchestr8/v1/backups"
-_PIECE_BYTES = 2 << 20
-_SILENT_SECONDS = 60.0
+_CHUNK_BYTES = 2 << 20
+_IDLE_TIMEOUT_SECONDS = 60.0
 _key_option = click.option(
     "--recovery-key-file",
     "key_text",
     type=read_text,
     metavar="FILE",
-    help="File with the recovery key, if it is not the cluster's present one.",
+    help="File with the recovery key, if it differs from the cluster's current key.",
 )
 
 
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 backup create                            now, besides the daily ones
+  orchestr8 backup create                   # Back up now, in addition to the daily backup
   orchestr8 backup list
-  orchestr8 backup verify latest                     read it to its end, change nothing
-  orchestr8 backup get latest -o /mnt/usb/           fetch the file
-  orchestr8 backup restore latest                    the cluster becomes what it was then
+  orchestr8 backup verify latest            # Check a backup without changing anything
+  orchestr8 backup get latest -o /mnt/usb/  # Download a backup
+  orchestr8 backup restore latest           # Restore the cluster from a backup
   orchestr8 backup restore ./orchestr8-20261124T023011Z-r4711.o8b
-No cluster any more: orchestr8 master init --restore FILE --recovery-key-file KEY --address IP
+
+If no master is left, run `orchestr8 master init --restore FILE --recovery-key-file KEY --address IP`.
 """
 )
 def backup() -> None:
-    """Make, list, check, fetch and restore backups."""
+    """Create, list, verify, download and restore backups."""
 
 
 @backup.command()
-@click.option("--reason", default="by hand", show_default=True, help="Note that `backup list` shows.")
+@click.option("--reason", default="by hand", show_default=True, help="Note to show in `backup list`.")
 @with_cluster
 def create(cluster: Cluster, reason: str) -> None:
-    """Make a backup on the master that answers."""
+    """Create a backup on the connected master."""
     created = _run_operation(cluster, _PATH, {"reason": reason})
-    click.echo(f"{created['name']} made, {_size(created['bytes'])}; on {created['header']['master']}")
+    click.echo(f"{created['name']} created on {created['header']['master']} ({_size(created['bytes'])})")
 
 
 @backup.command("list")
@@ -65,42 +67,42 @@ def create(cluster: Cluster, reason: str) -> None:
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
     """List the backups of all masters."""
-    answer = cluster.api.get(_PATH)
+    response = cluster.api.get(_PATH)
     if output_format:
-        output.show_object(answer, output_format)
+        output.show_object(response, output_format)
         return
     now = dt.datetime.now(dt.UTC)
     rows = [
         [entry["name"], master["master"], _size(entry["bytes"]), *_age_and_reason(entry, now)]
-        for master in answer["masters"]
+        for master in response["masters"]
         for entry in master.get("entries", ())
     ]
     if rows:
         output.TextTable(["Name", "On", "Size", "Age", "Reason"]).show(sorted(rows, reverse=True))
     else:
-        click.echo("There are no backups yet: make one with `orchestr8 backup create`.", err=True)
-    output.print_warnings(master["problem"] for master in answer["masters"] if master.get("problem"))
+        click.echo("No backups found. Create one with `orchestr8 backup create`.", err=True)
+    output.print_warnings(master["problem"] for master in response["masters"] if master.get("problem"))
 
 
 @backup.command()
 @click.argument("what", metavar="FILE|NAME|latest", default="latest")
 @_key_option
 @with_cluster_opener
-def verify(choose: Any, what: str, key_text: str | None) -> None:
-    """Check a backup by reading all of it. Nothing is changed.
+def verify(open_cluster: Any, what: str, key_text: str | None) -> None:
+    """Verify that a backup is complete and readable.
 
-    A FILE is checked on this host, without the cluster, with the key of --recovery-key-file or of this master.
+    A FILE is verified locally, without contacting the cluster, using --recovery-key-file or this master's key.
     """
     from orchestr8.cli.cluster import reporting_errors
 
     with reporting_errors():
         file = _local_file(what)
         if file is not None:
-            _show_verified(what, _verify_here(file, key_text))
+            _show_verified(what, _verify_locally(file, key_text))
             return
-        cluster = choose()
+        cluster = open_cluster()
         try:
-            _turn_to_holder(cluster, what)
+            _connect_to_holder(cluster, what)
             _show_verified(what, _run_operation(cluster, f"{_PATH}/{what}/verify", _request_body(key_text)))
         finally:
             cluster.api.close()
@@ -109,30 +111,33 @@ def verify(choose: Any, what: str, key_text: str | None) -> None:
 @backup.command()
 @click.argument("name", metavar="NAME|latest", default="latest")
 @click.option(
-    "-o", "--output", "where", type=click.Path(path_type=Path), default=Path(), help="File or folder to write to."
+    "-o", "--output", "where", type=click.Path(path_type=Path), default=Path(), help="File or directory to write to."
 )
 @with_cluster
 def get(cluster: Cluster, name: str, where: Path) -> None:
-    """Fetch a backup from the master that has it. It stays encrypted with the recovery key."""
+    """Download a backup.
+
+    The file remains encrypted with the recovery key.
+    """
     from orchestr8.backup import archive, folder
 
-    def place(name: str) -> Path:
+    def target_path(name: str) -> Path:
         path = where / name if where.is_dir() else where
         if path.exists():
-            raise Failure(f"{path} exists", "choose another file with -o", 4)
+            raise Failure(f"{path} already exists", "choose another file with -o", 4)
         return path
 
     if name != folder.LATEST or not where.is_dir():
-        place(name)  # checked before anything is fetched
-    _turn_to_holder(cluster, name)
+        target_path(name)  # fail before the download starts
+    _connect_to_holder(cluster, name)
     temporary = (where if where.is_dir() else where.parent) / f".orchestr8-{secrets.token_hex(8)}.new"
     try:
         with temporary.open("wb") as file:
             temporary.chmod(0o600)
-            for piece in cluster.api.stream(f"{_PATH}/{name}", accept="application/octet-stream"):
-                file.write(piece)
+            for chunk in cluster.api.stream(f"{_PATH}/{name}", accept="application/octet-stream"):
+                file.write(chunk)
         header = archive.check(temporary)
-        path = place(folder.name_of(header) if name == folder.LATEST else name)
+        path = target_path(folder.name_of(header) if name == folder.LATEST else name)
         temporary.rename(path)
     finally:
         temporary.unlink(missing_ok=True)
@@ -147,21 +152,21 @@ def get(cluster: Cluster, name: str, where: Path) -> None:
 def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> None:
     """Restore the whole cluster state from a backup.
 
-    All masters change at once or not at all: a failure or ^C before that point changes nothing. The present state is
-    backed up first. Pods that are in the backup and still run keep running. Pods created since then are stopped, and
-    pods deleted since then are started again.
+    The restore is atomic: a failure or Ctrl-C before the masters switch over changes nothing. The current state is
+    backed up first. Running pods that are in the backup keep running, pods created after the backup are stopped, and
+    pods deleted after it are started again.
     """
     body = _request_body(key_text)
     file = _local_file(what)
     if file is not None:
         from orchestr8.backup import archive
 
-        archive.check(file)  # checked here, before the file is sent and anybody is asked
+        archive.check(file)  # reject a damaged file before prompting or uploading
     else:
-        _turn_to_holder(cluster, what)
+        _connect_to_holder(cluster, what)
     if not yes:
         click.confirm(
-            f"This replaces all objects of the cluster by those in {what}. Later changes are lost. Continue?",
+            f"This replaces all objects in the cluster with those in {what}. Later changes will be lost. Continue?",
             abort=True,
         )
     path = f"{_PATH}/{what}"
@@ -172,14 +177,16 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
     except Conflict as error:
         raise Failure(error.message, "nothing was changed", 4) from error
     click.echo(f"restored to {done['madeAt']}: {done['objects']} objects, revision {done['revision']}")
-    click.echo(f"the previous state is in {done['before']}: orchestr8 backup restore {done['before']}", err=True)
+    click.echo(
+        f"the previous state was saved; to undo the restore: orchestr8 backup restore {done['before']}", err=True
+    )
 
 
-def _turn_to_holder(cluster: Cluster, name: str) -> None:
-    """Send what follows to the master that has this backup: each has only its own, and knows only its own latest."""
+def _connect_to_holder(cluster: Cluster, name: str) -> None:
+    """Connect to the master that stores this backup. Each master serves only its own backups."""
     from orchestr8.backup import folder
 
-    masters = cluster.api.get(_PATH)["masters"]  # the one that answers is the first
+    masters = cluster.api.get(_PATH)["masters"]  # the connected master is listed first
     holders = {
         entry["name"]: master["master"]
         for master in reversed(masters)
@@ -191,31 +198,33 @@ def _turn_to_holder(cluster: Cluster, name: str) -> None:
             f"{each['problem']}: it may have a newer backup" for each in masters if each.get("problem")
         )
         name = max(holders, default=name)
-    answering = masters[0]["master"]
-    if (holder := holders.get(name, answering)) != answering:
+    connected = masters[0]["master"]
+    if (holder := holders.get(name, connected)) != connected:
         cluster.use_masters([each for each in cluster.api.get(MASTERS_PATH)["masters"] if each["name"] == holder])
-        if (answering := cluster.api.get(_PATH)["masters"][0]["master"]) != holder:
-            output.print_warnings([f"{name} is on {holder}, which cannot be reached from here: {answering} is asked"])
+        if (connected := cluster.api.get(_PATH)["masters"][0]["master"]) != holder:
+            output.print_warnings([f"{name} is on {holder}, which is unreachable from here: trying {connected}"])
 
 
 def _local_file(what: str) -> Path | None:
-    """Return the file that is meant, None if the word is the name of a backup on a master."""
+    """Return the local file that the argument names, or None if it names a backup on a master."""
     if Path(what).is_file():
         return Path(what)
     if "/" in what or Path(what).exists():
-        raise Failure(f"{what} is no file on this host", "orchestr8 backup list shows those of the masters", NOT_FOUND)
+        raise Failure(
+            f"{what} is not a local file", "list the backups on the masters: orchestr8 backup list", NOT_FOUND
+        )
     return None
 
 
 def _upload(cluster: Cluster, file: Path) -> str:
-    """Send a backup to the master and return its path there. The master deletes it after the restore."""
+    """Upload a backup to the master and return its API path. The master deletes it after the restore."""
     path = f"{_PATH}/uploads/{secrets.token_hex(16)}"
     size, offset = file.stat().st_size, 0
     with output.ProgressLine() as progress, file.open("rb") as source:
-        while piece := source.read(_PIECE_BYTES):
+        while chunk := source.read(_CHUNK_BYTES):
             progress.update(f"sending {_size(offset)} of {_size(size)}")
-            cluster.api.request("PUT", f"{path}?offset={offset}", piece, content_type="application/octet-stream")
-            offset += len(piece)
+            cluster.api.request("PUT", f"{path}?offset={offset}", chunk, content_type="application/octet-stream")
+            offset += len(chunk)
     return path
 
 
@@ -224,7 +233,7 @@ def _run_operation(cluster: Cluster, path: str, body: dict[str, str]) -> Any:
     doing, error = "", None
     with output.ProgressLine() as progress:
         try:
-            for line in split_lines(_pieces(cluster, path, body)):
+            for line in split_lines(_stream_operation(cluster, path, body)):
                 message = json.loads(line)
                 if "result" in message:
                     return message["result"]
@@ -235,7 +244,7 @@ def _run_operation(cluster: Cluster, path: str, body: dict[str, str]) -> Any:
                     step = message["step"]
                     doing = step["doing"]
                     progress.update(doing + (f" {step.get('done', 0)}/{step['of']}" if step.get("of") else ""))
-            lost = f"{cluster.api.server} ended its answer in the middle"
+            lost = f"{cluster.api.server} closed the connection before the operation finished"
         except Unavailable as cut:
             lost = cut.message
     if error is not None:
@@ -245,15 +254,15 @@ def _run_operation(cluster: Cluster, path: str, body: dict[str, str]) -> Any:
     raise Unavailable(f"{lost}; nothing was changed")
 
 
-def _pieces(cluster: Cluster, path: str, body: dict[str, str]) -> Iterator[bytes]:
-    return cluster.api.stream(path, silent_seconds=_SILENT_SECONDS, method="POST", body=body)
+def _stream_operation(cluster: Cluster, path: str, body: dict[str, str]) -> Iterator[bytes]:
+    return cluster.api.stream(path, silent_seconds=_IDLE_TIMEOUT_SECONDS, method="POST", body=body)
 
 
 def _request_body(key_text: str | None) -> dict[str, str]:
     return {} if key_text is None else {"recoveryKey": key_text.strip()}
 
 
-def _verify_here(file: Path, key_text: str | None) -> dict[str, Any]:
+def _verify_locally(file: Path, key_text: str | None) -> dict[str, Any]:
     from orchestr8 import config
     from orchestr8.backup import archive, recovery_keys
 
@@ -270,8 +279,8 @@ def _verify_here(file: Path, key_text: str | None) -> dict[str, Any]:
 def _show_verified(what: str, verified: dict[str, Any]) -> None:
     header = verified["header"]
     click.echo(
-        f"{what} is good: {verified['objects']} objects at revision {header['revision']},"
-        f" of {header['made_at']} by {header['master']}"
+        f"{what} is valid: {verified['objects']} objects at revision {header['revision']}, created at "
+        f"{header['made_at']} by {header['master']}"
     )
 
 

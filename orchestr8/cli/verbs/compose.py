@@ -1,4 +1,4 @@
-"""Run Compose files, for `orchestr8 compose` (docs/reference/compose.md)."""
+"""The `compose` command, which runs Compose files (docs/reference/compose.md)."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from orchestr8.compose.storage import BindSources
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.names import host_port
 
-# Docker's other verbs, and what does their work
-_INSTEAD = {
+# Docker Compose commands that we do not implement, and their replacements.
+_REPLACEMENTS = {
     "config": "orchestr8 compose convert",
     "build": "podman build, podman save and orchestr8 image load",
     "cp": "orchestr8 cp -n PROJECT FILE POD:PATH",
@@ -37,26 +37,31 @@ _INSTEAD = {
 }
 
 
-class _Verbs(click.Group):
-    """Say what to type for a verb that only Docker has."""
+class _ComposeGroup(click.Group):
+    """A group that suggests a replacement for commands that only Docker Compose has."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args[0] in _INSTEAD and not ctx.resilient_parsing:
-            raise click.UsageError(f"there is no `compose {args[0]}`: use {_INSTEAD[args[0]]}", ctx)
+        if args[0] in _REPLACEMENTS and not ctx.resilient_parsing:
+            raise click.UsageError(f"`compose {args[0]}` is not supported: use {_REPLACEMENTS[args[0]]}", ctx)
         return super().resolve_command(ctx, args)
 
 
 def _with_project_options(*file_flags: str, hidden: bool = True) -> Callable[[F], F]:
-    """Add the options that choose a project. They stand before the verb, as with Docker, or behind it."""
+    """Add the options that select a project. They may come before the subcommand, as in Docker, or after it."""
 
     def with_options(command: F) -> F:
         for names, metavar, multiple, text in (
-            (("--project-directory", "folder"), "FOLDER", False, "Where paths begin; default: the first file's."),
-            (("--env-file", "env_files"), "FILE", True, "Variables for the files; default: .env."),
-            (("--profile", "profiles"), "NAME", True, "Also run the services of this profile."),
-            (("-p", "--project-name", "project"), "NAME", False, "Name of the project; default: that of its folder."),
+            (
+                ("--project-directory", "directory"),
+                "DIR",
+                False,
+                "Base of relative paths; default: the first file's directory.",
+            ),
+            (("--env-file", "env_files"), "FILE", True, "File with variables to interpolate; default: .env."),
+            (("--profile", "profiles"), "NAME", True, "Also run the services in this profile."),
+            (("-p", "--project-name", "project"), "NAME", False, "Project name; default: the directory name."),
             ((*file_flags, "--file", "files"), "FILE", True, "Compose file; later ones override earlier ones."),
         ):
             option = click.option(*names, metavar=metavar, multiple=multiple, hidden=hidden, help=text)
@@ -68,58 +73,61 @@ def _with_project_options(*file_flags: str, hidden: bool = True) -> Callable[[F]
 
 def _options() -> Options:
     files, env_files, profiles = (option_value(name) or () for name in ("files", "env_files", "profiles"))
-    return Options(files, option_value("project"), option_value("folder"), env_files, profiles, os.environ)
+    return Options(files, option_value("project"), option_value("directory"), env_files, profiles, os.environ)
 
 
-def _objects_of(cluster: Cluster, project: str = "") -> ProjectObjects:
-    """Return the project's objects, and make its namespace the cluster's."""
+def _project_objects(cluster: Cluster, project: str = "") -> ProjectObjects:
+    """Return the project's objects, and switch the cluster connection to the project's namespace."""
     project = project or ProjectFiles(_options()).name
-    cluster.namespace = cluster.namespace_asked or object_name(project)
+    cluster.namespace = cluster.explicit_namespace or object_name(project)
     return ProjectObjects(cluster, project)
 
 
 _services = click.argument("services", nargs=-1, metavar="[SERVICE...]")
 _timeout = click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait.")
-_dry_run = click.option("--dry-run", is_flag=True, help="Say what would change, and change nothing.")
+_dry_run = click.option("--dry-run", is_flag=True, help="Show what would change without changing anything.")
 
 
 @click.group(
-    cls=_Verbs,
+    cls=_ComposeGroup,
     epilog="""\b
 Examples:
-  orchestr8 compose up                            compose.yaml of this folder, and wait until it runs
-  orchestr8 compose -f a.yaml -f b.yaml up web    one service of two files, with what it depends on
-  orchestr8 compose ps                            its pods, and where they are reached
+  orchestr8 compose up                          # Run compose.yaml and wait until it is up
+  orchestr8 compose -f a.yaml -f b.yaml up web  # Run one service and its dependencies
+  orchestr8 compose ps                          # List the pods and their ports
   orchestr8 compose logs -f web
-  orchestr8 compose down                          remove it, and keep its volumes
-  orchestr8 compose convert > app.yaml            its objects, for `orchestr8 apply -f`
+  orchestr8 compose down                        # Remove the project but keep its volumes
+  orchestr8 compose convert > app.yaml          # Convert it to manifests
 """,
 )
 @_with_project_options("-f", hidden=False)
 @with_cluster_options(hidden=True)
 def compose(**_: Any) -> None:
-    """Run a Compose or Swarm stack file, in a namespace with the project's name."""
+    """Run or convert a Compose or Swarm stack file.
+
+    The project runs in a namespace of the same name.
+    """
 
 
 @compose.command(epilog="Example: orchestr8 compose --profile debug up --remove-orphans")
 @_services
-@click.option("-d", "--detach", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
-@click.option("--wait", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
-@click.option("--remove-orphans", is_flag=True, help="Remove services that the files no longer have.")
+@click.option("-d", "--detach", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
+@click.option("--wait", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
+@click.option("--remove-orphans", is_flag=True, help="Remove services that are no longer in the files.")
 @click.option(
     "--bind-node",
     metavar="NODE",
-    help="Node that has the folders of bind mounts, or `none` to copy them; default: as before, else this machine.",
+    help="Node with the bind mount sources, or `none` to copy them; default: the previous node, or this host.",
 )
 @_dry_run
 @_timeout
 @_with_project_options("-f")
 @with_cluster
 def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str | None, **options: Any) -> None:
-    """Create or update the services, and wait until they run."""
+    """Create or update the services and wait until they are running."""
     wait_seconds = duration_seconds(timeout)
     project = load(_options(), services)
-    objects = _objects_of(cluster, project.name)
+    objects = _project_objects(cluster, project.name)
     conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
     output.print_warnings(conversion.warnings)
     Up(objects, project, conversion, wait_seconds).run(
@@ -131,29 +139,31 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
 
 @compose.command(epilog="Example: orchestr8 compose ps web")
 @_services
-@click.option("-a", "--all", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
+@click.option("-a", "--all", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
 @_with_project_options("-f")
 @with_cluster
 def ps(cluster: Cluster, services: tuple[str, ...], **_: Any) -> None:
-    """List the project's pods, and where they are reached."""
-    _show_pods(_objects_of(cluster), services)
+    """List the project's pods and their ports."""
+    _show_pods(_project_objects(cluster), services)
 
 
 @compose.command(epilog="Example: orchestr8 compose logs -f --tail 20 web db")
 @_services
-@click.option("-f", "--follow", is_flag=True, help="Keep printing new lines of the pods that run now.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new lines from the pods that are currently running.")
 @click.option("--tail", type=click.IntRange(min=0), metavar="N", help="Print only the last N lines of each pod.")
-@click.option("--since", metavar="TIME", help="Print only lines of the last 5m, 1h ...")
-@click.option("-t", "--timestamps", is_flag=True, help="Print the time of each line.")
+@click.option("--since", metavar="TIME", help="Print only lines newer than this, such as 5m or 1h.")
+@click.option("-t", "--timestamps", is_flag=True, help="Prefix each line with its timestamp.")
 @_with_project_options()
 @with_cluster
 def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **options: Any) -> None:
-    """Print the logs of the services, each line with its pod."""
-    pods = _pods(_objects_of(cluster), services)
+    """Print the logs of the services, prefixed with the pod name."""
+    pods = _pods(_project_objects(cluster), services)
     if not pods:
-        raise NotFound(f"the project has no pods in namespace {cluster.namespace}: `orchestr8 compose up` starts it")
+        raise NotFound(
+            f"the project has no pods in namespace {cluster.namespace}: start it with `orchestr8 compose up`"
+        )
     if options["follow"] and len(pods) > AT_ONCE:
-        raise BadRequest(f"there are {len(pods)} pods, at most {AT_ONCE} are followed at once: name some services")
+        raise BadRequest(f"cannot follow {len(pods)} pods (the limit is {AT_ONCE}): specify some services")
     query = {
         "follow": options["follow"],
         "tailLines": options["tail"],
@@ -167,40 +177,48 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
 
 @compose.command(epilog="Example: orchestr8 compose down -v")
 @_services
-@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes, with their data.")
-@click.option("--remove-orphans", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
+@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes and their data.")
+@click.option("--remove-orphans", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
 @_dry_run
 @_timeout
 @_with_project_options("-f")
 @with_cluster
 def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: str, dry_run: bool, **_: Any) -> None:
-    """Remove the project, or some of its services. Volumes stay."""
+    """Remove the project or some of its services.
+
+    Volumes are kept unless you pass -v.
+    """
     deadline = time.monotonic() + duration_seconds(timeout)
-    objects = _objects_of(cluster)
-    found = _of_services(objects.of_kinds(*KINDS), services)
+    objects = _project_objects(cluster)
+    found = _filter_by_service(objects.of_kinds(*KINDS), services)
     kept = [] if volumes else [each for each in found if each["kind"] == CLAIM]
     objects.delete([each for each in found if each not in kept], deadline, dry_run=dry_run)
     if kept:
         click.echo(f"volumes kept: {', '.join(each['metadata']['name'] for each in kept)} (-v deletes them)")
     if not found:
-        click.echo(f"The project has nothing in namespace {cluster.namespace}.", err=True)
+        click.echo(f"The project has no objects in namespace {cluster.namespace}.", err=True)
 
 
 @compose.command(epilog="Example: orchestr8 compose -f stack.yaml -p shop convert | orchestr8 apply -f -")
 @_services
-@click.option("--bind-node", metavar="NODE", help="Node that has the folders of bind mounts; default: copy them.")
-@click.option("-o", "--output", "output_format", type=click.Choice(("yaml", "json")), default="yaml", help="Format.")
+@click.option("--bind-node", metavar="NODE", help="Node with the bind mount sources; default: copy them.")
+@click.option(
+    "-o", "--output", "output_format", type=click.Choice(("yaml", "json")), default="yaml", help="Output format."
+)
 @_with_project_options("-f")
 @with_cluster_options()
 def convert(services: tuple[str, ...], bind_node: str | None, output_format: str, **_: Any) -> None:
-    """Print the project as Kubernetes objects, secrets included. Needs no cluster."""
+    """Print the project as Kubernetes manifests, including Secrets.
+
+    This command does not need a cluster.
+    """
     with reporting_errors():
         project = load(_options(), services)
         node = "" if bind_node in (None, converter.NO_NODE) else str(bind_node)
         conversion = converter.convert(project, BindSources(node, read_local))
     output.print_warnings(conversion.warnings)
     if waiting := [f"services.{name}.depends_on" for name, each in project.services.items() if each["depends_on"]]:
-        output.print_warnings([f"{', '.join(waiting)}: `apply` starts all at once, only `compose up` keeps the order"])
+        output.print_warnings([f"{', '.join(waiting)}: `apply` ignores the start order; only `compose up` honours it"])
     for each in conversion.externals:
         key = f" with the key {each.item}" if each.item else ""
         output.print_warnings([f"{each.key}.external: the {each.kind} {each.name} must exist{key}"])
@@ -216,19 +234,20 @@ def convert(services: tuple[str, ...], bind_node: str | None, output_format: str
         output.show_yaml(document)
 
 
-def _of_services(documents: list[Object], services: Sequence[str]) -> list[Object]:
-    """Return the objects of these services, or all if none is named. Raises NotFound."""
+def _filter_by_service(documents: list[Object], services: Sequence[str]) -> list[Object]:
+    """Return the objects of the given services, or all objects if none is given. Raises NotFound."""
     present = sorted({service_of(each) for each in documents} - {""})
     for name in services:
         if label_value(name) not in present:
             raise NotFound(
-                f"the project runs no service {name!r}" + (f", only {', '.join(present)}" if present else "")
+                f"the project has no service {name!r}"
+                + (f"; available services: {', '.join(present)}" if present else "")
             )
     return [each for each in documents if not services or service_of(each) in map(label_value, services)]
 
 
 def _pods(objects: ProjectObjects, services: Sequence[str]) -> list[Object]:
-    return sorted(_of_services(objects.of_kinds("Pod"), services), key=service_of)
+    return sorted(_filter_by_service(objects.of_kinds("Pod"), services), key=service_of)
 
 
 def _show_pods(objects: ProjectObjects, services: Sequence[str]) -> None:
@@ -268,17 +287,17 @@ def _status(pod: Object) -> str:
 
 
 def _ports(pod: Object, services: list[Object]) -> Iterator[str]:
-    """Yield where a pod is reached from outside, as ``ADDRESS:PORT->TARGET/tcp``."""
+    """Yield the published ports of a pod as ``ADDRESS:PORT->TARGET/tcp``."""
     host = pod.get("status", {}).get("hostIP") or "<pending>"
     for port in pod["spec"]["containers"][0].get("ports") or ():
-        yield _port(port.get("hostIP") or host, port.get("hostPort"), port["containerPort"], port["protocol"])
+        yield _format_port(port.get("hostIP") or host, port.get("hostPort"), port["containerPort"], port["protocol"])
     for service in (each for each in services if service_of(each) == service_of(pod)):
         addresses = [each["ip"] for each in service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()]
         address = host if host in addresses else next(iter(addresses), "<pending>")
         for port in service["spec"].get("ports") or ():
             place = (host, port["nodePort"]) if port.get("nodePort") else (address, port["port"])
-            yield _port(*place, port["targetPort"], port["protocol"])
+            yield _format_port(*place, port["targetPort"], port["protocol"])
 
 
-def _port(address: str, number: int, target: int, protocol: str) -> str:
+def _format_port(address: str, number: int, target: int, protocol: str) -> str:
     return f"{host_port(address, number)}->{target}/{protocol.lower()}"

@@ -1,4 +1,4 @@
-"""Copy files to and from a container as a tar stream, for `orchestr8 cp`."""
+"""The `cp` command, which copies files to and from a container as a tar stream."""
 
 from __future__ import annotations
 
@@ -19,53 +19,58 @@ from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, Unavailable
 
 if sys.version_info >= (3, 12):
     import tarfile
-else:  # Python 3.11 as Debian 12 has it cannot unpack safely
+else:  # Debian 12's Python 3.11 has no extraction filters
     from backports import tarfile
 
-_COMPLAINT_BYTES = 4096
-_OUTPUT_BYTES = 4 * 1024 * 1024  # received, and not read yet
-_PIECE_BYTES = 32 * 1024
+_MAX_STDERR_BYTES = 4096
+_OUTPUT_BYTES = 4 * 1024 * 1024  # limit on output that was received but not yet read
+_CHUNK_BYTES = 32 * 1024
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 cp ./site web-7d9f:/srv/www       a folder (or file) into the container
-  orchestr8 cp web-7d9f:/var/log/app.log .    and out of it
-  orchestr8 cp shop/web-7d9f:/etc/app.conf app.conf -c app
-The container needs tar."""
+  orchestr8 cp ./site web-7d9f:/srv/www                     # Copy into the container
+  orchestr8 cp web-7d9f:/var/log/app.log .                  # Copy out of it
+  orchestr8 cp shop/web-7d9f:/etc/app.conf app.conf -c app  # Choose namespace and container
+
+The container image must include tar.
+"""
 )
 @click.argument("source", metavar="SOURCE")
 @click.argument("target", metavar="TARGET")
 @click.option("-c", "--container", metavar="NAME", help="Container name; default: the first.")
 @with_cluster
 def cp(cluster: Cluster, source: str, target: str, container: str | None) -> None:
-    """Copy files into or out of a container. One side is POD:PATH or NAMESPACE/POD:PATH."""
-    pod_source, pod_target = _remote(source), _remote(target)
+    """Copy files to or from a container.
+
+    Either SOURCE or TARGET must have the form POD:PATH or NAMESPACE/POD:PATH.
+    """
+    pod_source, pod_target = _parse_remote(source), _parse_remote(target)
     if (pod_source is None) == (pod_target is None):
         raise BadRequest(
-            "one of SOURCE and TARGET is POD:PATH, the other a path of this host (./a:b if it has a colon)"
+            "exactly one of SOURCE and TARGET must be POD:PATH (write ./a:b for a local path that contains a colon)"
         )
     if pod_target is not None:
-        _send(_ContainerPath(cluster, container, *pod_target), Path(source))
+        _upload(_ContainerPath(cluster, container, *pod_target), Path(source))
     else:
         assert pod_source is not None
-        _fetch(_ContainerPath(cluster, container, *pod_source), Path(target))
+        _download(_ContainerPath(cluster, container, *pod_source), Path(target))
 
 
-def _remote(text: str) -> tuple[str, str, str] | None:
-    """Parse ``[NAMESPACE/]POD:PATH`` into its parts. Return None for a path of this host."""
+def _parse_remote(text: str) -> tuple[str, str, str] | None:
+    """Parse ``[NAMESPACE/]POD:PATH``. Return None for a local path."""
     qualified_pod, colon, path = text.partition(":")
     if not colon or text.startswith((".", "/")):
         return None
     namespace, _, pod = qualified_pod.rpartition("/")
     if not pod or not path:
-        raise BadRequest(f"{text}: write POD:PATH or NAMESPACE/POD:PATH")
+        raise BadRequest(f"{text}: expected POD:PATH or NAMESPACE/POD:PATH")
     return namespace, pod, path
 
 
 class _ContainerPath:
-    """Run commands in a container, at one path."""
+    """A path in a container, with a way to run commands in that container."""
 
     def __init__(self, cluster: Cluster, container: str | None, namespace: str, pod: str, path: str) -> None:
         self.path = PurePosixPath(path)
@@ -78,15 +83,15 @@ class _ContainerPath:
     def run(self, *command: str, with_stdin: bool = False) -> PipedCommand:
         return PipedCommand(self._cluster.api, exec_path(self._exec, command, self._container, with_stdin))
 
-    def is_folder(self) -> bool:
+    def is_directory(self) -> bool:
         with self.run("test", "-d", str(self.path)) as test:
-            return test.end() == 0
+            return test.wait() == 0
 
 
-def _send(remote: _ContainerPath, source: Path) -> None:
+def _upload(remote: _ContainerPath, source: Path) -> None:
     if not source.exists():
-        raise NotFound(f"{source}: there is no such file here")
-    target = remote.path / source.resolve().name if remote.is_folder() else remote.path
+        raise NotFound(f"{source}: no such file or directory")
+    target = remote.path / source.resolve().name if remote.is_directory() else remote.path
     command = ("tar", "-xmf", "-", "-C", str(target.parent))
     with remote.run(*command, with_stdin=True) as tar:
         with tarfile.open(fileobj=tar, mode="w|", bufsize=32 * 1024, format=tarfile.GNU_FORMAT) as archive:
@@ -95,20 +100,20 @@ def _send(remote: _ContainerPath, source: Path) -> None:
         tar.check("tar in the container")
 
 
-def _fetch(remote: _ContainerPath, target: Path) -> None:
-    """Copy from the container. Nothing it sends can be written outside ``target``: names are rebased and filtered."""
+def _download(remote: _ContainerPath, target: Path) -> None:
+    """Copy from the container. Names are rebased and filtered so that nothing is written outside ``target``."""
     name = remote.path.name or "."
     target = target / name if target.is_dir() else target
     if not target.parent.is_dir():
-        raise NotFound(f"{target.parent}: there is no such folder here")
+        raise NotFound(f"{target.parent}: no such directory")
     with remote.run("tar", "cf", "-", "-C", str(remote.path.parent), name) as tar:
         unpack(tar, name, target)
         tar.check("tar in the container")
 
 
 def unpack(stream: io.IOBase, name: str, target: Path) -> None:
-    """Write the file or folder ``name`` of an archive to ``target``, and nothing beside it."""
-    # An empty answer is no archive: the container's tar then says what is wrong.
+    """Extract the file or directory ``name`` from an archive to ``target``, and write nothing outside it."""
+    # Empty output is not a valid archive. In that case tar in the container reports the error.
     with contextlib.suppress(tarfile.ReadError), tarfile.open(fileobj=stream, mode="r|") as archive:
         for member in archive:
             _extract(archive, member, name, target)
@@ -118,20 +123,20 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, targe
     parts = PurePosixPath(member.name).parts
     inside = parts if name == "." else parts[1:]
     if name != "." and parts[:1] != (name,):
-        raise BadRequest(f"the container sent {member.name!r}, which was not asked for")
-    if member.islnk():  # a hard link names another member, which is rebased in the same way
+        raise BadRequest(f"the container sent {member.name!r}, which was not requested")
+    if member.islnk():  # a hard link refers to another member, so rebase its target too
         linked = PurePosixPath(member.linkname).parts
         member.linkname = str(PurePosixPath(*(linked if name == "." else linked[1:])))
-    # tarfile's filter confines files to the folder that it is given, so that must be the target, not its parent.
-    folder = target if inside else target.parent
+    # tarfile's filter confines files to the extraction directory, which must be the target and not its parent.
+    directory = target if inside else target.parent
     member.name = str(PurePosixPath(*inside)) if inside else target.name
     if not inside and (member.issym() or member.islnk()):
-        click.echo(f"skipped, because it is a link: {name}", err=True)
+        click.echo(f"skipping link: {name}", err=True)
         return
     try:
-        archive.extract(member, folder, filter="data")
+        archive.extract(member, directory, filter="data")
     except tarfile.FilterError as error:
-        click.echo(f"skipped, because it would be written outside of {target}: {error}", err=True)
+        click.echo(f"skipping a file that would be written outside {target}: {error}", err=True)
 
 
 class CommandFailed(Orchestr8Error):
@@ -139,12 +144,12 @@ class CommandFailed(Orchestr8Error):
 
 
 class PipedCommand(io.RawIOBase):
-    """Read the output of a command in a container, and write its input."""
+    """A file object for the standard input and output of a command in a container."""
 
     def __init__(self, api: ApiClient, path: str) -> None:
         self._channels = Channels(api, path)
         self._output = bytearray()
-        self._complaint = bytearray()
+        self._stderr = bytearray()
         self._status: dict[str, Any] | None = None
 
     def readable(self) -> bool:
@@ -155,36 +160,36 @@ class PipedCommand(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         while not self._output and self._open:
-            self._take()
+            self._receive()
         size = min(len(buffer), len(self._output))
         buffer[:size] = self._output[:size]
         del self._output[:size]
         return size
 
     def write(self, data: Any) -> int:
-        """Write to the command's input. Raises CommandFailed when the command has ended before it took everything."""
-        for at in range(0, len(data), _PIECE_BYTES):
+        """Write to the command's input. Raises CommandFailed if the command exits before reading all of it."""
+        for at in range(0, len(data), _CHUNK_BYTES):
             if not self._open:
-                raise CommandFailed(self._explained("the command ended before it took all of its input"))
-            self._channels.send(STDIN, bytes(data[at : at + _PIECE_BYTES]), self._take)
+                raise CommandFailed(self._stderr_or("the command exited before reading all of its input"))
+            self._channels.send(STDIN, bytes(data[at : at + _CHUNK_BYTES]), self._receive)
         return len(data)
 
     def close_input(self) -> None:
         if self._open:
             self._channels.close_channel(STDIN)
 
-    def end(self) -> int:
-        """Read to the end and return the exit code. Raises the error that the server sent instead of one."""
+    def wait(self) -> int:
+        """Wait for the command to exit and return its exit code. Raises the server's error if it sent one."""
         while self._open:
-            self._take()
+            self._receive()
         if self._status is None:
-            raise Unavailable("the server closed the connection before the command ended")
+            raise Unavailable("the server closed the connection before the command exited")
         return exit_code(self._status)
 
     def check(self, command: str) -> None:
         """Raise CommandFailed unless the command succeeded."""
-        if code := self.end():
-            raise CommandFailed(self._explained(f"{command} ended with {code}"))
+        if code := self.wait():
+            raise CommandFailed(self._stderr_or(f"{command} exited with code {code}"))
 
     def close(self) -> None:
         self._channels.close()
@@ -194,16 +199,16 @@ class PipedCommand(io.RawIOBase):
     def _open(self) -> bool:
         return self._status is None and self._channels.open
 
-    def _explained(self, otherwise: str) -> str:
-        return self._complaint.decode(errors="replace").strip() or otherwise
+    def _stderr_or(self, default: str) -> str:
+        return self._stderr.decode(errors="replace").strip() or default
 
-    def _take(self) -> None:
+    def _receive(self) -> None:
         for channel, data in self._channels.received():
             if channel == STDOUT:
                 self._output += data
                 if len(self._output) > _OUTPUT_BYTES:
                     raise CommandFailed("the command printed more than expected")
             elif channel == STDERR:
-                self._complaint += data[: _COMPLAINT_BYTES - len(self._complaint)]
+                self._stderr += data[: _MAX_STDERR_BYTES - len(self._stderr)]
             elif channel == STATUS:
                 self._status = json.loads(data)

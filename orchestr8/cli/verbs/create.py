@@ -1,5 +1,4 @@
-"""Create and replace objects from files or from a few words, and print an example, for `create`, `replace`,
-`example`."""
+"""The `create`, `replace` and `example` commands."""
 
 from __future__ import annotations
 
@@ -27,31 +26,31 @@ from orchestr8.client import manifests
 from orchestr8.client.manifests import Manifest
 from orchestr8.errors import BadRequest, Orchestr8Error
 
-# name -> (its module verbs/create_..., its other names, one line for --help)
+# kind -> (module suffix in verbs/create_*.py, aliases, summary for --help)
 KINDS: dict[str, tuple[str, tuple[str, ...], str]] = {
     "deployment": ("workloads", ("deploy",), "Replicated pods with rolling updates"),
     "service": ("services", ("svc",), "A stable address for pods"),
     "ingress": ("services", ("ing",), "Routes from hosts and paths to Services"),
     "configmap": ("configuration", ("cm",), "Configuration values and files"),
-    "secret": ("configuration", (), "Passwords, certificates, logins for registries"),
-    "namespace": ("workloads", ("ns",), "A scope for names, rights and quotas"),
-    "job": ("workloads", (), "Pods that run until they have succeeded"),
+    "secret": ("configuration", (), "Passwords, certificates and registry credentials"),
+    "namespace": ("workloads", ("ns",), "A scope for names, permissions and quotas"),
+    "job": ("workloads", (), "Pods that run to completion"),
     "cronjob": ("workloads", ("cj",), "A Job on a schedule"),
-    "serviceaccount": ("rbac", ("sa",), "An account for programs"),
-    "token": ("rbac", (), "A token of a service account"),
-    "role": ("rbac", (), "Rules for one namespace"),
-    "rolebinding": ("rbac", (), "Grants a role in one namespace"),
-    "clusterrole": ("rbac", (), "Rules for all namespaces, or for use in single ones"),
-    "clusterrolebinding": ("rbac", (), "Grants a ClusterRole in all namespaces"),
-    "quota": ("workloads", ("resourcequota",), "A limit on what a namespace uses in total"),
+    "serviceaccount": ("rbac", ("sa",), "An identity for programs"),
+    "token": ("rbac", (), "A token for a service account"),
+    "role": ("rbac", (), "Permissions within one namespace"),
+    "rolebinding": ("rbac", (), "A grant of a role in one namespace"),
+    "clusterrole": ("rbac", (), "Permissions for use in any namespace or cluster-wide"),
+    "clusterrolebinding": ("rbac", (), "A grant of a ClusterRole in all namespaces"),
+    "quota": ("workloads", ("resourcequota",), "A limit on a namespace's total resource usage"),
     "pdb": ("workloads", ("poddisruptionbudget",), "A limit on how many pods are evicted at once"),
-    "priorityclass": ("workloads", ("pc",), "A priority for scheduling"),
+    "priorityclass": ("workloads", ("pc",), "A scheduling priority"),
 }
 _NAMES = {other: name for name, (_, others, _) in KINDS.items() for other in (name, *others)}
 
 
-class _Kinds(click.Group):
-    """Load only the kind that was typed."""
+class _KindGroup(click.Group):
+    """A group that imports only the module of the requested kind."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(KINDS)
@@ -69,46 +68,51 @@ class _Kinds(click.Group):
 
 
 @click.group(
-    cls=_Kinds,
+    cls=_KindGroup,
     invoke_without_command=True,
     epilog="""\b
 Examples:
+  # Create a Deployment with three replicas
   orchestr8 create deployment web --image=nginx --replicas=3
+  # Create a ConfigMap from a file
   orchestr8 create configmap web --from-file=nginx.conf
-  orchestr8 create deployment web --image=nginx --dry-run=client -o yaml > web.yaml    a manifest to begin with
-  orchestr8 create -f web.yaml                                                          fails if it is there already
+  # Generate a manifest to edit
+  orchestr8 create deployment web --image=nginx --dry-run=client -o yaml > web.yaml
+  # Create the objects in a file; fails if they already exist
+  orchestr8 create -f web.yaml
+  # Show the options for a kind
   orchestr8 create KIND --help
 """,
 )
 @files.with_file_options()
-@click.option("--save-config", is_flag=True, help="Save the configuration for a later `apply`.")
+@click.option("--save-config", is_flag=True, help="Record the last-applied annotation for a later `apply`.")
 @with_change_options
 @with_cluster_opener
 @click.pass_context
 def create(
     ctx: click.Context,
-    choose: Callable[[], Cluster],
+    open_cluster: Callable[[], Cluster],
     sources: tuple[str, ...],
     recursive: bool,
     save_config: bool,
     sender: ChangeSender,
 ) -> None:
-    """Create objects from files, or one object from a few words."""
+    """Create objects from files or command-line arguments."""
     if ctx.invoked_subcommand is not None:
         return
     with reporting_errors():
         if not sources:
-            raise BadRequest("say what to create: a kind (see `orchestr8 create --help`), or -f FILE")
-        cluster = choose()
+            raise BadRequest("specify what to create: a kind (see `orchestr8 create --help`) or -f FILE")
+        cluster = open_cluster()
         try:
-            _from_files(cluster, sender, manifests.read(sources, recursive=recursive), save_config)
+            _create_from_files(cluster, sender, manifests.read(sources, recursive=recursive), save_config)
             print_page_address(cluster)
         finally:
             cluster.close()
 
 
-def _from_files(cluster: Cluster, sender: ChangeSender, objects: list[Manifest], save_config: bool) -> None:
-    """Create the objects of files. One that fails does not keep the others from being created."""
+def _create_from_files(cluster: Cluster, sender: ChangeSender, objects: list[Manifest], save_config: bool) -> None:
+    """Create the objects from manifests, continuing after a failure."""
     failed: list[Failure] = []
     for manifest in objects:
         try:
@@ -124,14 +128,14 @@ def _from_files(cluster: Cluster, sender: ChangeSender, objects: list[Manifest],
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 replace -f web.yaml            what the file does not say is gone; `apply` keeps what others wrote
-  orchestr8 replace -f job.yaml --force    delete it and make it anew, for fields that cannot be changed
+  orchestr8 replace -f web.yaml          # Replace the object; unlike apply, drop all other fields
+  orchestr8 replace -f job.yaml --force  # Delete and recreate it, to change immutable fields
 """
 )
 @files.with_file_options(required=True)
-@click.option("--force", is_flag=True, help="Delete each object and wait until it is gone, then create it again.")
-@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long --force waits.")
-@click.option("--save-config", is_flag=True, help="Save the configuration for a later `apply`.")
+@click.option("--force", is_flag=True, help="Delete each object, wait for the deletion, and recreate it.")
+@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="Timeout for --force.")
+@click.option("--save-config", is_flag=True, help="Record the last-applied annotation for a later `apply`.")
 @with_change_options
 @with_cluster
 def replace(
@@ -143,9 +147,9 @@ def replace(
     save_config: bool,
     sender: ChangeSender,
 ) -> None:
-    """Replace whole objects by those in files."""
+    """Replace objects entirely with the contents of files."""
     if force and sender.is_dry:
-        raise BadRequest("--force has no dry run, because it deletes objects")
+        raise BadRequest("--force cannot be combined with --dry-run")
     deadline = time.monotonic() + duration_seconds(timeout)
     for manifest in manifests.read(sources, recursive=recursive):
         placed = files.place(cluster, manifest)
@@ -169,11 +173,14 @@ def replace(
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 example > web.yaml            a file of your own, to read and to change
-  orchestr8 apply -f web.yaml --wait
-  orchestr8 example | orchestr8 apply -f -
+  orchestr8 example > web.yaml              # Save the manifest to read or edit it
+  orchestr8 apply -f web.yaml --wait        # Deploy it
+  orchestr8 example | orchestr8 apply -f -  # Or do both in one step
 """
 )
 def example() -> None:
-    """Print a small web site as YAML: three pods and a Service, which run without a registry."""
+    """Print the manifest of an example application.
+
+    It is a small website with three pods and a Service, and does not need a registry.
+    """
     click.echo((Path(__file__).parents[1] / "example.yaml").read_text(encoding="utf-8"), nl=False)

@@ -1,4 +1,4 @@
-"""Build ConfigMaps and Secrets from files and literals, for `orchestr8 create`."""
+"""The `create configmap` and `create secret` commands."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ from orchestr8.errors import BadRequest
 _VARIABLE = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
 
 
-def _from_sources(command: F) -> F:
+def _with_source_options(command: F) -> F:
     """Add --from-file, --from-literal and --from-env-file to a command."""
     for option in (
         click.option(
             "--from-env-file",
             multiple=True,
             metavar="FILE",
-            help="File with lines NAME=VALUE, each of which becomes a key.",
+            help="File with NAME=VALUE lines; each line becomes a key.",
         ),
-        click.option("--from-literal", multiple=True, metavar="NAME=VALUE", help="Key and value."),
+        click.option("--from-literal", multiple=True, metavar="NAME=VALUE", help="Key and literal value to add."),
         click.option(
             "--from-file",
             multiple=True,
             metavar="[NAME=]FILE",
-            help="File, or folder of files, whose content becomes values.",
+            help="File, or directory of files, to add with the file name as the key.",
         ),
     ):
         command = option(command)
@@ -51,11 +51,11 @@ def _from_sources(command: F) -> F:
     "configmap web --from-file=conf/ --dry-run=client -o yaml | orchestr8 apply -f -",
 )
 @click.argument("name")
-@_from_sources
+@_with_source_options
 def configmap(cluster: Cluster, name: str, **sources: tuple[str, ...]) -> Document:
     """Create a ConfigMap from files and literals."""
     texts, files = {}, {}
-    for key, value in _values(**sources):
+    for key, value in _read_values(**sources):
         try:
             texts[key] = value.decode()
         except UnicodeDecodeError:
@@ -80,11 +80,11 @@ def secret() -> None:
 @secret.add_command
 @creates("generic", "secret generic db --from-literal=password=s3cret\nsecret generic ssh --from-file=id_ed25519")
 @click.argument("name")
-@_from_sources
+@_with_source_options
 @click.option("--type", "kind", metavar="TYPE", help="Type of the Secret.")
 def generic(cluster: Cluster, name: str, kind: str | None, **sources: tuple[str, ...]) -> Document:
     """Create a Secret from files and literals."""
-    return _secret(name, kind or "", dict(_values(**sources)))
+    return _secret(name, kind or "", dict(_read_values(**sources)))
 
 
 @secret.add_command
@@ -95,7 +95,7 @@ def generic(cluster: Cluster, name: str, kind: str | None, **sources: tuple[str,
 )
 @click.option("--key", required=True, metavar="FILE", help="PEM file with the private key.")
 def tls(cluster: Cluster, name: str, cert: str, key: str) -> Document:
-    """Create a Secret with a certificate and its key."""
+    """Create a TLS Secret from a certificate and its key."""
     _check_pair(cert, key)
     return _secret(name, TLS_SECRET, {"tls.crt": read_bytes(cert), "tls.key": read_bytes(key)})
 
@@ -114,7 +114,7 @@ def tls(cluster: Cluster, name: str, cert: str, key: str) -> Document:
     "--from-file",
     multiple=True,
     metavar="FILE",
-    help="Take the login from a config.json of Docker or an auth.json of Podman.",
+    help="Read the credentials from Docker's config.json or Podman's auth.json.",
 )
 def docker_registry(
     cluster: Cluster,
@@ -125,14 +125,14 @@ def docker_registry(
     docker_email: str,
     from_file: tuple[str, ...],
 ) -> Document:
-    """Create a Secret with the login for a registry, for imagePullSecrets."""
+    """Create a Secret with registry credentials, for use in imagePullSecrets."""
     if from_file:
-        values = dict(_values(from_file))
+        values = dict(_read_values(from_file))
         if len(values) != 1:
-            raise BadRequest("--from-file: give one file")
+            raise BadRequest("--from-file accepts exactly one file")
         config = next(iter(values.values()))
     elif not docker_username or not docker_password:
-        raise BadRequest("say who logs in: --docker-username and --docker-password, or --from-file")
+        raise BadRequest("specify the credentials with --docker-username and --docker-password, or with --from-file")
     else:
         auth = base64.b64encode(f"{docker_username}:{docker_password}".encode()).decode()
         login = {"username": docker_username, "password": docker_password, "email": docker_email, "auth": auth}
@@ -159,47 +159,47 @@ def _check_pair(certificate: str, key: str) -> None:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password=lambda: "")
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
-        raise BadRequest(f"{certificate} and {key} are not a certificate and its key in PEM: {reason}") from error
+        raise BadRequest(f"{certificate} and {key} are not a matching PEM certificate and key: {reason}") from error
 
 
 # -- sources ----------------------------------------------------------------------------------------------------
 
 
-def _values(
+def _read_values(
     from_file: tuple[str, ...] = (), from_literal: tuple[str, ...] = (), from_env_file: tuple[str, ...] = ()
 ) -> Iterator[tuple[str, bytes]]:
-    """Yield each key with its value. Raises BadRequest for a key that is given twice."""
+    """Yield each key and its value. Raises BadRequest for a duplicate key."""
     if from_env_file and (from_file or from_literal):
-        raise BadRequest("--from-env-file goes with neither --from-file nor --from-literal")
+        raise BadRequest("--from-env-file cannot be combined with --from-file or --from-literal")
     used_keys = set()
     sources: list[tuple[Callable[[str], Any], list[str]]] = [
-        (_of_file, split_values(from_file)),
+        (_read_files, split_values(from_file)),
         (lambda text: parse_pairs([text]).items(), list(from_literal)),
-        (_of_lines, split_values(from_env_file)),
+        (_read_env_file, split_values(from_env_file)),
     ]
     for read, texts in sources:
         for text in texts:
             for key, value in read(text):
                 if key in used_keys:
-                    raise BadRequest(f"the key {key!r} is given twice: rename one of them with --from-file=NAME=FILE")
+                    raise BadRequest(f"duplicate key {key!r}: rename one of them with --from-file=NAME=FILE")
                 used_keys.add(key)
                 yield key, value if isinstance(value, bytes) else value.encode()
 
 
-def _of_file(text: str) -> Iterator[tuple[str, bytes]]:
+def _read_files(text: str) -> Iterator[tuple[str, bytes]]:
     name, equals, path = text.rpartition("=")
     if not Path(path).is_dir():
         yield name if equals else Path(path).name, read_bytes(path)
     elif equals:
-        raise BadRequest(f"--from-file={text}: the files of a folder have their own names")
+        raise BadRequest(f"--from-file={text}: cannot set a key name for a directory")
     else:
         for file in sorted(Path(path).iterdir()):
             if file.is_file() and not file.is_symlink():
                 yield file.name, read_bytes(str(file))
 
 
-def _of_lines(path: str) -> Iterator[tuple[str, str]]:
-    """Yield the variables of a file with lines NAME=VALUE. A NAME alone takes its value from our environment."""
+def _read_env_file(path: str) -> Iterator[tuple[str, str]]:
+    """Yield the variables in an env file. A NAME without a value is read from the environment."""
     try:
         lines = text_files.decode(read_bytes(path)).split("\n")
     except ValueError as error:
@@ -210,6 +210,6 @@ def _of_lines(path: str) -> Iterator[tuple[str, str]]:
             continue
         name, equals, value = text.partition("=")
         if not _VARIABLE.fullmatch(name):
-            raise BadRequest(f"{path}:{number}: {name!r} cannot be the name of a variable")
+            raise BadRequest(f"{path}:{number}: {name!r} is not a valid variable name")
         if equals or name in os.environ:
             yield name, value if equals else os.environ[name]

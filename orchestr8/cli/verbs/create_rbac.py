@@ -1,4 +1,4 @@
-"""Build roles and bindings, service accounts and their tokens, for `orchestr8 create`."""
+"""The `create` subcommands for roles, bindings, service accounts and tokens."""
 
 from __future__ import annotations
 
@@ -18,7 +18,11 @@ _GROUP = "rbac.authorization.k8s.io"
 def _with_rule_options(command: F) -> F:
     for option in (
         click.option(
-            "--resource-name", "names", multiple=True, metavar="NAME", help="Allow only objects of this name."
+            "--resource-name",
+            "names",
+            multiple=True,
+            metavar="NAME",
+            help="Restrict the rule to objects with this name.",
         ),
         click.option(
             "--resource", "resources", multiple=True, metavar="KINDS", help="Resources: pods,deployments.apps,pods/log"
@@ -37,9 +41,9 @@ def _with_rule_options(command: F) -> F:
 def role(
     cluster: Cluster, name: str, verbs: tuple[str, ...], resources: tuple[str, ...], names: tuple[str, ...]
 ) -> Document:
-    """Create a Role: rules for one namespace."""
+    """Create a Role, which defines permissions within one namespace."""
     if not verbs or not resources:
-        raise BadRequest("give verbs and resources: --verb get,list --resource pods")
+        raise BadRequest("specify verbs and resources, for example: --verb get,list --resource pods")
     rules = _rules(cluster, split_values(verbs), split_values(resources), names)
     return {"apiVersion": f"{_GROUP}/v1", "kind": "Role", "metadata": {"name": name}, "rules": rules}
 
@@ -57,7 +61,7 @@ def role(
     "urls",
     multiple=True,
     metavar="PATHS",
-    help="Paths of the API that are not objects, such as /healthz.",
+    help="Non-resource URLs, such as /healthz.",
 )
 @click.option("--aggregation-rule", metavar="LABELS", help="Include the rules of all ClusterRoles with these labels.")
 def clusterrole(
@@ -69,15 +73,15 @@ def clusterrole(
     urls: tuple[str, ...],
     aggregation_rule: str | None,
 ) -> Document:
-    """Create a ClusterRole: rules for all namespaces, or for use in single ones."""
+    """Create a ClusterRole, which defines permissions for any namespace or the whole cluster."""
     document: Document = {"apiVersion": f"{_GROUP}/v1", "kind": "ClusterRole", "metadata": {"name": name}}
     if aggregation_rule:
         if verbs or resources or names or urls:
-            raise BadRequest("a ClusterRole with --aggregation-rule has no rules of its own")
+            raise BadRequest("--aggregation-rule cannot be combined with other rules")
         selector = {"matchLabels": parse_map(aggregation_rule)}
         return {**document, "aggregationRule": {"clusterRoleSelectors": [selector]}, "rules": []}
     if not verbs or not (resources or urls):
-        raise BadRequest("give verbs and resources: --verb get,list --resource pods")
+        raise BadRequest("specify verbs and resources, for example: --verb get,list --resource pods")
     rules = _rules(cluster, split_values(verbs), split_values(resources), names)
     paths = list(dict.fromkeys(split_values(urls)))
     return {
@@ -91,7 +95,7 @@ def _verbs(verbs: list[str]) -> list[str]:
 
 
 def _rules(cluster: Cluster, verbs: list[str], resources: list[str], names: tuple[str, ...]) -> list[Document]:
-    """Return one rule for each API group. Resources may be given by any of their names."""
+    """Return one rule per API group. Resources may be given by any of their names."""
     by_group: dict[str, list[str]] = {}
     for text in resources:
         kind, slash, subresource = text.partition("/")
@@ -115,7 +119,7 @@ def _with_subject_options(command: F) -> F:
         click.option(
             "--serviceaccount", "accounts", multiple=True, metavar="NAMESPACE:NAME", help="Service account to bind."
         ),
-        click.option("--group", "of_groups", multiple=True, metavar="NAME", help="Group to bind."),
+        click.option("--group", "subject_groups", multiple=True, metavar="NAME", help="Group to bind."),
         click.option("--user", "users", multiple=True, metavar="NAME", help="User to bind."),
     ):
         command = option(command)
@@ -129,14 +133,14 @@ def _with_subject_options(command: F) -> F:
 )
 @click.argument("name")
 @_with_subject_options
-@click.option("--clusterrole", metavar="NAME", help="Bind this ClusterRole, within the namespace.")
-@click.option("--role", metavar="NAME", help="Bind this Role of the namespace.")
+@click.option("--clusterrole", metavar="NAME", help="ClusterRole to bind within the namespace.")
+@click.option("--role", metavar="NAME", help="Role to bind.")
 def rolebinding(
     cluster: Cluster, name: str, clusterrole: str | None, role: str | None, **subjects: tuple[str, ...]
 ) -> Document:
     """Create a RoleBinding, which grants a role in one namespace."""
     if (clusterrole is None) == (role is None):
-        raise BadRequest("say which rights: --clusterrole NAME or --role NAME")
+        raise BadRequest("specify exactly one of --clusterrole and --role")
     return _binding(
         "RoleBinding", name, "ClusterRole" if clusterrole else "Role", clusterrole or role or "", **subjects
     )
@@ -145,7 +149,7 @@ def rolebinding(
 @creates("clusterrolebinding", "clusterrolebinding jo --clusterrole=view --user=jo")
 @click.argument("name")
 @_with_subject_options
-@click.option("--clusterrole", required=True, metavar="NAME", help="Bind this ClusterRole.")
+@click.option("--clusterrole", required=True, metavar="NAME", help="ClusterRole to bind.")
 def clusterrolebinding(cluster: Cluster, name: str, clusterrole: str, **subjects: tuple[str, ...]) -> Document:
     """Create a ClusterRoleBinding, which grants a ClusterRole in all namespaces."""
     return _binding("ClusterRoleBinding", name, "ClusterRole", clusterrole, **subjects)
@@ -157,15 +161,15 @@ def _binding(
     role_kind: str,
     role: str,
     users: tuple[str, ...],
-    of_groups: tuple[str, ...],
+    subject_groups: tuple[str, ...],
     accounts: tuple[str, ...],
 ) -> Document:
     subjects = [{"kind": "User", "apiGroup": _GROUP, "name": user} for user in users]
-    subjects += [{"kind": "Group", "apiGroup": _GROUP, "name": group} for group in of_groups]
+    subjects += [{"kind": "Group", "apiGroup": _GROUP, "name": group} for group in subject_groups]
     for account in accounts:
         namespace, colon, short = account.partition(":")
         if not namespace or not colon or not short or ":" in short:
-            raise BadRequest(f"--serviceaccount {account}: write NAMESPACE:NAME")
+            raise BadRequest(f"--serviceaccount {account}: expected NAMESPACE:NAME")
         subjects.append({"kind": "ServiceAccount", "namespace": namespace, "name": short})
     return {
         "apiVersion": f"{_GROUP}/v1",
@@ -192,12 +196,12 @@ Example:
 @click.argument("name")
 @click.option("--duration", metavar="TIME", help="Lifetime of the token; default: 1h.")
 @click.option(
-    "--audience", "audiences", multiple=True, metavar="NAME", help="Audience of the token; default: this API."
+    "--audience", "audiences", multiple=True, metavar="NAME", help="Audience of the token; default: the API server."
 )
 @click.option(
     "--bound-object-kind",
     type=click.Choice(("Pod", "Secret", "Node")),
-    help="End the token's validity with this object.",
+    help="Bind the token to an object of this kind; it expires when the object is deleted.",
 )
 @click.option("--bound-object-name", metavar="NAME")
 @click.option("--bound-object-uid", metavar="UID")
@@ -206,7 +210,7 @@ Example:
     "--output",
     "output_format",
     type=OutputFormatType(("json", "yaml")),
-    help="Print the whole answer of the server.",
+    help="Print the whole TokenRequest in this format.",
 )
 @with_cluster
 def token(

@@ -1,4 +1,4 @@
-"""Build Services and Ingresses, for `orchestr8 create`."""
+"""The `create service` and `create ingress` commands."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ Examples:
 """
 )
 def service() -> None:
-    """Create a Service for the pods with the label app=NAME. For other pods use `orchestr8 expose`."""
+    """Create a Service for the pods labelled app=NAME.
+
+    To select other pods, use `orchestr8 expose`.
+    """
 
 
 @service.add_command
@@ -34,10 +37,10 @@ def service() -> None:
 @click.option(
     "--clusterip",
     metavar="ADDRESS",
-    help="Cluster IP to use; None: a headless Service, whose name stands for its pods' addresses.",
+    help="Cluster IP to use, or None for a headless Service.",
 )
 def cluster_ip(cluster: Cluster, name: str, tcp: tuple[str, ...], clusterip: str | None) -> Document:
-    """Create a Service with an address inside the cluster."""
+    """Create a Service with a cluster-internal IP address."""
     return _service(name, "ClusterIP", tcp, needs_port=clusterip != "None", clusterIP=clusterip)
 
 
@@ -45,9 +48,9 @@ def cluster_ip(cluster: Cluster, name: str, tcp: tuple[str, ...], clusterip: str
 @creates("nodeport", "service nodeport web --tcp=80:8080 --node-port=30080")
 @click.argument("name")
 @_tcp
-@click.option("--node-port", type=int, metavar="PORT", help="Port to open on every node; default: a free one.")
+@click.option("--node-port", type=int, metavar="PORT", help="Port to open on every node; default: any free port.")
 def node_port(cluster: Cluster, name: str, tcp: tuple[str, ...], node_port: int | None) -> Document:
-    """Create a Service that is also reached on a port of every node."""
+    """Create a Service that is also exposed on a port of every node."""
     document = _service(name, "NodePort", tcp)
     for port in document["spec"]["ports"]:
         port |= {"nodePort": node_port} if node_port else {}
@@ -59,14 +62,14 @@ def node_port(cluster: Cluster, name: str, tcp: tuple[str, ...], node_port: int 
 @click.argument("name")
 @_tcp
 def load_balancer(cluster: Cluster, name: str, tcp: tuple[str, ...]) -> Document:
-    """Create a Service with an external address."""
+    """Create a Service with an external IP address."""
     return _service(name, "LoadBalancer", tcp)
 
 
 @service.add_command
 @creates("externalname", "service externalname db --external-name=db.example.com")
 @click.argument("name")
-@click.option("--external-name", required=True, metavar="HOST", help="Host name that the Service stands for.")
+@click.option("--external-name", required=True, metavar="HOST", help="Host name that the Service resolves to.")
 @_tcp
 def external_name(cluster: Cluster, name: str, external_name: str, tcp: tuple[str, ...]) -> Document:
     """Create a Service that is a DNS alias for an external host."""
@@ -74,9 +77,9 @@ def external_name(cluster: Cluster, name: str, external_name: str, tcp: tuple[st
 
 
 def _service(name: str, kind: str, tcp: Sequence[str], *, needs_port: bool = True, **spec: str | None) -> Document:
-    ports = [_port(text) for text in split_values(tcp)]
+    ports = [_parse_port(text) for text in split_values(tcp)]
     if needs_port and not ports:
-        raise BadRequest("give a port: --tcp PORT[:TARGET]")
+        raise BadRequest("specify a port with --tcp PORT[:TARGET]")
     optional_fields = {field: value for field, value in spec.items() if value}
     return {
         "apiVersion": "v1",
@@ -86,10 +89,10 @@ def _service(name: str, kind: str, tcp: Sequence[str], *, needs_port: bool = Tru
     }
 
 
-def _port(text: str) -> Document:
+def _parse_port(text: str) -> Document:
     port, _, target = text.partition(":")
     if not port.isdecimal():
-        raise BadRequest(f"--tcp {text}: write PORT or PORT:TARGET, such as 80:8080")
+        raise BadRequest(f"--tcp {text}: expected PORT or PORT:TARGET, such as 80:8080")
     return {
         "name": text.replace(":", "-"),
         "port": int(port),
@@ -110,10 +113,10 @@ def _port(text: str) -> Document:
     "rules",
     multiple=True,
     metavar="HOST/PATH=SERVICE:PORT[,tls=SECRET]",
-    help="Where requests go; * at the end of a path includes all paths below it.",
+    help="Routing rule. A path that ends in * is a prefix.",
 )
-@click.option("--default-backend", metavar="SERVICE:PORT", help="Where all other requests go.")
-@click.option("--class", "ingress_class", metavar="NAME", help="Ingress class; default: the cluster's.")
+@click.option("--default-backend", metavar="SERVICE:PORT", help="Backend for requests that match no rule.")
+@click.option("--class", "ingress_class", metavar="NAME", help="Ingress class; default: the cluster's default class.")
 @click.option(
     "--annotation", "annotations", multiple=True, metavar="NAME=VALUE", help="Annotation for the ingress controller."
 )
@@ -127,12 +130,12 @@ def ingress(
 ) -> Document:
     """Create an Ingress, which routes hosts and paths to Services."""
     if not rules and not default_backend:
-        raise BadRequest("give at least one route: --rule HOST/PATH=SERVICE:PORT, or --default-backend SERVICE:PORT")
+        raise BadRequest("specify at least one --rule HOST/PATH=SERVICE:PORT, or --default-backend SERVICE:PORT")
     spec: Document = {}
     if ingress_class:
         spec["ingressClassName"] = ingress_class
     if default_backend:
-        spec["defaultBackend"] = _backend(default_backend)
+        spec["defaultBackend"] = _parse_backend(default_backend)
     by_host: dict[str, list[Document]] = {}
     secrets: dict[str, str] = {}
     for rule in rules:
@@ -140,9 +143,9 @@ def ingress(
         where, equals, backend = path.partition("=")
         host, slash, subpath = where.partition("/")
         if not equals or not slash or (tls and tls.partition("=")[0] != "tls"):
-            raise BadRequest(f"--rule {rule}: write HOST/PATH=SERVICE:PORT or HOST/PATH=SERVICE:PORT,tls=SECRET")
+            raise BadRequest(f"--rule {rule}: expected HOST/PATH=SERVICE:PORT[,tls=SECRET]")
         kind = "Prefix" if subpath.endswith("*") else "Exact"
-        path_rule = {"path": "/" + subpath.removesuffix("*"), "pathType": kind, "backend": _backend(backend)}
+        path_rule = {"path": "/" + subpath.removesuffix("*"), "pathType": kind, "backend": _parse_backend(backend)}
         by_host.setdefault(host, []).append(path_rule)
         if tls:
             secrets.setdefault(host, tls.partition("=")[2])
@@ -160,9 +163,9 @@ def ingress(
     return {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}
 
 
-def _backend(text: str) -> Document:
+def _parse_backend(text: str) -> Document:
     name, colon, port = text.partition(":")
     if not colon or not port:
-        raise BadRequest(f"{text}: write SERVICE:PORT")
+        raise BadRequest(f"{text}: expected SERVICE:PORT")
     number = number_or_name(port)
     return {"service": {"name": name, "port": {"number" if isinstance(number, int) else "name": number}}}

@@ -1,4 +1,4 @@
-"""Build workloads, namespaces, and what limits pods: quotas, disruption budgets, priority classes."""
+"""The `create` subcommands for workloads, namespaces, quotas, disruption budgets and priority classes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _command = click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="
     multiple=True,
     required=True,
     metavar="IMAGE",
-    help="Image of the container; repeat it for several containers.",
+    help="Container image; repeat the option for several containers.",
 )
 @click.option("-r", "--replicas", type=int, default=1, show_default=True, help="Number of pods.")
 @click.option("--port", type=int, help="Port on which the first container listens.")
@@ -33,7 +33,7 @@ def deployment(
     """Create a Deployment."""
     containers = [{"name": container_name_for(image), "image": image} for image in split_values(images)]
     if command and len(containers) > 1:
-        raise BadRequest("a command needs a single image")
+        raise BadRequest("a command cannot be combined with several images")
     containers[0] |= {"command": list(command)} if command else {}  # type: ignore[dict-item]
     containers[0] |= {"ports": [{"containerPort": port}]} if port is not None else {}  # type: ignore[dict-item]
     labels = {"app": name}
@@ -50,19 +50,19 @@ def deployment(
 @click.argument("name")
 @_command
 @click.option("--image", metavar="IMAGE", help="Image of the container.")
-@click.option("--from", "source", metavar="cronjob/NAME", help="Run this CronJob once, now.")
+@click.option("--from", "source", metavar="cronjob/NAME", help="Create the Job from this CronJob's template.")
 def job(cluster: Cluster, name: str, command: tuple[str, ...], image: str | None, source: str | None) -> Document:
-    """Create a Job, whose pods run until they have succeeded."""
+    """Create a Job, which runs pods to completion."""
     if (image is None) == (source is None):
-        raise BadRequest("say what to run: --image IMAGE or --from cronjob/NAME")
+        raise BadRequest("specify exactly one of --image IMAGE and --from cronjob/NAME")
     base = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}}
     if source is None:
         return {**base, "spec": _job_spec(name, str(image), command, "Never")}
     if command:
-        raise BadRequest("the command comes from the CronJob: leave it out")
+        raise BadRequest("a command cannot be combined with --from")
     items = cluster.items([source])
     if len(items) != 1 or items[0].resource.kind != "CronJob" or not items[0].name:
-        raise BadRequest("--from takes cronjob/NAME")
+        raise BadRequest("--from must have the form cronjob/NAME")
     cron_job = cluster.get(ResourceRef(items[0].resource, items[0].name))
     template = cron_job["spec"]["jobTemplate"]
     template_metadata = template.get("metadata") or {}
@@ -80,10 +80,8 @@ def job(cluster: Cluster, name: str, command: tuple[str, ...], image: str | None
 @click.argument("name")
 @_command
 @click.option("--image", required=True, metavar="IMAGE", help="Image of the container.")
-@click.option("--schedule", required=True, metavar="CRON", help="When to run: minute, hour, day, month, weekday.")
-@click.option(
-    "--restart", type=click.Choice(("OnFailure", "Never")), default="OnFailure", help="When to restart the container."
-)
+@click.option("--schedule", required=True, metavar="CRON", help="Cron schedule: minute, hour, day, month, weekday.")
+@click.option("--restart", type=click.Choice(("OnFailure", "Never")), default="OnFailure", help="Restart policy.")
 def cronjob(cluster: Cluster, name: str, command: tuple[str, ...], image: str, schedule: str, restart: str) -> Document:
     """Create a CronJob, which runs a Job on a schedule."""
     template = {"metadata": {"name": name}, "spec": _job_spec(name, image, command, restart)}
@@ -109,10 +107,10 @@ def namespace(cluster: Cluster, name: str) -> Document:
 
 @creates("quota", "quota small --hard=pods=10,requests.cpu=2,requests.memory=4Gi -n shop")
 @click.argument("name")
-@click.option("--hard", metavar="NAME=MOST,...", help="Limits for the namespace: cpu, memory, pods, services ...")
-@click.option("--scopes", metavar="SCOPES", help="Count only objects in these scopes: BestEffort, NotTerminating ...")
+@click.option("--hard", metavar="NAME=LIMIT,...", help="Limits for resources such as cpu, memory, pods, services.")
+@click.option("--scopes", metavar="SCOPES", help="Count only objects in these scopes, such as BestEffort.")
 def quota(cluster: Cluster, name: str, hard: str | None, scopes: str | None) -> Document:
-    """Create a ResourceQuota, which limits what a namespace may use in total."""
+    """Create a ResourceQuota, which limits a namespace's total resource usage."""
     spec = {"hard": parse_map(hard), "scopes": scopes.split(",") if scopes else []}
     return {
         "apiVersion": "v1",
@@ -125,12 +123,12 @@ def quota(cluster: Cluster, name: str, hard: str | None, scopes: str | None) -> 
 @creates("pdb", "pdb web --selector=app=web --min-available=2\npdb web --selector=app=web --max-unavailable=25%")
 @click.argument("name")
 @click.option("--selector", required=True, metavar="LABELS", help="Selector for the pods.")
-@click.option("--min-available", metavar="N|N%", help="Number or share of pods that must stay available.")
-@click.option("--max-unavailable", metavar="N|N%", help="Number or share of pods that may be unavailable.")
+@click.option("--min-available", metavar="N|N%", help="Number or percentage of pods that must stay available.")
+@click.option("--max-unavailable", metavar="N|N%", help="Number or percentage of pods that may be unavailable.")
 def pdb(cluster: Cluster, name: str, selector: str, min_available: str | None, max_unavailable: str | None) -> Document:
     """Create a PodDisruptionBudget, which limits how many pods are evicted at once."""
     if (min_available is None) == (max_unavailable is None):
-        raise BadRequest("say how many: --min-available N or --max-unavailable N")
+        raise BadRequest("specify exactly one of --min-available and --max-unavailable")
     bound = {"minAvailable": min_available} if min_available else {"maxUnavailable": max_unavailable}
     return {
         "apiVersion": "policy/v1",
@@ -143,16 +141,16 @@ def pdb(cluster: Cluster, name: str, selector: str, min_available: str | None, m
     }
 
 
-@creates("priorityclass", 'priorityclass high --value=1000 --description="before all others"')
+@creates("priorityclass", 'priorityclass high --value=1000 --description="Critical services"')
 @click.argument("name")
-@click.option("--value", type=int, default=0, help="Priority; pods with a higher one are scheduled first.")
-@click.option("--global-default", is_flag=True, help="Use it for pods that name no class.")
+@click.option("--value", type=int, default=0, help="Priority; pods with a higher value are scheduled first.")
+@click.option("--global-default", is_flag=True, help="Use this class for pods that do not specify one.")
 @click.option("--description", default="", metavar="TEXT", help="Description of when to use this class.")
 @click.option(
     "--preemption-policy",
     type=click.Choice(("PreemptLowerPriority", "Never")),
     default="PreemptLowerPriority",
-    help="Whether pods of lower priority are removed to make room.",
+    help="Whether pods of this class may preempt pods with a lower priority.",
 )
 def priorityclass(
     cluster: Cluster, name: str, value: int, global_default: bool, description: str, preemption_policy: str

@@ -1,6 +1,6 @@
-"""Run master and worker, for `orchestr8 up`, `master` and `worker`, and stop a worker.
+"""The `up`, `master` and `worker` commands, which run the daemons.
 
-Flags become settings here. What a role does stands in master/main.py, worker/main.py and up.py.
+This module turns flags into settings. The daemons themselves are in master/main.py, worker/main.py and up.py.
 """
 
 from __future__ import annotations
@@ -45,16 +45,20 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def _settings(command: F) -> F:
-    """Add the options that every daemon has."""
+def _with_daemon_options(command: F) -> F:
+    """Add the options that all daemons share."""
     for option in (
         click.option(
-            "--set", "pairs", multiple=True, metavar="KEY=VALUE", help="Set any setting: master.api_port=6444."
+            "--set",
+            "pairs",
+            multiple=True,
+            metavar="KEY=VALUE",
+            help="Override a setting, such as master.api_port=6444.",
         ),
         click.option(
             "--log-level",
             type=click.Choice(("debug", "info", "warning", "error")),
-            help="Least severe messages to log.",
+            help="Minimum level of messages to log.",
         ),
         click.option("--data-dir", type=click.Path(path_type=Path), help="State directory."),
         click.option("--address", metavar="IP", help="IP address at which other hosts reach this one."),
@@ -68,17 +72,21 @@ def _settings(command: F) -> F:
 @click.command(
     epilog="""\b
 Examples (as root):
-  orchestr8 up                          a cluster of this host; ^C stops it, its pods run on
-  orchestr8 up --data-dir /tmp/o8       somewhere else
-Then: orchestr8 example > web.yaml && orchestr8 apply -f web.yaml --wait
+  orchestr8 up                     # Start the cluster; after Ctrl-C its pods keep running
+  orchestr8 up --data-dir /tmp/o8  # Use another state directory
+
+Then deploy an application with `orchestr8 example | orchestr8 apply -f - --wait`.
 """
 )
-@_settings
+@_with_daemon_options
 @kubeconfig_option
 def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **options: Any) -> None:
-    """Run master and worker in one process: a cluster of one host."""
+    """Run a single-host cluster in the foreground.
+
+    The master and the worker run in one process.
+    """
     needs_root("up")
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         from orchestr8 import config
         from orchestr8.cli.host import sudo_user
         from orchestr8.cli.host.installation import prepare_for_up
@@ -89,8 +97,8 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
 
         host = name or host_name()
         base = data_dir or config.STATE_DIR
-        if state_lock.is_held(base / "master"):  # checked first, so that the running master's files stay unchanged
-            raise ConfigError(f"a master runs on {base / 'master'} already; to see its cluster: orchestr8 status")
+        if state_lock.is_held(base / "master"):  # check first, so that a running master's files are not modified
+            raise ConfigError(f"a master is already running in {base / 'master'}; to see its cluster: orchestr8 status")
         prepare_for_up(host, data_dir)
         load = functools.partial(
             config.load_master,
@@ -118,14 +126,14 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
                 notes.append(f"To keep this cluster running after a reboot, or to add hosts:  {adopt}")
 
         async def role(lifetime: Lifetime) -> None:
-            await run_up(master, worker, path, lifetime, functools.partial(_at_ready, notes=notes), before_start)
+            await run_up(master, worker, path, lifetime, functools.partial(_on_ready, notes=notes), before_start)
 
-        click.echo("starting a cluster of this host ...", err=True)
-        _run(role, load, master.master.stop_grace_seconds, role="up", node=host)
+        click.echo("starting a single-host cluster ...", err=True)
+        _run_daemon(role, load, master.master.stop_grace_seconds, role="up", node=host)
 
 
-def _at_ready(added: MergedKubeconfig, notes: list[str]) -> None:
-    """Print the first steps. A link to log in goes only to a terminal, because a log would keep it."""
+def _on_ready(added: MergedKubeconfig, notes: list[str]) -> None:
+    """Print the first steps. The login link is printed only on a terminal, so that it does not end up in a log."""
     if not sys.stderr.isatty():
         _print_first_steps(added, "  orchestr8 dashboard", notes)
         return
@@ -136,11 +144,11 @@ def _at_ready(added: MergedKubeconfig, notes: list[str]) -> None:
         with closing(Cluster([added.path], added.context, None)) as cluster:
             _print_first_steps(added, link_line(cluster), notes)
 
-    threading.Thread(target=print_with_link, daemon=True).start()  # this thread has to answer the request
+    # the current thread must stay free to serve the request
+    threading.Thread(target=print_with_link, daemon=True).start()
 
 
 def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list[str]) -> None:
-    """Print what a newcomer types next."""
     lines = [
         "",
         *kubeconfig_hints(added, default_kubeconfig()),
@@ -150,7 +158,7 @@ def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list
         "  orchestr8 apply -f web.yaml --wait",
         dashboard_line,
         *notes,
-        "^C stops orchestr8; its pods run on.",
+        "Ctrl-C stops orchestr8; its pods keep running.",
         "",
     ]
     click.echo("\n".join(lines), err=True)
@@ -160,36 +168,39 @@ def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list
     invoke_without_command=True,
     epilog="""\b
 Examples:
-  orchestr8 master init                                    the first master; prints the lines with which others join
-  orchestr8 master init --restore FILE --address 10.0.0.1  the cluster of a backup, where none is left
-  orchestr8 master                                         run it (systemd does that)
-  orchestr8 master list                                    who leads, who votes, how far each of them is
-  orchestr8 master add m4 10.0.0.4                         and prints the line with which m4 joins
+  orchestr8 master init                                    # Set up the first master
+  orchestr8 master init --restore FILE --address 10.0.0.1  # Restore a lost cluster from a backup
+  orchestr8 master                                         # Run the master (systemd does this)
+  orchestr8 master list                                    # Show roles and replication lag
+  orchestr8 master add m4 10.0.0.4                         # Add a master and print its join command
 """,
 )
-@_settings
+@_with_daemon_options
 @click.pass_context
 def master(ctx: click.Context, /, **options: Any) -> None:
-    """Run a master, or list and change the masters."""
+    """Set up, run and manage masters.
+
+    Without a subcommand, run this host's master in the foreground.
+    """
     if ctx.invoked_subcommand is not None:
         return
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         from orchestr8 import config
 
         load = functools.partial(
             config.load_master, options["config"], flags=_flags("master", options, name=options["name"])
         )
         settings = load()
-        with _loading_role():  # after the settings, so that a mistake in them is reported at once
+        with _loading_role():  # load the settings first, so that an invalid setting is reported immediately
             from orchestr8.master.main import run_master
 
         async def role(lifetime: Lifetime) -> None:
             (Path(settings.master.data_dir) / config.UP_FILE).unlink(
                 missing_ok=True
-            )  # `orchestr8 up` left it, and it is no longer true
+            )  # stale record of an earlier `orchestr8 up`
             await run_master(settings, lifetime)
 
-        _run(role, load, settings.master.stop_grace_seconds, role="master", node=settings.master.name)
+        _run_daemon(role, load, settings.master.stop_grace_seconds, role="master", node=settings.master.name)
 
 
 for _command in (init, *masters.COMMANDS, recover):
@@ -200,19 +211,22 @@ for _command in (init, *masters.COMMANDS, recover):
     invoke_without_command=True,
     epilog="""\b
 Examples:
-  orchestr8 join 10.0.0.1:7443 o8.k3f9xw.2vq...     first, once
-  orchestr8 worker                                  run it (systemd does that)
-  orchestr8 worker stop --shutdown                  before the host goes down, where systemd does not run
+  orchestr8 join 10.0.0.1:7443 o8.k3f9xw.2vq...  # Join the cluster first
+  orchestr8 worker                               # Run the worker (systemd does this)
+  orchestr8 worker stop --shutdown               # Stop it before a shutdown, on hosts without systemd
 """,
 )
-@_settings
+@_with_daemon_options
 @click.pass_context
 def worker(ctx: click.Context, /, **options: Any) -> None:
-    """Run a worker, which runs pods through Podman, or stop the one of this host."""
+    """Run or stop this host's worker.
+
+    Without a subcommand, run the worker in the foreground. It runs pods with Podman.
+    """
     if ctx.invoked_subcommand is not None:
         return
     needs_root("worker")
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         from orchestr8 import config
 
         load = functools.partial(
@@ -225,13 +239,16 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
         async def role(lifetime: Lifetime) -> None:
             await run_worker(settings, lifetime)
 
-        _run(role, load, settings.worker.stop_grace_seconds, role="worker", node=settings.worker.name)
+        _run_daemon(role, load, settings.worker.stop_grace_seconds, role="worker", node=settings.worker.name)
 
 
 @contextmanager
 def _loading_role() -> Iterator[None]:
-    """Import a role's code out of the garbage collector's sight: it stays for good, and to walk it is a tenth of the
-    start. On a slow host the import alone can exceed systemd's start timeout."""
+    """Import a daemon's modules with the garbage collector disabled and systemd's start timeout extended.
+
+    The modules are never freed, and scanning them takes a tenth of the startup time. On a slow host, the imports alone
+    can exceed the start timeout.
+    """
     gc.disable()
     try:
         from orchestr8 import config, supervise
@@ -243,16 +260,16 @@ def _loading_role() -> Iterator[None]:
         gc.enable()
 
 
-def _run(
+def _run_daemon(
     run: Callable[[Lifetime], Awaitable[None]],
     load: Callable[[], MasterSettings | WorkerSettings],
     grace_seconds: float,
     /,
     **bound: str,
 ) -> None:
-    """Run a role until it ends. ``load`` reads its settings, again on each SIGHUP for the log level.
+    """Run a daemon until it exits. ``load`` reads its settings and is called on SIGHUP to reload the log level.
 
-    At a terminal SIGHUP stops the role, because the terminal has gone.
+    On a terminal, SIGHUP stops the daemon instead, because it means that the terminal was closed.
     """
     import trio
 
@@ -276,7 +293,7 @@ def _run(
     try:
         trio.run(main)
     except ExceptionGroup as group:
-        # Root may do everything, so an operation that is refused to root is a defect and not the user's mistake.
+        # A PermissionError is the user's mistake only without root. For root it indicates a bug.
         _, bugs = group.split((Orchestr8Error, PermissionError) if os.geteuid() else Orchestr8Error)
         if bugs is not None:
             raise
@@ -284,7 +301,7 @@ def _run(
 
 
 def _innermost_error(group: ExceptionGroup[Exception]) -> Exception:
-    """Return the error inside the groups that nurseries wrap around it."""
+    """Unwrap the exception groups that nurseries add."""
     error = group.exceptions[0]
     return _innermost_error(error) if isinstance(error, ExceptionGroup) else error
 
@@ -301,9 +318,9 @@ def _flags(section: str, options: dict[str, Any], **named: Any) -> dict[str, Any
 
 
 def _parse_settings(section: str, pairs: tuple[str, ...]) -> dict[str, Any]:
-    """Parse ``master.api_port=6444`` and the like. A value is JSON if it can be, else text.
+    """Parse settings such as ``master.api_port=6444``. Values are parsed as JSON, or else taken as strings.
 
-    Settings that only the other role has are left out.
+    Settings that only apply to the other role are skipped.
     """
     from orchestr8.config import MasterSettings, WorkerSettings
 
@@ -313,7 +330,7 @@ def _parse_settings(section: str, pairs: tuple[str, ...]) -> dict[str, Any]:
     for pair in pairs:
         key, equals, value = pair.partition("=")
         if not equals or "." not in key:
-            raise click.UsageError(f"--set {pair}: write SECTION.KEY=VALUE")
+            raise click.UsageError(f"--set {pair}: expected SECTION.KEY=VALUE")
         if key.partition(".")[0] in other_sections and key.partition(".")[0] not in sections:
             continue
         try:
@@ -326,29 +343,31 @@ def _parse_settings(section: str, pairs: tuple[str, ...]) -> dict[str, Any]:
 @worker.command(
     epilog="""\b
 Examples (as root):
-  orchestr8 worker stop               its pods run on
-  orchestr8 worker stop --shutdown    before the host goes down, where systemd does not run
+  orchestr8 worker stop             # Stop the worker; its pods keep running
+  orchestr8 worker stop --shutdown  # Stop its pods too, before a shutdown without systemd
 """
 )
-@click.option("--shutdown", is_flag=True, help="Stop the pods first, in order, because the host is about to shut down.")
 @click.option(
-    "--timeout", "timeout_seconds", default=600, show_default=True, help="How many seconds to wait until it has ended."
+    "--shutdown", is_flag=True, help="Gracefully stop the pods first, because the host is about to shut down."
+)
+@click.option(
+    "--timeout", "timeout_seconds", default=600, show_default=True, help="Seconds to wait for the worker to exit."
 )
 @click.option("--config", type=click.Path(path_type=Path), help="Configuration file (TOML) of the worker.")
 def stop(shutdown: bool, timeout_seconds: int, config: Path | None) -> None:
-    """Stop the worker of this host."""
-    with reporting_errors(of_api=False):
+    """Stop this host's worker."""
+    with reporting_errors(api_hints=False):
         from orchestr8.config import load_worker
         from orchestr8.worker import lifecycle
 
         run_dir = Path(load_worker(config).worker.run_dir)
         pid = lifecycle.running_pid(run_dir)
         if not pid:
-            raise Failure("no worker runs on this host", "see: systemctl status orchestr8-worker")
+            raise Failure("no worker is running on this host", "see: systemctl status orchestr8-worker")
         process = os.pidfd_open(pid)
         if shutdown:
             lifecycle.mark_shutdown(run_dir)
         signal.pidfd_send_signal(process, signal.SIGTERM)
         if not select.select([process], [], [], timeout_seconds)[0]:
-            raise Failure(f"the worker (pid {pid}) has not ended in {timeout_seconds} s", "see its log", TIMED_OUT)
-        click.echo("worker stopped" + (", its pods as well" if shutdown else "; its pods run on"))
+            raise Failure(f"the worker (pid {pid}) did not exit within {timeout_seconds} s", "check its log", TIMED_OUT)
+        click.echo("worker stopped" + (", and so did its pods" if shutdown else "; its pods keep running"))

@@ -1,4 +1,4 @@
-"""Print a link that logs a browser in, for `orchestr8 dashboard`, `up` and `run`."""
+"""The `dashboard` command, and the login links that `up` and `run` print."""
 
 from __future__ import annotations
 
@@ -17,36 +17,38 @@ _MINUTES = limits.LOGIN_LINK_SECONDS // 60
 @click.command(
     epilog=f"""\b
 Examples:
-  orchestr8 dashboard                      the problems of the cluster
-  orchestr8 dashboard deploy/web -n shop   the page of one object
-  xdg-open "$(orchestr8 dashboard)"
+  orchestr8 dashboard                     # Link to the cluster's problems
+  orchestr8 dashboard deploy/web -n shop  # Link to one object
+  xdg-open "$(orchestr8 dashboard)"       # Open the dashboard in a browser
 
-The link works once, within {_MINUTES} minutes. Whoever opens it has the rights of your kubeconfig.
+The link works once and expires after {_MINUTES} minutes. Anyone who opens it gets your permissions.
 """
 )
 @click.argument("words", nargs=-1, metavar="[KIND/NAME]")
 @with_cluster
 def dashboard(cluster: Cluster, words: tuple[str, ...]) -> None:
-    """Print a link that logs you in to the dashboard."""
+    """Print a login link for the web dashboard."""
     page: tuple[str, ...] = ()
     if words:
         item, *more = cluster.items(words)
         if more or not item.name:
-            raise BadRequest("name one object, such as deploy/web, or none")
+            raise BadRequest("specify at most one object, such as deploy/web")
         page = object_page(item.resource.kind, cluster.namespace if item.resource.namespaced else "", item.name)
     click.echo(login_link(cluster, *page))
-    click.echo(f"The link works once, within {_MINUTES} minutes, and has your rights.", err=True)
+    click.echo(f"The link works once, expires after {_MINUTES} minutes and grants your permissions.", err=True)
 
 
 def login_link(cluster: Cluster, *page: str) -> str:
-    """Return a link to the page. Raises the API's errors."""
+    """Return a login link for a dashboard page. Raises API errors."""
     try:
         code = cluster.api.request("POST", "/orchestr8/v1/session/link").json()["code"]
     except (NotFound, Forbidden) as error:
         if isinstance(error, Forbidden) and "cannot post path" not in error.message:
             raise
-        raise NotFound(f"{cluster.api.server} has no dashboard yet: orchestr8 upgrade FILE") from error
-    # On a master the kubeconfig begins with this host itself, but the browser is most often on another one.
+        raise NotFound(
+            f"{cluster.api.server} runs an older version without the dashboard: orchestr8 upgrade FILE"
+        ) from error
+    # On a master, the kubeconfig lists localhost first, but the browser usually runs on another machine.
     server = cluster.api.server
     if urlsplit(server).hostname == "127.0.0.1":
         server = next((each for each in cluster.access.servers if urlsplit(each).hostname != "127.0.0.1"), server)
@@ -54,8 +56,11 @@ def login_link(cluster: Cluster, *page: str) -> str:
 
 
 def link_line(cluster: Cluster, *page: str) -> str:
-    """Return a line for a terminal, where no log keeps the link. A command that worked must not fail for it."""
+    """Return a line with a login link. Print it only on a terminal, so that the link is not logged.
+
+    Errors are returned as text, because they must not fail a command that has succeeded.
+    """
     try:
         return f"In the dashboard (works once): {login_link(cluster, *page)}"
     except Orchestr8Error as error:
-        return f"No link to the dashboard: {error.message}"
+        return f"Cannot create a dashboard link: {error.message}"

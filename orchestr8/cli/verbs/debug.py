@@ -1,4 +1,4 @@
-"""Look into a pod or a node with a container of another image, for `orchestr8 debug`.
+"""The `debug` command, which inspects a pod or node with a temporary container.
 
 It sends the same requests as `kubectl debug`. Source: Kubernetes, "Debug Running Pods".
 """
@@ -39,28 +39,32 @@ _TOLERATE_ALL = [{"operator": "Exists"}]
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 debug -it web-7d9f --image=busybox --target=app -- sh   beside its container app, whose processes it sees
-  orchestr8 debug -it web-7d9f --image=busybox --copy-to=web-debug  in a copy of the pod
-  orchestr8 debug -it node/w1 --image=busybox                       on a node; its files are below /host
-  orchestr8 debug -it web-7d9f --image=netshoot --profile=netadmin  with the right to see and change its network
+  # Open a shell that can see the processes of the container app
+  orchestr8 debug -it web-7d9f --image=busybox --target=app -- sh
+  # Debug a copy of the pod
+  orchestr8 debug -it web-7d9f --image=busybox --copy-to=web-debug
+  # Debug a node; its file system is mounted at /host
+  orchestr8 debug -it node/w1 --image=busybox
+  # Get the capabilities to inspect and change the pod's network
+  orchestr8 debug -it web-7d9f --image=netshoot --profile=netadmin
 """
 )
 @click.argument("what", metavar="POD | node/NAME", shell_complete=complete_names("pods"))
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="-- COMMAND...")
-@click.option("--image", metavar="IMAGE", required=True, help="Image with the tools.")
-@click.option("-c", "--container", "name", metavar="NAME", help="Name of the new container.")
-@click.option("--target", metavar="NAME", help="Show the processes of this container of the pod.")
-@click.option("--copy-to", metavar="NAME", help="Debug a copy of the pod, with this name.")
+@click.option("--image", metavar="IMAGE", required=True, help="Image of the debug container.")
+@click.option("-c", "--container", "name", metavar="NAME", help="Name of the debug container.")
+@click.option("--target", metavar="NAME", help="Share the process namespace of this container.")
+@click.option("--copy-to", metavar="NAME", help="Create a copy of the pod with this name and debug that.")
 @click.option(
     "--share-processes/--no-share-processes",
     "share",
     default=True,
-    help="Whether containers of the copy see each other's processes.",
+    help="Share the process namespace between the containers of the copy.",
 )
 @click.option(
     "--profile",
     type=click.Choice(tuple(_PROFILES)),
-    help="Privileges of the container; default: general, else baseline.",
+    help="Security profile; default: general, or baseline if the namespace forbids that.",
 )
 @click.option("--env", multiple=True, metavar="NAME=VALUE", help="Environment variable of the container.")
 @click.option(
@@ -88,7 +92,7 @@ def debug(
     with_stdin: bool,
     tty: bool,
 ) -> None:
-    """Debug a pod or a node with a container of another image."""
+    """Debug a pod or node with a temporary container."""
     kind, _, object_name = what.rpartition("/")
     suffix = "".join(random.choices(string.ascii_lowercase + string.digits, k=5))
     container: dict[str, Any] = {
@@ -121,11 +125,11 @@ def debug(
         click.echo(f"container {container['name']} in pod {pod['metadata']['name']}", err=True)
     if with_stdin:
         name = str(pod["metadata"]["name"])
-        pod, ended = wait_started(cluster, name, container["name"], _WAIT_SECONDS)
-        if ended is not None:
+        pod, terminated = wait_started(cluster, name, container["name"], _WAIT_SECONDS)
+        if terminated is not None:
             raise BadRequest(
-                f"container {container['name']} has ended already ({ended.get('reason')}, exit code "
-                f"{ended.get('exitCode')}): see orchestr8 logs {name} -c {container['name']}"
+                f"container {container['name']} has already exited ({terminated.get('reason')}, exit code "
+                f"{terminated.get('exitCode')}): see orchestr8 logs {name} -c {container['name']}"
             )
         raise SystemExit(attach_to(cluster, pod, container["name"], with_stdin=True, tty=tty))
 
@@ -139,17 +143,17 @@ def _add_container(
     *,
     share: bool,
 ) -> Pod:
-    """Add the container and return its pod.
+    """Add the debug container and return its pod.
 
-    ``where`` is the kind and name as given, and a suffix for a new pod's name.
+    ``where`` holds the kind and name that the user gave, and a suffix for the name of a new pod.
     """
     kind, object_name, suffix = where
     if kind in ("node", "nodes", "no"):
         if target or copy_to:
-            raise BadRequest("--target and --copy-to are for pods: a node has neither")
+            raise BadRequest("--target and --copy-to cannot be used with a node")
         return _create(cluster, on_node(object_name, container, f"node-debugger-{object_name}-{suffix}"))
     if kind not in ("", "pod", "pods", "po"):
-        raise BadRequest("write: orchestr8 debug POD, or node/NAME")
+        raise BadRequest("the target must be POD or node/NAME")
     if copy_to:
         original = cluster.get(ResourceRef(cluster.find("pods"), object_name))
         return _create(cluster, copy_of(original, container, copy_to, share=share))
@@ -162,7 +166,7 @@ def _add_container(
 
 
 def on_node(node: str, container: dict[str, Any], name: str) -> Pod:
-    """Return a pod that has the node's own namespaces and files."""
+    """Return a pod that shares the node's namespaces and mounts its file system."""
     mounted = {**container, "volumeMounts": [{"name": "host-root", "mountPath": "/host"}]}
     return {
         "apiVersion": "v1",
@@ -184,14 +188,14 @@ def on_node(node: str, container: dict[str, Any], name: str) -> Pod:
 def copy_of(pod: Pod, container: dict[str, Any], name: str, *, share: bool) -> Pod:
     """Return a copy of a pod with the container added.
 
-    It has no labels and so gets no traffic, has no probes, and is scheduled anew.
+    The copy has no labels, so it receives no traffic. It also has no probes and is scheduled afresh.
     """
     spec = {key: value for key, value in pod["spec"].items() if key not in ("nodeName", "ephemeralContainers")}
-    quiet = [
+    without_probes = [
         {key: value for key, value in each.items() if not key.endswith("Probe")}
         for each in spec.get("containers") or ()
     ]
-    changes: dict[str, Any] = {"containers": [*quiet, container], "shareProcessNamespace": share}
+    changes: dict[str, Any] = {"containers": [*without_probes, container], "shareProcessNamespace": share}
     annotations = (pod["metadata"].get("annotations") or {}).copy()
     return {
         "apiVersion": "v1",

@@ -1,4 +1,4 @@
-"""Delete objects by name, label or file and wait until they are gone, for `orchestr8 delete`."""
+"""The `delete` command, which deletes objects by name, label or file and waits for the deletion."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ _CASCADE = {"background": "Background", "foreground": "Foreground", "orphan": "O
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 delete pod web-7d9f                 one pod; its ReplicaSet makes another
-  orchestr8 delete deploy/web svc/web           several kinds
-  orchestr8 delete -f web.yaml                  what a file names
-  orchestr8 delete pods -l app=web              by label
-  orchestr8 delete deploy web --cascade orphan  and leave its pods running
+  orchestr8 delete pod web-7d9f                 # Delete a pod; its ReplicaSet creates a new one
+  orchestr8 delete deploy/web svc/web           # Delete objects of several kinds
+  orchestr8 delete -f web.yaml                  # Delete the objects in a file
+  orchestr8 delete pods -l app=web              # Delete by label
+  orchestr8 delete deploy web --cascade orphan  # Delete a Deployment but keep its pods
 """
 )
 @click.argument("what", nargs=-1, metavar="[KIND NAME... | KIND/NAME...]", shell_complete=complete_names())
@@ -35,15 +35,15 @@ Examples:
     type=click.Choice(tuple(_CASCADE)),
     default="background",
     show_default=True,
-    help="What to do with objects that it owns.",
+    help="How to delete dependent objects.",
 )
 @click.option(
-    "--grace-period", type=click.IntRange(min=0), metavar="SECONDS", help="Seconds that a pod may take to end."
+    "--grace-period", type=click.IntRange(min=0), metavar="SECONDS", help="Seconds that a pod gets to terminate."
 )
-@click.option("--now", is_flag=True, help="Let pods end within one second.")
-@click.option("--force", is_flag=True, help="Remove the pod without waiting for its node. It may still run there.")
+@click.option("--now", is_flag=True, help="Use a grace period of one second.")
+@click.option("--force", is_flag=True, help="Do not wait for the node; the pod may keep running there.")
 @click.option("--ignore-not-found", is_flag=True, help="Do not fail if an object does not exist.")
-@click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the objects are gone.")
+@click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the objects are deleted.")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait.")
 @with_selection_options
 @with_change_options
@@ -58,25 +58,25 @@ def delete(
     ignore_not_found: bool,
     **options: Any,
 ) -> None:
-    """Delete objects."""
+    """Delete objects by name, label or file."""
     deadline = time.monotonic() + duration_seconds(timeout)
     targets = selection.items(cluster, what)
     if selection.sources:
-        targets.reverse()  # objects that were created last are deleted first
+        targets.reverse()  # delete in reverse order of creation
     body = _delete_options(**options)
     deleted = []
     for item in targets:
         try:
-            answer = sender.send(cluster, "DELETE", cluster.path(item), body)
+            response = sender.send(cluster, "DELETE", cluster.path(item), body)
         except NotFound:
             if ignore_not_found:
                 continue
             raise
-        sender.show(item, answer, "deleted")
+        sender.show(item, response, "deleted")
         cluster.applied.append(item)
-        deleted.append((item, _uid(answer)))
+        deleted.append((item, _uid(response)))
     if not targets and not ignore_not_found:
-        click.echo("Nothing found.", err=True)
+        click.echo("No resources found.", err=True)
     if wait and not sender.is_dry:
         wait_gone(cluster, deleted, deadline)
 
@@ -94,29 +94,29 @@ def _delete_options(cascade: str, grace_period: int | None, now: bool, force: bo
     return options
 
 
-def _uid(answer: dict[str, Any]) -> str:
-    """Return the uid of the deleted object. The answer is the object itself or a Status about it."""
-    uid = (answer.get("metadata") or {}).get("uid") or (answer.get("details") or {}).get("uid")
+def _uid(response: dict[str, Any]) -> str:
+    """Return the UID of the deleted object. The response is either the object or a Status."""
+    uid = (response.get("metadata") or {}).get("uid") or (response.get("details") or {}).get("uid")
     return str(uid or "")
 
 
 def wait_gone(cluster: Cluster, deleted: list[tuple[ResourceRef, str]], deadline: float) -> None:
     with output.ProgressLine() as progress:
         for item, uid in deleted:
-            while not _is_gone(cluster, item, uid):
+            while not _is_deleted(cluster, item, uid):
                 if time.monotonic() >= deadline:
                     where = f" -n {item.namespace}" if item.namespace else ""
                     raise Failure(
-                        f"{item.text} is still there",
-                        f"see what keeps it: orchestr8 describe {item.text}{where}",
+                        f"timed out waiting for {item.text} to be deleted",
+                        f"check what is blocking it: orchestr8 describe {item.text}{where}",
                         TIMED_OUT,
                     )
-                progress.update(f"waiting until {item.text} is gone")
+                progress.update(f"waiting for {item.text} to be deleted")
                 time.sleep(_POLL_SECONDS)
 
 
-def _is_gone(cluster: Cluster, item: ResourceRef, uid: str) -> bool:
-    """Return whether the object is gone, also when another one has taken its name."""
+def _is_deleted(cluster: Cluster, item: ResourceRef, uid: str) -> bool:
+    """Return whether the object was deleted, even if a new object has the same name."""
     try:
         current = cluster.get(item)
     except NotFound:

@@ -1,7 +1,7 @@
-"""Show objects to people with their state and events, for `orchestr8 describe`.
+"""The `describe` command, which shows objects with their status and events.
 
-All kinds are shown alike, field by field as the API names them, without fields that only programs read. Some kinds also
-get a line that sums up their state.
+All kinds share one layout: the API's fields, without those that only programs read. Some kinds also get a one-line
+summary of their state.
 """
 
 from __future__ import annotations
@@ -24,10 +24,19 @@ from orchestr8.client.resources import with_query
 from orchestr8.errors import NotFound, Orchestr8Error
 from orchestr8.terminal_text import sanitized, styled
 
-_NOISE = {"managedFields", "uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "name", "namespace"}
-# Maps whose keys users choose. They are shown as they are.
+_HIDDEN_METADATA = {
+    "managedFields",
+    "uid",
+    "resourceVersion",
+    "generation",
+    "creationTimestamp",
+    "selfLink",
+    "name",
+    "namespace",
+}
+# Maps with user-defined keys, which are printed unchanged.
 _FREE_KEYS = {"annotations", "binaryData", "capacity", "allocatable", "data", "limits", "nodeSelector", "requests"}
-_LABELS = {"labels", "matchLabels"}  # shown in one line
+_LABELS = {"labels", "matchLabels"}  # printed on one line
 _EVENTS_SHOWN = 25
 
 Object = dict[str, Any]
@@ -48,11 +57,11 @@ Examples:
 @with_cluster
 @with_stale_option
 def describe(cluster: Cluster, what: tuple[str, ...], show_events: bool, selection: SelectionOptions) -> None:
-    """Show objects with their state and events."""
+    """Show the details and events of objects."""
     require_objects(what, selection.sources)
     selected = selection.objects(cluster, what, kind_is_all=True)
     if not selected:
-        raise NotFound(f"nothing found in namespace {cluster.namespace}")
+        raise NotFound(f"no resources found in namespace {cluster.namespace}")
     now = dt.datetime.now(dt.UTC)
     for number, (item, document) in enumerate(selected):
         if number:
@@ -60,7 +69,7 @@ def describe(cluster: Cluster, what: tuple[str, ...], show_events: bool, selecti
         events = _events(cluster, item, document) if show_events else None
         click.echo(sanitized("\n".join(text(document, events, now))))
         if item.resource.kind == "Node":
-            click.echo("\n".join(_pods_on(cluster, item.name)))
+            click.echo("\n".join(_node_pod_lines(cluster, item.name)))
 
 
 def text(document: Object, events: list[Object] | None, now: dt.datetime) -> Iterator[str]:
@@ -77,7 +86,7 @@ def text(document: Object, events: list[Object] | None, now: dt.datetime) -> Ite
     if summary is not None:
         yield f"State:      {summary(document)}"
     annotations = {key: value for key, value in (metadata.get("annotations") or {}).items() if key != LAST_APPLIED}
-    rest = {key: value for key, value in metadata.items() if key not in _NOISE}
+    rest = {key: value for key, value in metadata.items() if key not in _HIDDEN_METADATA}
     yield from _fields({**rest, "annotations": annotations}, 0)
     for section, value in document.items():
         if section in ("apiVersion", "kind", "metadata") or value in (None, {}, []):
@@ -95,16 +104,16 @@ def text(document: Object, events: list[Object] | None, now: dt.datetime) -> Ite
         yield from _event_lines(events, now)
 
 
-# -- the state in one line, by kind ----------------------------------------------------------------------------
+# -- one-line summaries ------------------------------------------------------------------------------------------
 
 
-def _pod(document: Object) -> str:
+def _pod_summary(document: Object) -> str:
     status = document.get("status") or {}
     spec = document.get("spec") or {}
     where = (
         f"on {spec['nodeName']}"
         if spec.get("nodeName")
-        else "on no node yet: orchestr8 why " + document["metadata"]["name"]
+        else "not scheduled yet: orchestr8 why " + document["metadata"]["name"]
     )
     parts = [str(status.get("phase") or "Pending"), where]
     for container in status.get("containerStatuses") or ():
@@ -117,7 +126,7 @@ def _pod(document: Object) -> str:
     return ", ".join(parts)
 
 
-def _rollout(document: Object) -> str:
+def _rollout_summary(document: Object) -> str:
     from orchestr8.cli.rollouts import rollout_progress
 
     try:
@@ -126,13 +135,13 @@ def _rollout(document: Object) -> str:
         return error.message
 
 
-def _node(document: Object) -> str:
+def _node_summary(document: Object) -> str:
     ready = document_is_ready(document)
     cordoned = (document.get("spec") or {}).get("unschedulable")
-    return ("Ready" if ready else "NotReady") + (", takes no new pods (cordoned)" if cordoned else "")
+    return ("Ready" if ready else "NotReady") + (", cordoned" if cordoned else "")
 
 
-def _service(document: Object) -> str:
+def _service_summary(document: Object) -> str:
     spec = document.get("spec") or {}
     ports = ", ".join(
         f"{port.get('port')}/{port.get('protocol', 'TCP')}"
@@ -144,13 +153,13 @@ def _service(document: Object) -> str:
 
 _SUMMARIES: dict[str, Callable[[Object], str]] = {
     "CronJob": schedule_summary,
-    "Job": _rollout,
-    "Pod": _pod,
-    "Deployment": _rollout,
-    "StatefulSet": _rollout,
-    "DaemonSet": _rollout,
-    "Node": _node,
-    "Service": _service,
+    "Job": _rollout_summary,
+    "Pod": _pod_summary,
+    "Deployment": _rollout_summary,
+    "StatefulSet": _rollout_summary,
+    "DaemonSet": _rollout_summary,
+    "Node": _node_summary,
+    "Service": _service_summary,
 }
 
 
@@ -212,7 +221,7 @@ def _title(key: str) -> str:
     return " ".join(words)
 
 
-# -- what happened ----------------------------------------------------------------------------------------------
+# -- conditions and events ---------------------------------------------------------------------------------------
 
 
 def _conditions(document: Object, now: dt.datetime) -> Iterator[str]:
@@ -240,15 +249,16 @@ def _event_lines(events: list[Object], now: dt.datetime) -> Iterator[str]:
 
 
 def _event_time(event: Object) -> str | None:
-    moment = event.get("lastTimestamp") or event.get("eventTime") or event["metadata"].get("creationTimestamp")
-    return str(moment) if moment else None
+    timestamp = event.get("lastTimestamp") or event.get("eventTime") or event["metadata"].get("creationTimestamp")
+    return str(timestamp) if timestamp else None
 
 
 def _events(cluster: Cluster, item: ResourceRef, document: Object) -> list[Object]:
-    """Return the object's events, oldest first; none for somebody who may not read events."""
+    """Return the object's events, oldest first, or [] if the user may not read events."""
     fields = f"involvedObject.name={item.name},involvedObject.kind={item.resource.kind}"
     annotations = document["metadata"].get("annotations") or {}
-    uid = annotations.get("kubernetes.io/config.mirror") or document["metadata"].get("uid")  # a static pod has its own
+    # events of a static pod use the UID in this annotation
+    uid = annotations.get("kubernetes.io/config.mirror") or document["metadata"].get("uid")
     if uid and item.resource.kind != "Node":
         fields += f",involvedObject.uid={uid}"
     namespace = document["metadata"].get("namespace")
@@ -260,7 +270,7 @@ def _events(cluster: Cluster, item: ResourceRef, document: Object) -> list[Objec
     return sorted(events, key=lambda event: _event_time(event) or "")
 
 
-def _pods_on(cluster: Cluster, node: str) -> Iterator[str]:
+def _node_pod_lines(cluster: Cluster, node: str) -> Iterator[str]:
     path = with_query(cluster.find("pods").path(None), {"fieldSelector": f"spec.nodeName={node}"})
     pods = cluster.api.get(path).get("items") or []
     yield from node_lines(cluster, node, pods)
@@ -270,8 +280,8 @@ def _pods_on(cluster: Cluster, node: str) -> Iterator[str]:
         yield f"  {metadata['namespace']}/{metadata['name']}  {(pod.get('status') or {}).get('phase', 'Pending')}"
 
 
-def _age(moment: Any, now: dt.datetime) -> str:
+def _age(timestamp: Any, now: dt.datetime) -> str:
     try:
-        return output.format_age((now - dt.datetime.fromisoformat(str(moment))).total_seconds())
+        return output.format_age((now - dt.datetime.fromisoformat(str(timestamp))).total_seconds())
     except ValueError:
         return "?"

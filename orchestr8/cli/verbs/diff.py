@@ -1,4 +1,4 @@
-"""Show what `apply` would change or a revision has changed, for `orchestr8 diff`. The host's own diff compares."""
+"""The `diff` command, which compares objects with the host's diff program."""
 
 from __future__ import annotations
 
@@ -23,69 +23,82 @@ from orchestr8.client import manifests
 from orchestr8.errors import NotFound, Orchestr8Error
 
 Document = dict[str, Any]
-_DIFFERENT, _NOT_COMPARED = 1, 2  # the exit codes of diff itself
+_DIFFERENT, _NOT_COMPARED = 1, 2  # the exit codes of diff(1)
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 diff -f web.yaml                     ends with 0: nothing, 1: something would change
+  # Show what apply would change; exit with code 1 if anything would
+  orchestr8 diff -f web.yaml
+  # Use another diff program
   KUBECTL_EXTERNAL_DIFF="colordiff -u -N" orchestr8 diff -f manifests/ -R
-  orchestr8 diff deploy/web                      its last change; --revision N: an earlier one
+  # Show the last change to an object; --revision N shows an earlier one
+  orchestr8 diff deploy/web
 """
 )
 @click.argument("what", nargs=-1, metavar="[KIND/NAME]", shell_complete=complete_names())
-@click.option("--revision", type=click.IntRange(1), metavar="N", help="Revision of `history`; default: the newest.")
+@click.option(
+    "--revision", type=click.IntRange(1), metavar="N", help="Revision number from `history`; default: the latest."
+)
 @files.with_file_options()
 @click.option(
-    "--server-side", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
+    "--server-side",
+    is_flag=True,
+    expose_value=False,
+    hidden=True,
+    help="Accepted for compatibility with kubectl; always on.",
 )
 @click.option(
-    "--force-conflicts", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
+    "--force-conflicts",
+    is_flag=True,
+    expose_value=False,
+    hidden=True,
+    help="Accepted for compatibility with kubectl; always on.",
 )
 @with_cluster
 def diff(
     cluster: Cluster, what: tuple[str, ...], revision: int | None, sources: tuple[str, ...], recursive: bool
 ) -> None:
-    """Show what `apply` would change, or what a revision of an object has changed."""
+    """Show what `apply` would change, or what a past revision changed."""
     if bool(what) == bool(sources) or (sources and revision):
-        raise click.UsageError("give either files (-f FILE), or an object (KIND/NAME) and perhaps its --revision")
-    with tempfile.TemporaryDirectory(prefix="orchestr8-diff-") as folder:
-        old, new = (Path(folder, name) for name in (("LIVE", "MERGED") if sources else ("BEFORE", "AFTER")))
-        for subfolder in (old, new):
-            subfolder.mkdir()
+        raise click.UsageError("specify either -f FILE, or KIND/NAME with an optional --revision")
+    with tempfile.TemporaryDirectory(prefix="orchestr8-diff-") as directory:
+        old, new = (Path(directory, name) for name in (("LIVE", "MERGED") if sources else ("BEFORE", "AFTER")))
+        for subdirectory in (old, new):
+            subdirectory.mkdir()
         try:
             if what:
                 _write_revision(cluster, history.one_object(cluster, what), revision, old, new)
             for manifest in manifests.read(sources, recursive=recursive) if sources else ():
-                _write(cluster, files.place(cluster, manifest), old, new)
-        except Orchestr8Error as error:  # 1 would mean a difference
+                _write_live_and_merged(cluster, files.place(cluster, manifest), old, new)
+        except Orchestr8Error as error:  # exit code 1 is reserved for "there are differences"
             reported = failure(error)
             raise Failure(reported.message, reported.hint, max(reported.exit_code, _NOT_COMPARED)) from error
         command = shlex.split(os.environ.get("KUBECTL_EXTERNAL_DIFF") or "diff -u -N")
         try:
-            ended = subprocess.run([*command, old.name, new.name], cwd=folder, stdout=subprocess.PIPE, check=False)
+            result = subprocess.run([*command, old.name, new.name], cwd=directory, stdout=subprocess.PIPE, check=False)
         except OSError as error:
             raise Failure(f"{command[0]}: {error.strerror}", "install diffutils", _NOT_COMPARED) from error
-    click.echo(ended.stdout, nl=False)
+    click.echo(result.stdout, nl=False)
     print_page_address(cluster)
-    raise SystemExit(ended.returncode)
+    raise SystemExit(result.returncode)
 
 
 def _write_revision(cluster: Cluster, item: ResourceRef, revision: int | None, old: Path, new: Path) -> None:
-    """Write the object as it was before and after the revision, which is the newest one unless it is given."""
+    """Write the object before and after a revision, by default the latest one."""
     if revision is None:
-        page = history.ask(cluster, "history/revisions", item, limit=1)
+        page = history.request_history(cluster, "history/revisions", item, limit=1)
         if not page["entries"]:
-            raise NotFound(f"nobody has changed {item.text} in the last {page['keptDays']} days")
+            raise NotFound(f"{item.text} has not changed in the last {page['keptDays']} days")
         revision = page["entries"][0]["revision"]
-    texts = history.ask(cluster, "history/diff", item, revision=revision)
-    for folder, text in ((old, texts["before"]), (new, texts["after"])):
-        (folder / f"{item.resource.kind}.{revision}".replace("/", "_")).write_text(text, encoding="utf-8")
+    texts = history.request_history(cluster, "history/diff", item, revision=revision)
+    for directory, text in ((old, texts["before"]), (new, texts["after"])):
+        (directory / f"{item.resource.kind}.{revision}".replace("/", "_")).write_text(text, encoding="utf-8")
 
 
-def _write(cluster: Cluster, placed: PlacedManifest, live: Path, merged: Path) -> None:
-    """Write the object as it is and as it would be into files of the same name."""
+def _write_live_and_merged(cluster: Cluster, placed: PlacedManifest, live: Path, merged: Path) -> None:
+    """Write the live and the merged object to files of the same name."""
     try:
         before = cluster.api.get(placed.path)
     except NotFound:
@@ -96,13 +109,13 @@ def _write(cluster: Cluster, placed: PlacedManifest, live: Path, merged: Path) -
     parts = (group, version, placed.manifest.kind, placed.namespace, placed.item.name)
     name = ".".join(filter(None, parts)).replace("/", "_")
     documents = differences.masked(before and _comparable(before), _comparable(applied.value))
-    for folder, document in zip((live, merged), documents, strict=True):
+    for directory, document in zip((live, merged), documents, strict=True):
         if document is not None:
-            (folder / name).write_text(yaml_values.dump(document), encoding="utf-8")
+            (directory / name).write_text(yaml_values.dump(document), encoding="utf-8")
 
 
 def _comparable(document: Document) -> Document:
-    """Return the object without managedFields and the last-applied annotation, which no file has."""
+    """Return the object without managedFields and the last-applied annotation, which manifests do not have."""
     visible: Document = output.without_managers(document)
     annotations = {**(visible["metadata"].get("annotations") or {})}
     annotations.pop(LAST_APPLIED, None)

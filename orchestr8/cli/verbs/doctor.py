@@ -1,4 +1,4 @@
-"""Check this host or all hosts, and say what mends each problem, for `orchestr8 doctor`."""
+"""The `doctor` command, which checks hosts for problems and suggests fixes."""
 
 from __future__ import annotations
 
@@ -24,60 +24,61 @@ from orchestr8.problems import CLUSTER, FAILURE, Problem, by_id, problem_json, s
 from orchestr8.raft.membership.members import INVITED
 from orchestr8.terminal_text import sanitized
 
-_HOSTS_IN_A_TABLE = 5
+_HOSTS_PER_TABLE = 5
 _NO_MASTER = "NoMasterAnswers"
-_NO_CLUSTER = (Orchestr8Error, click.ClickException, OSError)  # no kubeconfig, or not the right
+_NO_CLUSTER = (Orchestr8Error, click.ClickException, OSError)  # a missing kubeconfig, or missing permissions
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 doctor                  this host, also before it joins or while its cluster is down (as root)
-  orchestr8 doctor --role worker    could this host be a worker?
-  orchestr8 doctor --all            every host, and the ways between them
+  orchestr8 doctor                # Check this host (as root); works without a cluster
+  orchestr8 doctor --role worker  # Check whether this host can be a worker
+  orchestr8 doctor --all          # Check all hosts and the network between them
   orchestr8 doctor --all --json
-Exit code: 0 all is well, 1 warnings, 11 failures.
+
+The exit code is 0 if all checks pass, 1 for warnings and 11 for failures.
 """
 )
-@click.option("--all", "all_hosts", is_flag=True, help="Check every host of the cluster, and each pair of hosts.")
+@click.option("--all", "all_hosts", is_flag=True, help="Check every host and the connections between hosts.")
 @click.option(
     "--role",
     "roles",
     type=click.Choice(("master", "worker")),
     multiple=True,
-    help="Check only whether this host is fit for this role, and ask no cluster.",
+    help="Check only this host's requirements for this role, without contacting a cluster.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the checks and problems as JSON.")
 @with_cluster_opener
-def doctor(choose: Callable[[], Cluster], all_hosts: bool, roles: tuple[str, ...], as_json: bool) -> None:
-    """Check this host or all of them, and say what mends each problem."""
+def doctor(open_cluster: Callable[[], Cluster], all_hosts: bool, roles: tuple[str, ...], as_json: bool) -> None:
+    """Check hosts for problems and suggest fixes."""
     if all_hosts and roles:
-        raise click.UsageError("--role is for this host alone: with --all each is checked for the roles that it has")
+        raise click.UsageError("--role cannot be combined with --all, which checks each host for its own roles")
     with reporting_errors(), output.ProgressLine() as progress:
         progress.update("checking")
         if all_hosts:
-            report = _of_all_hosts(choose)
+            report = _check_all_hosts(open_cluster)
         else:
-            report = _of_this_host(roles, [], {}) if roles else _of_this_host((), *_status(choose))
+            report = _check_this_host(roles, [], {}) if roles else _check_this_host((), *_fetch_status(open_cluster))
     if as_json:
         problems = [problem_json(id_, each) for id_, each in by_id(report.problems).items()]
         output.show_json(msgspec.to_builtins(report) | {"problems": problems})
     else:
         _show(report)
         if not roles and all(each.reason != _NO_MASTER for each in report.problems):
-            with contextlib.suppress(*_NO_CLUSTER), contextlib.closing(choose()) as cluster:
+            with contextlib.suppress(*_NO_CLUSTER), contextlib.closing(open_cluster()) as cluster:
                 print_page_address(cluster)
     if report.problems:
         raise SystemExit(CHECK_FAILED if any(each.severity == FAILURE for each in report.problems) else FAILED)
 
 
-def _of_this_host(roles: Sequence[str], known: Sequence[Problem], masters: Mapping[str, str]) -> DoctorReport:
+def _check_this_host(roles: Sequence[str], known: Sequence[Problem], masters: Mapping[str, str]) -> DoctorReport:
     return doctor_report(*examine_this_host(roles, masters), known)
 
 
-def _of_all_hosts(choose: Callable[[], Cluster]) -> DoctorReport:
-    """Return the report of the first master that can make one; if none can, what can be found out from here."""
-    with contextlib.closing(choose()) as cluster:
+def _check_all_hosts(open_cluster: Callable[[], Cluster]) -> DoctorReport:
+    """Return the report of the first master that supports it, or else fall back to checking this host."""
+    with contextlib.closing(open_cluster()) as cluster:
         problem = Problem(
             reason="NotChecked",
             cause="the other hosts were not checked: the masters run an older version",
@@ -93,33 +94,33 @@ def _of_all_hosts(choose: Callable[[], Cluster]) -> DoctorReport:
             except (Unavailable, OutcomeUnknown) as error:
                 problem = _unreachable(error)
                 break
-    known, masters = ([], {}) if problem.severity == FAILURE else _status(choose)
+    known, masters = ([], {}) if problem.severity == FAILURE else _fetch_status(open_cluster)
     known = [problem, *known]
-    return _of_this_host((), known, masters) if roles_here() else DoctorReport(problems=tuple(known))
+    return _check_this_host((), known, masters) if roles_here() else DoctorReport(problems=tuple(known))
 
 
-def _status(choose: Callable[[], Cluster]) -> tuple[list[Problem], dict[str, str]]:
+def _fetch_status(open_cluster: Callable[[], Cluster]) -> tuple[list[Problem], dict[str, str]]:
     """Return the problems that `orchestr8 status` lists, and the masters' addresses by name.
 
-    Without a kubeconfig, or without the right, there are none.
+    Both are empty if the user has no kubeconfig or lacks permission.
     """
     try:
-        with contextlib.closing(choose()) as cluster:
+        with contextlib.closing(open_cluster()) as cluster:
             status = cluster.api.get("/orchestr8/v1/status")
     except Unavailable as error:
         return [_unreachable(error)], {}
     except _NO_CLUSTER as error:
-        click.echo(sanitized(f"The problems of a cluster are left out: {getattr(error, 'message', error)}"), err=True)
+        click.echo(sanitized(f"Skipping cluster-wide problems: {getattr(error, 'message', error)}"), err=True)
         return [], {}
     masters = {each["name"]: each["address"] for each in status.get("masters", ()) if each.get("id") != INVITED}
     if "problems" in status:
         return msgspec.convert(status["problems"], list[Problem]), masters
-    texts = (*status.get("alarms", ()), *status.get("warnings", ()))  # all that older masters tell
+    texts = (*status.get("alarms", ()), *status.get("warnings", ()))  # older masters report only these
     return [Problem(reason="Warning", cause=text, hurts=CLUSTER, remedy="orchestr8 status") for text in texts], masters
 
 
 def _unreachable(error: Orchestr8Error) -> Problem:
-    cause = f"the cluster does not answer, so no other host was checked: {error.message}"
+    cause = f"the cluster is unreachable, so no other host was checked: {error.message}"
     remedy = "orchestr8 doctor  # on each master"
     return Problem(reason=_NO_MASTER, cause=cause, hurts=CLUSTER, remedy=remedy, severity=FAILURE)
 
@@ -128,14 +129,14 @@ def _unreachable(error: Orchestr8Error) -> Problem:
 
 
 def _show(report: DoctorReport) -> None:
-    for first in range(0, len(report.hosts), _HOSTS_IN_A_TABLE):
-        _show_hosts(report.hosts[first : first + _HOSTS_IN_A_TABLE])
+    for first in range(0, len(report.hosts), _HOSTS_PER_TABLE):
+        _show_hosts(report.hosts[first : first + _HOSTS_PER_TABLE])
     if report.pairs:
         by_check: dict[str, list[PairResult]] = defaultdict(list)
         for each in report.pairs:
             by_check[each.check].append(each)
         output.TextTable(["Between hosts", "Passed", "Found"]).show(
-            [check, f"{sum(each.passed for each in results)} of {len(results)}", _found(results)]
+            [check, f"{sum(each.passed for each in results)} of {len(results)}", _pair_summary(results)]
             for check, results in by_check.items()
         )
         click.echo()
@@ -143,7 +144,7 @@ def _show(report: DoctorReport) -> None:
     failures = sum(each.severity == FAILURE for each in report.problems)
     counts = ((failures, "failure"), (len(report.problems) - failures, "warning"))
     found = " and ".join(format_count(count, noun) for count, noun in counts if count)
-    click.echo(f"Found {found or 'no problem'}.")
+    click.echo(f"Found {found or 'no problems'}.")
 
 
 def _show_hosts(hosts: Sequence[HostResults]) -> None:
@@ -165,6 +166,6 @@ def _cell(check: CheckResult | None) -> str:
     return f"{'FAIL' if any(each.severity == FAILURE for each in check.problems) else 'WARN'} {check.value}"
 
 
-def _found(results: Sequence[PairResult]) -> str:
+def _pair_summary(results: Sequence[PairResult]) -> str:
     failed = [f"{each.source}->{each.target} {each.value}" for each in results if not each.passed]
     return listed(failed or sorted({each.value for each in results}))

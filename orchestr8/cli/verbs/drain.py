@@ -1,4 +1,4 @@
-"""Cordon, uncordon and drain nodes, for the verbs of these names."""
+"""The `cordon`, `uncordon` and `drain` commands."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ _selector = click.option("-l", "--selector", metavar="LABELS", help="Select node
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 cordon w1                   w1 gets no new pods; those that it has run on
-  orchestr8 cordon -l rack=3
+  orchestr8 cordon w1         # Schedule no new pods on w1; existing pods keep running
+  orchestr8 cordon -l rack=3  # Cordon nodes by label
 """
 )
 @_nodes
@@ -32,13 +32,13 @@ Examples:
 @with_cluster
 def cordon(cluster: Cluster, nodes: tuple[str, ...], selector: str | None, sender: ChangeSender) -> None:
     """Mark nodes as unschedulable."""
-    _schedulable(cluster, _chosen(cluster, nodes, selector), sender, is_schedulable=False)
+    _set_schedulable(cluster, _selected_nodes(cluster, nodes, selector), sender, is_schedulable=False)
 
 
 @click.command(
     epilog="""\b
 Example:
-  orchestr8 uncordon w1                 w1 takes pods again
+  orchestr8 uncordon w1  # Allow new pods on w1 again
 """
 )
 @_nodes
@@ -47,37 +47,42 @@ Example:
 @with_cluster
 def uncordon(cluster: Cluster, nodes: tuple[str, ...], selector: str | None, sender: ChangeSender) -> None:
     """Mark nodes as schedulable."""
-    _schedulable(cluster, _chosen(cluster, nodes, selector), sender, is_schedulable=True)
+    _set_schedulable(cluster, _selected_nodes(cluster, nodes, selector), sender, is_schedulable=True)
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 drain w1 --ignore-daemonsets --delete-emptydir-data    before w1 is updated or switched off
-  orchestr8 uncordon w1                                            and when it is back
-  orchestr8 drain w1 --ignore-daemonsets --dry-run                 where each pod would go, and what it waits for
-  orchestr8 drain w1 --reboot                                      drain, reboot the host, wait for it, uncordon
-  orchestr8 drain -l rack=3 --reboot                               the same, one node after the other
+  # Evict all pods before maintenance
+  orchestr8 drain w1 --ignore-daemonsets --delete-emptydir-data
+  # Allow pods again afterwards
+  orchestr8 uncordon w1
+  # Show where each pod would move and what would delay it
+  orchestr8 drain w1 --ignore-daemonsets --dry-run
+  # Drain the node, reboot it, wait for it and uncordon it
+  orchestr8 drain w1 --reboot
+  # Do the same for several nodes, one at a time
+  orchestr8 drain -l rack=3 --reboot
 """
 )
 @_nodes
 @_selector
-@click.option("--reboot", is_flag=True, help="Then reboot the host and uncordon it; implies --ignore-daemonsets.")
+@click.option("--reboot", is_flag=True, help="Reboot and uncordon the node afterwards; implies --ignore-daemonsets.")
 @click.option("--pod-selector", metavar="LABELS", help="Evict only pods with these labels.")
-@click.option("--ignore-daemonsets", is_flag=True, help="Leave pods of DaemonSets on the node.")
+@click.option("--ignore-daemonsets", is_flag=True, help="Leave DaemonSet pods on the node.")
 @click.option(
-    "--delete-emptydir-data", is_flag=True, help="Also evict pods with an emptyDir volume, whose data is lost."
+    "--delete-emptydir-data", is_flag=True, help="Also evict pods with emptyDir volumes, whose data will be lost."
 )
-@click.option("--force", is_flag=True, help="Also evict pods without a controller, which nothing creates again.")
-@click.option("--grace-period", type=int, default=-1, metavar="SECONDS", help="Seconds that a pod may take to end.")
-@click.option("--timeout", default="0s", metavar="TIME", help="How long to wait for all pods; default: without limit.")
+@click.option("--force", is_flag=True, help="Also evict pods without a controller, which will not be recreated.")
+@click.option("--grace-period", type=int, default=-1, metavar="SECONDS", help="Seconds that a pod gets to terminate.")
+@click.option("--timeout", default="0s", metavar="TIME", help="How long to wait for all pods; default: no limit.")
 @click.option("--disable-eviction", is_flag=True, help="Delete pods regardless of disruption budgets.")
 @click.option(
     "--skip-wait-for-delete-timeout",
     type=int,
     default=0,
     metavar="SECONDS",
-    help="Do not wait for pods that should have ended this long ago.",
+    help="Do not wait for pods that are this many seconds past their deletion time.",
 )
 @with_change_options
 @with_cluster
@@ -96,12 +101,12 @@ def drain(
     skip_wait_for_delete_timeout: int,
     sender: ChangeSender,
 ) -> None:
-    """Evict all pods from nodes, within their disruption budgets."""
+    """Evict all pods from nodes, respecting disruption budgets."""
     rules = DrainRules(force, ignore_daemonsets or reboot, delete_emptydir_data, skip_wait_for_delete_timeout)
     removal = PodRemoval(
-        cluster, grace_period, duration_seconds(timeout), not disable_eviction, sender.is_checked_only, rules
+        cluster, grace_period, duration_seconds(timeout), not disable_eviction, sender.is_server_dry_run, rules
     )
-    items = _chosen(cluster, nodes, selector)
+    items = _selected_nodes(cluster, nodes, selector)
     if not reboot:
         _drain(cluster, items, pod_selector, removal, sender)
         return
@@ -116,30 +121,30 @@ def drain(
 def _drain(
     cluster: Cluster, items: Sequence[ResourceRef], pod_selector: str | None, removal: PodRemoval, sender: ChangeSender
 ) -> None:
-    """Cordon all nodes, then empty one after the other. One that fails does not keep the others from it."""
-    _schedulable(cluster, items, sender, is_schedulable=False)
+    """Cordon all nodes, then drain them one at a time, continuing after a failure."""
+    _set_schedulable(cluster, items, sender, is_schedulable=False)
     failed: list[Failure] = []
-    still_there: list[Pod] = []  # what a dry run has taken for moved
+    simulated_moves: list[Pod] = []  # pods that the dry run treats as already moved
     for item in items:
         try:
             pods = pods_to_remove(cluster, item.name, pod_selector, removal.rules)
-            print_forecast(cluster, [each.name for each in items], pods, still_there)
+            print_forecast(cluster, [each.name for each in items], pods, simulated_moves)
             print_dry_run(pods) if sender.is_local else removal.run(pods)
         except Failure as failure:
             failed.append(failure)
             failure.show()
         else:
-            still_there += pods if sender.is_dry else []
+            simulated_moves += pods if sender.is_dry else []
             sender.show(item, cluster.get(item), "drained")
     if failed:
         raise SystemExit(failed[0].exit_code)
 
 
-def _chosen(cluster: Cluster, names: Sequence[str], selector: str | None) -> list[ResourceRef]:
-    """Return references to the nodes. All are looked up before the first one is changed."""
+def _selected_nodes(cluster: Cluster, names: Sequence[str], selector: str | None) -> list[ResourceRef]:
+    """Return references to the selected nodes, after checking that all of them exist."""
     resource = cluster.find("nodes")
     if bool(names) == bool(selector):
-        raise BadRequest("name the nodes, or choose them with -l LABELS" + ("" if selector is None else ", not both"))
+        raise BadRequest("specify nodes by name or with -l LABELS" + ("" if selector is None else ", not both"))
     if selector:
         nodes = cluster.list(resource, None, labelSelector=selector)
         return [ResourceRef(resource, node["metadata"]["name"]) for node in nodes]
@@ -149,7 +154,9 @@ def _chosen(cluster: Cluster, names: Sequence[str], selector: str | None) -> lis
     return items
 
 
-def _schedulable(cluster: Cluster, items: Sequence[ResourceRef], sender: ChangeSender, *, is_schedulable: bool) -> None:
+def _set_schedulable(
+    cluster: Cluster, items: Sequence[ResourceRef], sender: ChangeSender, *, is_schedulable: bool
+) -> None:
     done = "uncordoned" if is_schedulable else "cordoned"
     for item in items:
         node = cluster.get(item)

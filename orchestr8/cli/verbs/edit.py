@@ -1,4 +1,4 @@
-"""Change fields of objects in an editor or by a patch, for `orchestr8 edit` and `patch`."""
+"""The `edit` and `patch` commands."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
 
 Document = dict[str, Any]
 Found = dict[tuple[str, str, str, str], tuple[ResourceRef, Document]]
-_HEAD = """\
-# Save the file to make the changes, or leave it as it is to change nothing. Lines that begin with '#' are left out.
-# What cannot be done comes back with the reason.
+_HEADER = """\
+# Edit the object below and save the file. Lines that start with '#' are ignored. An unchanged file cancels the edit.
+# If an error occurs, this file is reopened with the error message.
 #
 """
 _EDITORS = ("editor", "vi", "nano")
@@ -55,7 +55,7 @@ Examples:
     "--output",
     "output_format",
     type=OutputFormatType(("yaml", "json")),
-    help="Format to edit in; the changed objects are printed in it.",
+    help="Format for editing and for printing the changed objects.",
 )
 @click.option("--subresource", type=click.Choice(("status",)), help="Change this subresource.")
 @click.option("--output-patch", "with_patch", is_flag=True, help="Print the patch that was sent.")
@@ -82,13 +82,14 @@ def edit(
         if name == "yaml"
         else json.dumps(shown_document, indent=4, ensure_ascii=False) + "\n"
     )
-    head = _HEAD
+    head = _HEADER
     while True:
         saved, path = edit_text(head + text, f".{name}")
-        bare = _COMMENTS.sub(lambda match: "\n" * match[0].count("\n"), saved)  # every line keeps its number
+        # preserve line numbers for error messages
+        bare = _COMMENTS.sub(lambda match: "\n" * match[0].count("\n"), saved)
         now = bare.lstrip("\n")
-        if now == text and head != _HEAD:
-            raise Failure("nothing was changed", f"what you wrote is in {path}")
+        if now == text and head != _HEADER:
+            raise Failure("nothing was changed", f"your edits are saved in {path}")
         if not now.strip() or now == first:
             path.unlink()
             click.echo("Edit cancelled, " + ("no changes made." if now.strip() else "saved file was empty."), err=True)
@@ -97,7 +98,7 @@ def edit(
             _save(cluster, sender, objects, manifests.parse(bare.encode(), str(path)), subresource or "", with_patch)
         except Conflict as error:
             raise Failure(
-                error.message, f"edit it anew; what you wrote is in {path}", failure(error).exit_code
+                error.message, f"run the edit again; your edits are saved in {path}", failure(error).exit_code
             ) from error
         except Orchestr8Error as error:
             reported = failure(error)
@@ -115,7 +116,7 @@ def edit(
 def _save(
     cluster: Cluster, sender: ChangeSender, objects: Found, saved: list[Manifest], subresource: str, with_patch: bool
 ) -> None:
-    """Send each changed object. One that was saved is not sent again when the editor opens a second time."""
+    """Send each changed object. Objects that were already saved are not resent after the editor reopens."""
     for manifest in saved:
         if _identity(manifest.document) not in objects:
             raise BadRequest("apiVersion, kind, name and namespace identify the object and cannot be changed")
@@ -155,7 +156,7 @@ Examples:
     type=click.Choice(tuple(_TYPES), case_sensitive=False),
     default="strategic",
     show_default=True,
-    help="strategic: merges lists by name; merge: replaces lists (use it for custom kinds); json: a JSON Patch.",
+    help="strategic merges lists by key; merge replaces lists (use it for custom resources); json is a JSON Patch.",
 )
 @click.option("--subresource", type=click.Choice(("status", "scale", "resize")), help="Change this subresource.")
 @with_file_selection
@@ -171,9 +172,9 @@ def patch(
     selection: SelectionOptions,
     sender: ChangeSender,
 ) -> None:
-    """Change some fields of objects."""
+    """Update fields of objects with a patch."""
     if (text is None) == (patch_file is None):
-        raise BadRequest("say what to change: either -p PATCH or --patch-file FILE")
+        raise BadRequest("specify exactly one of -p PATCH and --patch-file FILE")
     change = manifests.value(text.encode() if text is not None else read_bytes(str(patch_file)), patch_file or "-p")
     for item, before in selection.objects(cluster, what):
         path = cluster.path(item, subresource or "")
@@ -185,7 +186,7 @@ def patch(
 
 
 def edit_text(text: str, suffix: str) -> tuple[str, Path]:
-    """Return what the user's editor left of ``text``, and the file with it, which only the user can read.
+    """Open ``text`` in the user's editor. Return the result and its file, which only the user can read.
 
     Raises Failure.
     """
@@ -193,19 +194,21 @@ def edit_text(text: str, suffix: str) -> tuple[str, Path]:
     if not command:
         command = [name for name in _EDITORS if shutil.which(name)][:1]
     if not command:
-        raise Failure("this host has no editor that orchestr8 knows", "name yours: export EDITOR=nano")
+        raise Failure("no editor found", "set one, for example: export EDITOR=nano")
     descriptor, name = tempfile.mkstemp(prefix="orchestr8-edit-", suffix=suffix)
     path = Path(name)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text)
     try:
-        ended = subprocess.run([*command, name], check=False).returncode
+        returncode = subprocess.run([*command, name], check=False).returncode
     except OSError as error:
         path.unlink()
-        raise Failure(f"editor {command[0]}: {error.strerror}", "name another: export EDITOR=nano") from error
-    if ended:
+        raise Failure(
+            f"editor {command[0]}: {error.strerror}", "choose another editor, for example: export EDITOR=nano"
+        ) from error
+    if returncode:
         path.unlink()
-        raise Failure(f"editor {command[0]} ended with {ended}: nothing was changed")
+        raise Failure(f"editor {command[0]} exited with code {returncode}: nothing was changed")
     return path.read_text(encoding="utf-8"), path
 
 

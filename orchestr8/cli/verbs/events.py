@@ -1,4 +1,4 @@
-"""Show recent events and follow new ones, for `orchestr8 events`."""
+"""The `events` command, which lists and watches events."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ _COLUMNS = ["Last Seen", "Type", "Reason", "Object", "Message"]
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 events                     of the namespace
-  orchestr8 events -A --types=Warning  what went wrong anywhere
-  orchestr8 events --for pod/web-1 -w  of one object, and what comes
+  orchestr8 events                     # List the events in the current namespace
+  orchestr8 events -A --types=Warning  # List warnings in all namespaces
+  orchestr8 events --for pod/web-1 -w  # Watch the events of one object
 """
 )
-@click.option("--for", "of", metavar="KIND/NAME", help="Show only events about this object.")
+@click.option("--for", "target", metavar="KIND/NAME", help="Show only events about this object.")
 @click.option("--types", multiple=True, metavar="TYPES", help="Show only these types: Normal, Warning.")
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces.")
 @click.option("-w", "--watch", is_flag=True, help="Keep printing new events.")
-@click.option("--no-headers", is_flag=True, help="Leave out the line of column names.")
+@click.option("--no-headers", is_flag=True, help="Do not print column headers.")
 @click.option("-o", "--output", "output_format", type=OutputFormatType(), help="Output format.")
 @with_cluster
-def events(cluster: Cluster, of: str | None, all_namespaces: bool, watch: bool, **options: Any) -> None:
-    """Show recent events."""
+def events(cluster: Cluster, target: str | None, all_namespaces: bool, watch: bool, **options: Any) -> None:
+    """List recent events."""
     namespace = None if all_namespaces else cluster.namespace
     resource = cluster.find("events")
-    fields = _field_selector(cluster, of) if of else None
-    view = _View(all_namespaces, **options)
+    fields = _field_selector(cluster, target) if target else None
+    view = _EventPrinter(all_namespaces, **options)
     if not watch:
         if not view.show(list(cluster.list(resource, namespace, fieldSelector=fields))):
             click.echo("No events found" + ("." if all_namespaces else f" in {cluster.namespace} namespace."), err=True)
@@ -60,14 +60,14 @@ def events(cluster: Cluster, of: str | None, all_namespaces: bool, watch: bool, 
             view.show_one(payload)
 
 
-class _View:
+class _EventPrinter:
     def __init__(
         self, all_namespaces: bool, types: tuple[str, ...], output_format: OutputFormat | None, no_headers: bool
     ) -> None:
         """Parse the options. Raises BadRequest."""
         self._types = {name.lower() for each in types for name in each.split(",")}
         if unknown := self._types - {"normal", "warning"}:
-            raise BadRequest(f"--types: {', '.join(sorted(unknown))} is neither Normal nor Warning")
+            raise BadRequest(f"--types: {', '.join(sorted(unknown))} is not valid; use Normal or Warning")
         self._format = output_format
         self._with_namespace = all_namespaces
         columns = ["Namespace", *_COLUMNS] if all_namespaces else _COLUMNS
@@ -75,7 +75,7 @@ class _View:
 
     def show(self, events: list[Event]) -> bool:
         """Print the events, oldest first, and return whether there were any."""
-        chosen = sorted((event for event in events if self._is_wanted(event)), key=_last_seen)
+        chosen = sorted((event for event in events if self._matches(event)), key=_last_seen)
         if chosen and self._format is not None:
             self._format.show({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": chosen})
         elif chosen:
@@ -83,26 +83,31 @@ class _View:
         return bool(chosen)
 
     def show_one(self, event: Event) -> None:
-        if self._is_wanted(event) and self._format is not None:
+        if self._matches(event) and self._format is not None:
             self._format.show(event)
-        elif self._is_wanted(event):
+        elif self._matches(event):
             self._table.show([self._row(event)])
 
-    def _is_wanted(self, event: Event) -> bool:
+    def _matches(self, event: Event) -> bool:
         return not self._types or event.get("type", "").lower() in self._types
 
     def _row(self, event: Event) -> list[str]:
-        of = event["involvedObject"]
-        cells = [_age_text(event), event.get("type", ""), event.get("reason", ""), f"{of.get('kind')}/{of.get('name')}"]
+        involved = event["involvedObject"]
+        cells = [
+            _age_text(event),
+            event.get("type", ""),
+            event.get("reason", ""),
+            f"{involved.get('kind')}/{involved.get('name')}",
+        ]
         columns = [*cells, event.get("message", "").strip()]
         return [event["metadata"]["namespace"], *columns] if self._with_namespace else columns
 
 
-def _field_selector(cluster: Cluster, of: str) -> str:
+def _field_selector(cluster: Cluster, target: str) -> str:
     """Return the field selector for events about one object. Raises BadRequest."""
-    kind, slash, name = of.partition("/")
+    kind, slash, name = target.partition("/")
     if not slash or not name:
-        raise BadRequest(f"--for {of}: write KIND/NAME, such as pod/web-1")
+        raise BadRequest(f"--for {target}: expected KIND/NAME, such as pod/web-1")
     resource = cluster.find(kind)
     api_version = f"involvedObject.apiVersion={resource.api_version}"
     return f"involvedObject.kind={resource.kind},involvedObject.name={name},{api_version}"
@@ -110,8 +115,8 @@ def _field_selector(cluster: Cluster, of: str) -> str:
 
 def _last_seen(event: Event) -> dt.datetime:
     series = event.get("series") or {}
-    moment = series.get("lastObservedTime") or event.get("lastTimestamp") or event.get("eventTime")
-    return dt.datetime.fromisoformat(moment or event["metadata"]["creationTimestamp"])
+    timestamp = series.get("lastObservedTime") or event.get("lastTimestamp") or event.get("eventTime")
+    return dt.datetime.fromisoformat(timestamp or event["metadata"]["creationTimestamp"])
 
 
 def _age_text(event: Event) -> str:

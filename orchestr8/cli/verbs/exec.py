@@ -1,4 +1,4 @@
-"""Run a command in a container or join its first process, for `orchestr8 exec` and `attach`."""
+"""The `exec` and `attach` commands."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ _READ_BYTES = 32 * 1024
     "exec",
     epilog="""\b
 Examples:
-  orchestr8 exec web-7d9f -- cat /etc/hostname    one command; its exit code is ours
-  orchestr8 exec -it web-7d9f -- sh               a shell
-  echo hello | orchestr8 exec -i web-7d9f -- wc   with standard input
-  orchestr8 exec deploy/web -- date               in a running pod of a Deployment, Service, Job ...
+  orchestr8 exec web-7d9f -- cat /etc/hostname   # Run a command and exit with its exit code
+  orchestr8 exec -it web-7d9f -- sh              # Open a shell
+  echo hello | orchestr8 exec -i web-7d9f -- wc  # Pass standard input
+  orchestr8 exec deploy/web -- date              # Use a running pod of a workload or Service
 """,
 )
 @click.argument("what", metavar="POD | KIND/NAME", shell_complete=complete_names("pods"))
@@ -52,10 +52,10 @@ def exec_(
     container: str | None,
     with_stdin: bool,
     tty: bool,
-    patience: str,
+    pod_timeout: str,
 ) -> None:
     """Run a command in a container."""
-    pod, _ = find_pod(cluster, what, patience)
+    pod, _ = find_pod(cluster, what, pod_timeout)
     name = pod["metadata"]["name"]
     container = container_named(pod, container)["name"]
     if tty and not sys.stdin.isatty():
@@ -74,18 +74,18 @@ def exec_path(
 
 
 def join_terminal(channels: Channels, with_stdin: bool, tty: bool) -> int:
-    """Connect the terminal to a command until it ends, and return its exit code. Closes ``channels``.
+    """Connect the terminal to a remote command and return its exit code. Closes ``channels``.
 
-    If the command has a terminal, every key goes to it.
+    If the command has a TTY, it receives every keystroke.
     """
     with channels, raw_terminal() if tty and with_stdin else contextlib.nullcontext():
         return relay(channels, with_stdin, tty)
 
 
 def relay(channels: Channels, with_stdin: bool, tty: bool) -> int:
-    """Copy input and output until the command has ended, and return its exit code."""
+    """Relay input and output until the command exits, and return its exit code."""
     out = {STDOUT: program_output(sys.stdout, raw=tty), STDERR: program_output(sys.stderr, raw=tty)}
-    with _resizes(tty) as resized:
+    with _resize_notifications(tty) as resized:
         if tty:
             _send_size(channels)
         readers: list[Any] = [channels, resized, *([sys.stdin] if with_stdin else [])]
@@ -126,8 +126,8 @@ def _send_size(channels: Channels) -> None:
 
 
 @contextlib.contextmanager
-def _resizes(tty: bool) -> Iterator[socket.socket]:
-    """Yield a socket that becomes readable when the size of the terminal changes."""
+def _resize_notifications(tty: bool) -> Iterator[socket.socket]:
+    """Yield a socket that becomes readable when the terminal is resized."""
     readable, written = socket.socketpair()
     with readable, written:
         written.setblocking(False)
@@ -145,13 +145,13 @@ def _resizes(tty: bool) -> Iterator[socket.socket]:
 
 @contextlib.contextmanager
 def raw_terminal() -> Iterator[None]:
-    """Send every key to the command, also ^C, and restore the terminal at the end."""
+    """Put the terminal in raw mode, so that the command also receives Ctrl-C, and restore it afterwards."""
     import termios
     import tty
 
     descriptor = sys.stdin.fileno()
     before = termios.tcgetattr(descriptor)
-    tty.setraw(descriptor, termios.TCSADRAIN)  # keeps what was typed ahead
+    tty.setraw(descriptor, termios.TCSADRAIN)  # TCSADRAIN keeps input that was typed ahead
     try:
         yield
     finally:
@@ -161,24 +161,24 @@ def raw_terminal() -> Iterator[None]:
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 attach web-7d9f             what its container prints from now on
-  orchestr8 attach -it shell            its keyboard, if it was started with stdin and tty
+  orchestr8 attach web-7d9f   # Stream the container's output
+  orchestr8 attach -it shell  # Interact with a container that has stdin and tty enabled
 """
 )
 @click.argument("what", metavar="POD | KIND/NAME", shell_complete=complete_names("pods"))
 @click.option("-c", "--container", metavar="NAME", help="Container name; default: the first.")
 @click.option("-i", "--stdin", "with_stdin", is_flag=True, help="Pass standard input to the container.")
-@click.option("-t", "--tty", is_flag=True, help="Use this terminal as that of the container, which must have one.")
+@click.option("-t", "--tty", is_flag=True, help="Connect this terminal to the container's TTY.")
 @with_pod_timeout_option
 @with_cluster
-def attach(cluster: Cluster, what: str, container: str | None, with_stdin: bool, tty: bool, patience: str) -> None:
+def attach(cluster: Cluster, what: str, container: str | None, with_stdin: bool, tty: bool, pod_timeout: str) -> None:
     """Attach to a running container."""
-    pod, _ = find_pod(cluster, what, patience)
+    pod, _ = find_pod(cluster, what, pod_timeout)
     raise SystemExit(attach_to(cluster, pod, container, with_stdin=with_stdin, tty=tty))
 
 
 def attach_to(cluster: Cluster, pod: Pod, name: str | None, *, with_stdin: bool, tty: bool) -> int:
-    """Attach until the container ends. Options that the container was not started with are reported and left out."""
+    """Attach until the container exits. Warn about and ignore options that the container does not support."""
     container = container_named(pod, name)
     if with_stdin and not container.get("stdin"):
         click.echo(f"container {container['name']} was started without stdin: continuing without -i", err=True)
@@ -196,5 +196,5 @@ def attach_to(cluster: Cluster, pod: Pod, name: str | None, *, with_stdin: bool,
         "tty": bool(container.get("tty")),
     }
     if tty:
-        click.echo("If you see no prompt, press enter.", err=True)
+        click.echo("If you don't see a command prompt, try pressing enter.", err=True)
     return join_terminal(Channels(cluster.api, with_query(path, query)), with_stdin, tty)

@@ -1,4 +1,4 @@
-"""Write what people made in a cluster into one file of manifests, for `orchestr8 export`."""
+"""The `export` command, which writes all user-created objects to one manifest file."""
 
 from __future__ import annotations
 
@@ -24,60 +24,62 @@ from orchestr8.errors import Forbidden
 from orchestr8.master.sources.record import PREFIX as _SOURCE
 from orchestr8.pki.files import write_private_pieces
 
-# By these lines `import` tells a whole file from one that was cut short.
+# `import` uses these lines to detect a truncated file.
 FIRST_LINE, LAST_LINE = "# orchestr8 export", "# end of the export"
-_OWN_CLASSES = {"storageClassName": LOCAL_CLASS, "ingressClassName": "orchestr8"}
+_BUILT_IN_CLASSES = {"storageClassName": LOCAL_CLASS, "ingressClassName": "orchestr8"}
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 export cluster.yaml                       everything; elsewhere: orchestr8 import cluster.yaml
-  orchestr8 export cluster.yaml --for-kubernetes      there also: kubectl apply -f cluster.yaml
-  orchestr8 export shop.yaml -n shop --no-secrets     one namespace, fit for git
+  orchestr8 export cluster.yaml                    # Export everything
+  orchestr8 export cluster.yaml --for-kubernetes   # Export for use with Kubernetes
+  orchestr8 export shop.yaml -n shop --no-secrets  # Export one namespace, safe for Git
+
+Load the file with `orchestr8 import`, or with `kubectl apply -f` if you used --for-kubernetes.
 """
 )
 @click.argument("file", metavar="FILE")
-@click.option("--no-secrets", is_flag=True, help="Leave out Secrets.")
+@click.option("--no-secrets", is_flag=True, help="Omit Secrets.")
 @click.option(
-    "--for-kubernetes", is_flag=True, help="Leave out this cluster's settings and the names of its own classes."
+    "--for-kubernetes", is_flag=True, help="Omit the cluster settings and the names of orchestr8's built-in classes."
 )
 @with_cluster
 def export(cluster: Cluster, file: str, no_secrets: bool, for_kubernetes: bool) -> None:
-    """Write all objects that people made into one file, in an order in which they apply. FILE may be -.
+    """Export all user-created objects to one manifest file.
 
-    Left out is what controllers and the cluster make by themselves. The data of claims and loaded images are not in
-    the file. Secrets are, readable by anybody who gets it.
+    Objects are written in the order in which they can be applied. Use - as FILE for standard output. Objects created by
+    controllers, volume data and loaded images are not exported. Secrets are exported unencrypted.
     """
     if file != "-" and Path(file).exists() and not Path(file).is_file():
-        raise Failure(f"{file} is no regular file", "name a file, or - for standard output", 2)
+        raise Failure(f"{file} is not a regular file", "specify a file, or - for standard output", 2)
     manifests = []
     for document in _documents(cluster, no_secrets):
         if (manifest := _manifest(document, for_kubernetes)) is not None:
             manifests.append(manifest)
         elif (name := document["metadata"]["name"]).startswith(_SOURCE):
             source = name.removeprefix(_SOURCE).replace(".", "/")
-            output.print_warnings([f"left out: the git source {source}, which acts in one user's name; add it again"])
-    manifests.sort(key=_order)
+            output.print_warnings([f"skipped Git source {source}, which uses one user's permissions; add it again"])
+    manifests.sort(key=_sort_key)
     kinds = [portable.built_in_kind(each) for each in manifests]
     secrets, claims = kinds.count("Secret"), kinds.count("PersistentVolumeClaim")
-    pieces = (text.encode() for text in _texts(manifests, has_secrets=secrets > 0))
+    chunks = (text.encode() for text in _texts(manifests, has_secrets=secrets > 0))
     if file == "-":
-        _print(pieces, is_private=secrets > 0)
+        _print(chunks, is_private=secrets > 0)
     else:
-        write_private_pieces(Path(file), pieces)
+        write_private_pieces(Path(file), chunks)
     click.echo(f"exported {output.format_count(len(manifests), 'object')}", err=True)
     if secrets:
         count = output.format_count(secrets, "Secret")
-        output.print_warnings([f"it holds {count} in the clear: keep it as you keep passwords, or use --no-secrets"])
+        output.print_warnings([f"the export contains {count} in plain text: protect it, or use --no-secrets"])
     if claims:
         count = output.format_count(claims, "claim")
-        output.print_warnings([f"it holds {count}, but not the data: copy those with `orchestr8 volume backup`"])
+        output.print_warnings([f"the export contains {count} but no volume data: use `orchestr8 volume backup`"])
 
 
 def _documents(cluster: Cluster, no_secrets: bool) -> Iterator[Document]:
-    """Yield the objects of every kind that people create, each in its preferred version."""
-    namespace, resources = cluster.namespace_asked, dict[tuple[str, str], Resource]()
+    """Yield the objects of every kind that users create, each in its preferred version."""
+    namespace, resources = cluster.explicit_namespace, dict[tuple[str, str], Resource]()
     for resource in cluster.catalogue(fresh=True).resources:
         kind = portable.built_in_kind({"apiVersion": resource.api_version, "kind": resource.kind})
         is_wanted = kind not in portable.RECORD_KINDS and not (no_secrets and kind == "Secret")
@@ -91,12 +93,14 @@ def _documents(cluster: Cluster, no_secrets: bool) -> Iterator[Document]:
             yield from cluster.list(resource, namespace)
         except Forbidden as error:
             if namespace is None:
-                raise Forbidden(f"{error.message}; -n exports what you may read of one namespace") from error
-            output.print_warnings([f"left out: {resource.plural}, which you may not list"])
+                raise Forbidden(
+                    f"{error.message}; use -n to export the objects that you can read in one namespace"
+                ) from error
+            output.print_warnings([f"skipped {resource.plural}, which you are not allowed to list"])
 
 
 def _manifest(document: Document, for_kubernetes: bool) -> Document | None:
-    """Return the object as it goes into the file, or None if it does not."""
+    """Return the manifest to export for an object, or None to skip it."""
     if "deletionTimestamp" in document["metadata"] or portable.is_made_by_cluster(document):
         return None
     if portable.has_run(document):
@@ -109,13 +113,13 @@ def _manifest(document: Document, for_kubernetes: bool) -> Document | None:
     if kind and for_kubernetes:
         spec = manifest.get("spec") or {}
         for each in (spec, *(claim["spec"] for claim in spec.get("volumeClaimTemplates") or ())):
-            for field, own in _OWN_CLASSES.items():
+            for field, own in _BUILT_IN_CLASSES.items():
                 if each.get(field) == own:
-                    del each[field]  # the other cluster's default class takes its place
+                    del each[field]  # the target cluster's default class is used instead
     return manifest
 
 
-def _order(manifest: Document) -> tuple[int, str, str, str, str]:
+def _sort_key(manifest: Document) -> tuple[int, str, str, str, str]:
     metadata = manifest["metadata"]
     names = manifest["kind"], manifest["apiVersion"], metadata.get("namespace", ""), metadata["name"]
     return portable.apply_order(manifest), *names
@@ -124,16 +128,16 @@ def _order(manifest: Document) -> tuple[int, str, str, str, str]:
 def _texts(manifests: list[Document], *, has_secrets: bool) -> Iterator[str]:
     yield f"{FIRST_LINE} of {dt.datetime.now(dt.UTC):%Y-%m-%d %H:%M} UTC\n"
     if has_secrets:
-        yield "# THIS FILE HOLDS SECRETS, not encrypted.\n"
+        yield "# THIS FILE CONTAINS UNENCRYPTED SECRETS.\n"
     for manifest in manifests:
         yield f"---\n{yaml_values.dump(manifest)}"
     yield f"{LAST_LINE}\n"
 
 
-def _print(pieces: Iterator[bytes], *, is_private: bool) -> None:
-    """Write to standard output; a file that the shell has opened for it gets mode 0600 if it ``is_private``."""
+def _print(chunks: Iterator[bytes], *, is_private: bool) -> None:
+    """Write to standard output. If that is a regular file and ``is_private`` is set, change its mode to 0600."""
     with suppress(OSError):
         if is_private and stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
             os.fchmod(sys.stdout.fileno(), 0o600)
-    for piece in pieces:
-        click.echo(piece, nl=False)
+    for chunk in chunks:
+        click.echo(chunk, nl=False)

@@ -1,4 +1,4 @@
-"""Create a Service for existing pods with their ports and labels, for `orchestr8 expose`."""
+"""The `expose` command, which creates a Service from the ports and labels of existing pods."""
 
 from __future__ import annotations
 
@@ -16,38 +16,40 @@ from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 
 Document = dict[str, Any]
-Port = tuple[int, str]  # its number and protocol
+Port = tuple[int, str]  # number and protocol
 _NAME_LENGTH = 63
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 expose deploy/web                             the ports that its containers name
+  orchestr8 expose deploy/web  # Use the ports that the containers declare
   orchestr8 expose deploy/web --port 80 --target-port 8080
   orchestr8 expose pod web-1 --port 80 --name web --type NodePort
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND NAME | KIND/NAME", shell_complete=complete_names())
 @click.option("--port", "number", metavar="PORT", help="Port of the Service; default: the containers' ports.")
-@click.option("--target-port", metavar="PORT", help="Port of the pods, by number or name; default: the same.")
+@click.option("--target-port", metavar="PORT", help="Pod port, by number or name; default: the Service's port.")
 @click.option(
     "--protocol", type=click.Choice(("TCP", "UDP", "SCTP"), case_sensitive=False), help="Protocol; default: TCP."
 )
 @click.option("--name", metavar="NAME", help="Name of the Service; default: the object's name.")
 @click.option("--type", "service_type", metavar="TYPE", help="ClusterIP, NodePort or LoadBalancer.")
-@click.option("--cluster-ip", metavar="IP", help="Cluster IP to use; None: a headless Service.")
-@click.option("--external-ip", metavar="IP", help="Additional address at which nodes accept its traffic.")
-@click.option("--load-balancer-ip", metavar="IP", help="Address to request for a LoadBalancer.")
+@click.option("--cluster-ip", metavar="IP", help="Cluster IP to use, or None for a headless Service.")
+@click.option(
+    "--external-ip", metavar="IP", help="Additional IP address on which nodes accept traffic for the Service."
+)
+@click.option("--load-balancer-ip", metavar="IP", help="IP address to request for a LoadBalancer.")
 @click.option(
     "--session-affinity",
     type=click.Choice(("None", "ClientIP")),
-    help="ClientIP: requests of a client go to the same pod.",
+    help="Use ClientIP to send all requests from a client to the same pod.",
 )
 @click.option("--selector", metavar="LABELS", help="Selector for the pods; default: the object's.")
 @click.option("-l", "--labels", metavar="LABELS", help="Labels of the Service; default: the object's.")
-@click.option("--overrides", metavar="JSON", help="Patch for the Service, for any other field.")
-@click.option("--save-config", is_flag=True, help="Save the configuration for a later `apply`.")
+@click.option("--overrides", metavar="JSON", help="Inline JSON to merge into the generated Service.")
+@click.option("--save-config", is_flag=True, help="Record the last-applied annotation for a later `apply`.")
 @with_file_selection
 @with_change_options
 @with_cluster
@@ -60,10 +62,10 @@ def expose(
     overrides: str | None,
     **options: Any,
 ) -> None:
-    """Create a Service for the pods of an object."""
+    """Create a Service for a workload or pod."""
     selected = selection.objects(cluster, what)
     if len(selected) != 1:
-        raise BadRequest("a Service is for one object: name exactly one")
+        raise BadRequest("specify exactly one object to expose")
     service = service_for(selected[0][1], **options)
     create_object(cluster, sender, with_overrides(service, overrides), "exposed", is_applied=save_config)
 
@@ -83,7 +85,7 @@ def service_for(
     selector: str | None = None,
     labels: str | None = None,
 ) -> Document:
-    """Return the Service for an object. Raises BadRequest if it has no pods, or its containers name no ports."""
+    """Return the Service for an object. Raises BadRequest if it selects no pods or declares no ports."""
     metadata = document["metadata"]
     spec: Document = {"selector": parse_map(selector) or chosen_labels(document)}
     if ports := _ports(document, number, (protocol or "").upper()):
@@ -91,7 +93,7 @@ def service_for(
             {**port, "targetPort": number_or_name(target_port) if target_port else port["port"]} for port in ports
         ]
     elif cluster_ip != "None":
-        raise BadRequest(f"the containers of {metadata['name']} name no port: say which with --port")
+        raise BadRequest(f"the containers of {metadata['name']} declare no ports: specify one with --port")
     optional_fields = {
         "type": service_type,
         "clusterIP": cluster_ip,
@@ -101,18 +103,18 @@ def service_for(
     }
     spec |= {field: value for field, value in optional_fields.items() if value}
     named = {"name": name or metadata["name"][:_NAME_LENGTH]}
-    if its_labels := parse_map(labels) or metadata.get("labels"):
-        named["labels"] = its_labels
+    if service_labels := parse_map(labels) or metadata.get("labels"):
+        named["labels"] = service_labels
     return {"apiVersion": "v1", "kind": "Service", "metadata": named, "spec": spec}
 
 
 def _ports(document: Document, requested: str | None, protocol: str) -> list[Document]:
-    """Return the ports of the Service. Several ports get names."""
-    container_ports = _ports_of(document)
+    """Return the Service's ports, with names if there are several."""
+    container_ports = _declared_ports(document)
     if requested:
         numbers = requested.split(",")
         if not all(number.isdecimal() for number in numbers):
-            raise BadRequest(f"--port {requested}: give its number")
+            raise BadRequest(f"--port {requested}: expected a port number")
     else:
         numbers = list(dict.fromkeys(str(number) for number, _ in container_ports))
     ports = []
@@ -129,7 +131,7 @@ def _ports(document: Document, requested: str | None, protocol: str) -> list[Doc
     return ports
 
 
-def _ports_of(document: Document) -> list[Port]:
+def _declared_ports(document: Document) -> list[Port]:
     if document["kind"] == "Service":
         return [(port["port"], port.get("protocol", "TCP")) for port in document["spec"].get("ports") or ()]
     return [

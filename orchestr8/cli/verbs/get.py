@@ -1,4 +1,4 @@
-"""List, sort and watch objects as the server's tables or whole, for `orchestr8 get`."""
+"""The `get` command, which lists, sorts and watches objects."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ _SCALE = {unit: 1000**power for power, unit in enumerate(("n", "u", "m", "", "k"
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 get pods                      pods of the namespace
-  orchestr8 get pods -A -o wide           of all namespaces, with node and IP
-  orchestr8 get deploy,svc -l app=web     several kinds, chosen by label
-  orchestr8 get pod/web-7d9f -o yaml      one object, whole
+  orchestr8 get pods                   # List pods in the current namespace
+  orchestr8 get pods -A -o wide        # List pods in all namespaces, with node and IP
+  orchestr8 get deploy,svc -l app=web  # List several kinds by label
+  orchestr8 get pod/web-7d9f -o yaml   # Print one object as YAML
   orchestr8 get svc web -o jsonpath='{.spec.clusterIP}'
   orchestr8 get pods -o custom-columns=NAME:.metadata.name,NODE:.spec.nodeName
   orchestr8 get pods --sort-by=.status.startTime
-  orchestr8 get pods -w                   and every change from now on
-  orchestr8 get pods --stale              without a quorum: what a master knew, and how long ago
+  orchestr8 get pods -w                # List pods and watch for changes
+  orchestr8 get pods --stale           # Read a master's local copy, even without a quorum
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND [NAME...] | KIND/NAME...", shell_complete=complete_names())
@@ -48,26 +48,26 @@ Examples:
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces.")
 @click.option("-l", "--selector", metavar="LABELS", help="Select by label: app=web,tier!=db.")
 @click.option("--field-selector", metavar="FIELDS", help="Select by field: status.phase=Running.")
-@files.with_file_options(help_text="File, folder, address or -, whose objects are selected.")
-@click.option("--sort-by", metavar="PATH", help="Sort by this field: .metadata.creationTimestamp.")
-@click.option("-w", "--watch", is_flag=True, help="Keep printing changes.")
-@click.option("--watch-only", is_flag=True, help="Print only changes from now on.")
+@files.with_file_options(help_text="Select the objects in this file, directory or URL, or - for stdin.")
+@click.option("--sort-by", metavar="PATH", help="Sort by this field, such as .metadata.creationTimestamp.")
+@click.option("-w", "--watch", is_flag=True, help="Watch for changes after listing.")
+@click.option("--watch-only", is_flag=True, help="Watch for changes without listing first.")
 @click.option("-L", "--label-columns", metavar="LABELS", multiple=True, help="Add a column for each of these labels.")
 @click.option("--show-labels", is_flag=True, help="Add a column with all labels.")
 @click.option(
     "--show-managed-fields", "with_managers", is_flag=True, help="Include metadata.managedFields in JSON and YAML."
 )
 @click.option("--show-kind", is_flag=True, help="Print the kind before each name.")
-@click.option("--no-headers", is_flag=True, help="Leave out the line of column names.")
+@click.option("--no-headers", is_flag=True, help="Do not print column headers.")
 @click.option("--ignore-not-found", is_flag=True, help="Do not fail if an object does not exist.")
-@click.option("--subresource", type=click.Choice(("status", "scale")), help="Change this subresource.")
-@click.option("--raw", metavar="PATH", help="Print the API's answer at this path as it is.")
+@click.option("--subresource", type=click.Choice(("status", "scale")), help="Show this subresource.")
+@click.option("--raw", metavar="PATH", help="Print the raw API response for this path.")
 @with_cluster
 @with_stale_option
 def get(
     cluster: Cluster, what: tuple[str, ...], output_format: OutputFormat | None, raw: str | None, **options: Any
 ) -> None:
-    """List objects, or show single ones."""
+    """List or show objects."""
     if raw:
         sys.stdout.buffer.write(cluster.api.request("GET", raw, accept="*/*").body)
         return
@@ -77,7 +77,7 @@ def get(
     query = ListQuery(cluster, output_format or OutputFormat(), options)
     if options["watch"] or options["watch_only"]:
         if len(items) != 1:
-            raise BadRequest("-w follows one kind, or one object")
+            raise BadRequest("--watch accepts only one kind or one object")
         _watch(cluster, items[0], query, with_list=not options["watch_only"])
     elif query.output_format.is_whole:
         _show_documents(cluster, items, query)
@@ -86,7 +86,7 @@ def get(
 
 
 class ListQuery:
-    """Hold the options that say what to list and how to show it."""
+    """The options that control what is listed and how it is printed."""
 
     def __init__(self, cluster: Cluster, output_format: OutputFormat, options: dict[str, Any]) -> None:
         self.output_format = output_format._replace(with_managers=bool(options["with_managers"]))
@@ -105,21 +105,21 @@ class ListQuery:
 
     def path(self, item: ResourceRef, **query: Any) -> str:
         if item.name and self.all_namespaces:
-            raise BadRequest("a single object needs its own namespace: use -n instead of -A")
+            raise BadRequest("an object name cannot be combined with -A: use -n NAMESPACE")
         if not self.output_format.is_whole and self.sort_by:
             query["includeObject"] = "Object"
         namespace = item.namespace or self._namespace
         if item.name and not query.get("watch"):
             return with_query(item.resource.path(namespace, item.name, self._subresource), query)
         if self._subresource:
-            raise BadRequest("--subresource is a part of one object: name it")
+            raise BadRequest("--subresource requires an object name")
         fields = f"metadata.name={item.name}" if item.name else self._fields
         return with_query(
             item.resource.path(namespace), {"labelSelector": self._labels, "fieldSelector": fields, **query}
         )
 
     def pages(self, cluster: Cluster, item: ResourceRef) -> Iterator[dict[str, Any]]:
-        """Yield one named object or the pages of a list, as tables if the format needs them."""
+        """Yield one named object or the pages of a list, as Tables if the output format needs them."""
         token = ""
         while True:
             path = self.path(item) if item.name else self.path(item, limit=_PAGE, **{"continue": token})
@@ -129,7 +129,7 @@ class ListQuery:
                 if self.ignore_not_found:
                     return
                 raise Failure(
-                    error.message, f"see which there are: orchestr8 get {item.resource.plural} -A", NOT_FOUND
+                    error.message, f"list the existing objects: orchestr8 get {item.resource.plural} -A", NOT_FOUND
                 ) from error
             yield page
             token = (page.get("metadata") or {}).get("continue") or ""
@@ -159,7 +159,7 @@ def _show_tables(cluster: Cluster, items: list[ResourceRef], query: ListQuery) -
 
 
 class ResourceTable:
-    """Print rows of one kind. Rows that a watch adds keep the columns and widths of the list."""
+    """A table for one kind. Rows added by a watch keep the columns and widths of the initial list."""
 
     def __init__(self, item: ResourceRef, query: ListQuery, *, prefixed: bool = False) -> None:
         self._item = item
@@ -235,16 +235,16 @@ def _watch(cluster: Cluster, item: ResourceRef, query: ListQuery, *, with_list: 
 
 
 def sorted_by_field(entries: Sequence[T], path: str, document_of: Callable[[T], Any] = lambda entry: entry) -> list[T]:
-    """Sort by a field; objects without it come first. Raises BadRequest if none has it."""
+    """Sort by a field, with objects that lack it first. Raises BadRequest if no object has it."""
     field = parse_path(path)
     values = [field.first(document_of(entry)) for entry in entries]
     if entries and all(value is None for value in values):
         raise BadRequest(f"--sort-by: no object has the field {path}")
-    order = sorted(range(len(entries)), key=lambda index: _key(values[index]))
+    order = sorted(range(len(entries)), key=lambda index: _sort_key(values[index]))
     return [entries[index] for index in order]
 
 
-def _key(value: Any) -> tuple[Any, ...]:
+def _sort_key(value: Any) -> tuple[Any, ...]:
     if value is None:
         return (0,)
     if isinstance(value, bool | int | float):

@@ -1,7 +1,7 @@
-"""Check a whole file of `orchestr8 export` and then apply it, for `orchestr8 import`. The cluster may be Kubernetes.
+"""The `import` command, which validates and then applies an export. The target may be a Kubernetes cluster.
 
-A server's dry run cannot try an object whose namespace or definition comes only with the file. Such an object is tried
-in the namespace ``default``, or is checked here against the file's definition.
+A server-side dry run cannot validate an object whose namespace or CustomResourceDefinition is in the same file. Such an
+object is validated in the ``default`` namespace, or locally against the definition in the file.
 """
 
 from __future__ import annotations
@@ -30,101 +30,104 @@ from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Inv
 from orchestr8.master.apiserver.versions.local_conversion import decode_object
 from orchestr8.master.controllers.gateway import installation
 
-_FILE_BYTES = 4 * limits.STORE_BYTES  # YAML is longer than the JSON that a full store holds
-_SHOWN_MISTAKES = 20
-_REFUSALS = (AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, ManifestError, NotFound)
-_NEEDED_KINDS = ("ClusterRole", "PriorityClass", "Role", "RuntimeClass", "ServiceAccount")  # at admission of others
-_STAND_IN = "default"
+_FILE_BYTES = 4 * limits.STORE_BYTES  # YAML is larger than the JSON in a full store
+_MAX_SHOWN_ERRORS = 20
+_REJECTIONS = (AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, ManifestError, NotFound)
+# admission of other objects may require these
+_NEEDED_KINDS = ("ClusterRole", "PriorityClass", "Role", "RuntimeClass", "ServiceAccount")
+_PLACEHOLDER_NAMESPACE = "default"
 
 
 @click.command(
     "import",
     epilog="""\b
 Examples:
-  orchestr8 import cluster.yaml                     a file of `orchestr8 export`; again, it changes nothing
-  orchestr8 import cluster.yaml --dry-run           only check it
-  orchestr8 import cluster.yaml --context k8s       into a cluster of Kubernetes
+  orchestr8 import cluster.yaml                # Import a file from `orchestr8 export`; safe to repeat
+  orchestr8 import cluster.yaml --dry-run      # Only validate it
+  orchestr8 import cluster.yaml --context k8s  # Import it into a Kubernetes cluster
 """,
 )
 @click.argument("file", metavar="FILE")
-@click.option("--dry-run", is_flag=True, help="Check the file and change nothing.")
+@click.option("--dry-run", is_flag=True, help="Validate the file without changing anything.")
 @with_cluster
 def import_(cluster: Cluster, file: str, dry_run: bool) -> None:
-    """Create or update the objects of an exported cluster. FILE may be -.
+    """Import the objects of an exported cluster.
 
-    All objects are checked first: a file with a mistake changes nothing. Nothing is deleted.
+    All objects are validated first, so an invalid file changes nothing. Objects are created or updated, never deleted.
+    Use - as FILE for standard input.
     """
     cluster.catalogue(fresh=True)
     with click.open_file(file, "rb") as opened:
         data = opened.read(_FILE_BYTES + 1)
-    manifests = _fitting(cluster, _read(data, "standard input" if file == "-" else file))
-    if mistakes := _Check(cluster).mistakes(manifests):
-        for mistake in mistakes[:_SHOWN_MISTAKES]:
-            mistake.show()
-        count = output.format_count(len(mistakes), "object")
-        raise Failure(f"{count} of {len(manifests)} would be refused", "nothing was changed", mistakes[0].exit_code)
+    manifests = _supported_manifests(cluster, _read(data, "standard input" if file == "-" else file))
+    if failures := _DryRun(cluster).failures(manifests):
+        for problem in failures[:_MAX_SHOWN_ERRORS]:
+            problem.show()
+        count = output.format_count(len(failures), "object")
+        raise Failure(f"{count} of {len(manifests)} would be rejected", "nothing was changed", failures[0].exit_code)
     if dry_run:
         click.echo(f"{output.format_count(len(manifests), 'object')} checked, nothing changed (dry run)")
         return
     done: Counter[str] = Counter()
-    refused = _apply(cluster, manifests, done)
-    refused = _apply(cluster, [manifest for manifest, _ in refused], done)  # what they need may be ready now
-    for _, failure in refused:
+    rejected = _apply(cluster, manifests, done)
+    # retry: their dependencies may be ready now
+    rejected = _apply(cluster, [manifest for manifest, _ in rejected], done)
+    for _, failure in rejected:
         failure.show()
     click.echo(", ".join(f"{done[verb]} {verb}" for verb in ("created", "configured", "unchanged")))
-    if refused:
-        count = output.format_count(len(refused), "object")
-        raise Failure(f"{count} could not be applied", "mend the cause and import again", refused[0][1].exit_code)
+    if rejected:
+        count = output.format_count(len(rejected), "object")
+        raise Failure(f"{count} could not be applied", "fix the cause and import again", rejected[0][1].exit_code)
 
 
 def _read(data: bytes, source: str) -> list[Manifest]:
-    """Return the file's objects in the order in which they apply. Raises ManifestError."""
+    """Return the file's objects in apply order. Raises ManifestError."""
     manifests = parse(data, source, _FILE_BYTES)
     text = text_files.decode(data)
     if text.startswith(FIRST_LINE) and f"\n{LAST_LINE}" not in text:
-        raise ManifestError(source, f"it was cut short: its last line, {LAST_LINE!r}, is missing; export again")
+        raise ManifestError(source, f"the file is truncated: its last line, {LAST_LINE!r}, is missing; export again")
     if not manifests:
-        raise ManifestError(source, "there is no object in it")
+        raise ManifestError(source, "the file contains no objects")
     first: dict[tuple[str, ...], Manifest] = {}
     for each in manifests:
         if not each.name:
             raise ManifestError(each.where, "metadata.name is missing")
         earlier = first.setdefault((each.api_version.rpartition("/")[0], each.kind, each.namespace, each.name), each)
         if earlier is not each:
-            raise ManifestError(each.where, f"{each.kind} {each.name} stands at {earlier.where} already")
+            raise ManifestError(each.where, f"{each.kind} {each.name} is already defined at {earlier.where}")
     return sorted(manifests, key=lambda each: portable.apply_order(each.document))
 
 
-def _fitting(cluster: Cluster, manifests: list[Manifest]) -> list[Manifest]:
-    """Leave out orchestr8's own kinds if the cluster is none of ours."""
+def _supported_manifests(cluster: Cluster, manifests: list[Manifest]) -> list[Manifest]:
+    """Drop orchestr8's own kinds if the target is not an orchestr8 cluster."""
     if any(resource.group == GROUP for resource in cluster.catalogue().resources):
         return manifests
     own = [each for each in manifests if each.api_version.startswith(f"{GROUP}/")]
-    output.print_warnings(f"left out: {each.kind} {each.name}, which only orchestr8 knows" for each in own)
+    output.print_warnings(f"skipped {each.kind} {each.name}, which only orchestr8 supports" for each in own)
     return [each for each in manifests if not each.api_version.startswith(f"{GROUP}/")]
 
 
 def _apply(cluster: Cluster, manifests: list[Manifest], done: Counter[str]) -> list[tuple[Manifest, Failure]]:
-    """Apply each object, count what became of it in ``done``, and return those that were refused."""
-    refused, awaited = [], set()
+    """Apply each object, count the results in ``done``, and return the rejected objects."""
+    rejected, pending = [], set()
     for manifest in manifests:
         try:
-            if (kind := (manifest.api_version, manifest.kind)) not in awaited:
-                awaited.add(kind)
+            if (kind := (manifest.api_version, manifest.kind)) not in pending:
+                pending.add(kind)
                 wait_until_served(cluster, manifest)
             placed = files.place(cluster, manifest)
             result = apply_manifest(cluster.api, placed, dry_run=False)
-        except _REFUSALS as error:
-            refused.append((manifest, files.manifest_failure(manifest, error)))
+        except _REJECTIONS as error:
+            rejected.append((manifest, files.manifest_failure(manifest, error)))
             continue
         output.print_warnings(result.warnings)
         done[result.verb] += 1
         click.echo(f"{placed.item.text} {result.verb}" + (f" in {placed.namespace}" if placed.namespace else ""))
-    return refused
+    return rejected
 
 
-class _Check:
-    """Try objects in their order without writing any, and remember what the earlier ones would create."""
+class _DryRun:
+    """A dry run of the import, which tracks what earlier objects in the file would create."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -132,27 +135,30 @@ class _Check:
         self._new_names: set[str] = set()
         self._kinds: dict[tuple[str, str], CustomKind] = {}
 
-    def mistakes(self, manifests: list[Manifest]) -> list[Failure]:
+    def failures(self, manifests: list[Manifest]) -> list[Failure]:
         found = []
         with output.ProgressLine() as progress:
             for number, manifest in enumerate(manifests):
                 progress.update(f"checking {len(manifests)} objects: {10 * (10 * number // len(manifests))} %")
                 try:
-                    self._try(manifest)
-                except _REFUSALS as error:
+                    self._validate(manifest)
+                except _REJECTIONS as error:
                     if not self._lacks_only_an_earlier_object(error):
                         found.append(files.manifest_failure(manifest, error))
         return found
 
-    def _try(self, manifest: Manifest) -> None:
+    def _validate(self, manifest: Manifest) -> None:
         if (custom := self._kinds.get((manifest.api_version, manifest.kind))) is not None:
             self._check_custom(custom, manifest)
             return
         kind, placed = portable.built_in_kind(manifest.document), files.place(self._cluster, manifest)
         if placed.namespace in self._new_namespaces:
-            document = {**placed.document, "metadata": {**placed.document["metadata"], "namespace": _STAND_IN}}
-            path = f"{placed.item.resource.path(_STAND_IN)}?dryRun=All&fieldValidation=Strict"
-            with suppress(AlreadyExists, Forbidden, NotFound):  # these speak of the namespace that stands in
+            document = {
+                **placed.document,
+                "metadata": {**placed.document["metadata"], "namespace": _PLACEHOLDER_NAMESPACE},
+            }
+            path = f"{placed.item.resource.path(_PLACEHOLDER_NAMESPACE)}?dryRun=All&fieldValidation=Strict"
+            with suppress(AlreadyExists, Forbidden, NotFound):  # these errors concern the placeholder namespace
                 self._cluster.api.request("POST", path, document)
             return
         result = apply_manifest(self._cluster.api, placed, dry_run=True)
@@ -163,7 +169,7 @@ class _Check:
         elif kind == "CustomResourceDefinition":
             self._define(codec.from_builtins(kind, result.value))
         elif kind == "ClusterSettings" and result.value["spec"].get("gateway", {}).get("enabled"):
-            for definition in installation.definitions():  # the cluster installs them when it gets this setting
+            for definition in installation.definitions():  # the cluster installs these when the setting is applied
                 self._define(default_definition(definition))
 
     def _define(self, definition: CustomResourceDefinition) -> None:

@@ -1,4 +1,4 @@
-"""Make this host the first master of a new cluster, or of one restored from a backup, for `orchestr8 master init`."""
+"""The `master init` command, which sets up the first master of a new or restored cluster."""
 
 from __future__ import annotations
 
@@ -34,32 +34,34 @@ if TYPE_CHECKING:
     from orchestr8.cli.host.first_master import EarlierSetup
     from orchestr8.config import MasterSettings
 
-_FURTHER_MASTERS = 2
+_ADDITIONAL_MASTERS = 2
 _FIRST_WORKERS = 10
-_GIVE_ADDRESS = "give --address: the IP address under which the others reach this host"
+_ADDRESS_REQUIRED = "specify --address, the IP address at which other hosts reach this one"
 _DROP_IN = "20-init.toml"
 _RESTORE_DROP_IN = "20-restore.toml"
-_WORKERS_MASTERS = "/etc/orchestr8/worker.d/20-masters.toml"  # read after what `orchestr8 join` wrote there
+_WORKERS_MASTERS = "/etc/orchestr8/worker.d/20-masters.toml"  # overrides the drop-in that `orchestr8 join` wrote
 
 
 @click.command(
     epilog="""\b
 Examples (as root):
-  ./orchestr8 master init              installs, starts, and prints the lines with which further hosts join
-  ./orchestr8 master init --worker     and runs pods on this host too
-  ./orchestr8 master init --address 10.0.0.1 --no-start    to change settings before the first start
-After a failure, repeat the command to resume. After `orchestr8 up`, it adopts that cluster with its pods and volumes.
+  ./orchestr8 master init                                # Start a cluster and print join commands
+  ./orchestr8 master init --worker                       # Also run pods on this host
+  ./orchestr8 master init --address 10.0.0.1 --no-start  # Set up without starting, to edit settings
+
+After a failure, repeat the command to resume. After `orchestr8 up`, the command adopts that cluster with its
+pods and volumes.
 """
 )
 @click.option("--name", metavar="NAME", help="Name of this master; default: the host name.")
 @click.option(
     "--address",
     metavar="IP",
-    help="IP address at which other hosts reach this one; default: that of its default route.",
+    help="IP address at which other hosts reach this one; default: the address of the default route.",
 )
 @click.option("--worker", "also_worker", is_flag=True, help="Run pods on this host too.")
 @start_option
-@click.option("--no-tokens", is_flag=True, help="Make no tokens for further hosts.")
+@click.option("--no-tokens", is_flag=True, help="Do not create join tokens for other hosts.")
 @click.option(
     "--member", "members", multiple=True, metavar="NAME=HOST:PORT", help="Name and address of each other master."
 )
@@ -74,16 +76,14 @@ After a failure, repeat the command to resume. After `orchestr8 up`, it adopts t
     metavar="FILE",
     help="Restore the cluster from this backup when no master is left.",
 )
-@click.option(
-    "--recovery-key", metavar="KEY", help="Recovery key for --restore; default: this host's, else you are asked."
-)
+@click.option("--recovery-key", metavar="KEY", help="Recovery key for --restore; default: this host's key, or prompt.")
 @click.option(
     "--recovery-key-file",
     type=read_text,
     metavar="FILE",
     help="File with the recovery key for --restore.",
 )
-@click.option("--force", is_flag=True, help="With --restore: set aside existing data.")
+@click.option("--force", is_flag=True, help="With --restore, move existing data aside.")
 def init(
     name: str | None,
     address: str | None,
@@ -99,47 +99,50 @@ def init(
     recovery_key_file: str | None,
     force: bool,
 ) -> None:
-    """Set up the first master: CA, configuration, kubeconfig, and tokens for the other masters.
+    """Set up the first master of a cluster.
 
-    With --restore the cluster comes from a backup and keeps its CA, objects and names. This host is its only master at
-    first; the others are invited.
+    This creates the CA, the configuration, a kubeconfig and join tokens for other hosts. With --restore, the cluster is
+    restored from a backup and keeps its CA, objects and names. This host is then the only master until the others
+    rejoin.
     """
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         from orchestr8 import config as configuration
         from orchestr8.cli.host import adoption, first_master, installation, unfinished
         from orchestr8.cli.verbs.token import member_line
 
         file = config or configuration.CONFIG_DIR / "master.toml"
-        # Settings in an existing file hold; without one the defaults do.
+        # Use the settings of an existing file, or else the defaults.
         existing = configuration.load_master(file) if file.exists() else configuration.MasterSettings()
         folder = data_dir or Path(existing.master.data_dir)
         if restore is not None:
             must_be_writable(file.parent, folder)
             if members:
-                raise click.UsageError("--member comes from the backup: leave it out with --restore")
+                raise click.UsageError(
+                    "--member cannot be combined with --restore, which takes the members from the backup"
+                )
             if start or also_worker:
-                raise click.UsageError("--restore starts nothing: leave out --start and --worker")
+                raise click.UsageError("--restore cannot be combined with --start or --worker")
             host, key_text = name or host_name(), recovery_key_file or recovery_key
             done = restore_cluster(restore, host, address, folder, file, key_text=key_text, force=force)
             write_own_kubeconfig(configuration.load_master(file), kubeconfig_path(kubeconfig))
             print_restored(done, host, file)
             return
         if members and also_worker:
-            raise click.UsageError("--worker needs a quorum: leave out --member, the other masters can join without it")
-        starts = wants_start(start, both_roles=also_worker, has_own_places=bool(data_dir or config))
+            raise click.UsageError("--worker needs a quorum: omit --member; other masters can join without it")
+        starts = wants_start(start, both_roles=also_worker, has_custom_paths=bool(data_dir or config))
         if starts:
             needs_root("master init")
         must_be_writable(file.parent, folder)
         if address is None and not starts:
-            raise click.UsageError(_GIVE_ADDRESS)
-        others = _members(members)
+            raise click.UsageError(_ADDRESS_REQUIRED)
+        others = _parse_members(members)
         earlier = first_master.find_earlier_setup(file, folder)
-        _refuse_unless_resumable(earlier, folder, starts=starts, also_worker=also_worker)
+        _require_resumable(earlier, folder, starts=starts, also_worker=also_worker)
         host = first_master.choose_name(earlier, name, others)
         also_worker = also_worker or (starts and earlier.has_worker)
         if starts:
             installation.prepare_for(["master", "worker"] if also_worker else ["master"], "master init", host, data_dir)
-        own = address or _own_address(earlier.address)
+        own = address or _detect_address(earlier.address)
         if earlier.is_from_up:
             click.echo("adopting the cluster of `orchestr8 up` with its pods and volumes")
             adoption.keep_settings()
@@ -155,7 +158,8 @@ def init(
         _create_keys(folder, has_ca=earlier.has_ca, settings=settings, kubeconfig=kubeconfig_path(kubeconfig))
         for member in others:
             click.echo(
-                f"\nOn {member} (good for one hour, once, while this master runs):\n  {member_line(member, None, file)}"
+                f"\nOn {member} (valid once, for one hour, while this master is running):\n  "
+                f"{member_line(member, None, file)}"
             )
         if starts:
             if earlier.has_worker:
@@ -169,8 +173,8 @@ def init(
         unfinished.finish(folder)
 
 
-def _refuse_unless_resumable(earlier: EarlierSetup, folder: Path, *, starts: bool, also_worker: bool) -> None:
-    """Raise Failure if the state directory holds a master that this command has nothing to add to."""
+def _require_resumable(earlier: EarlierSetup, directory: Path, *, starts: bool, also_worker: bool) -> None:
+    """Raise Failure if the state directory holds a master that is already completely set up."""
     from orchestr8.cli.host import units
 
     if not earlier.has_ca or earlier.is_resumable(starts=starts, also_worker=also_worker):
@@ -179,11 +183,11 @@ def _refuse_unless_resumable(earlier: EarlierSetup, folder: Path, *, starts: boo
     if earlier.is_from_up:
         command = advice.as_root(advice.program())
         hint = f"run it: {command} up; to add hosts meanwhile: orchestr8 token create"
-        if earlier.is_in_default_place and units.systemd_runs():
+        if earlier.uses_default_paths and units.systemd_runs():
             hint = f"to adopt this cluster of `orchestr8 up`: {command} master init --worker"
     elif "master" in units.active_roles():
         hint = "it is running: orchestr8 status; to add hosts: orchestr8 token create"
-    raise Failure(f"{folder}/pki has a CA already: this master was set up before", hint, 4)
+    raise Failure(f"this master is already set up: {directory}/pki contains a CA", hint, 4)
 
 
 def _create_keys(folder: Path, *, has_ca: bool, settings: MasterSettings, kubeconfig: Path) -> None:
@@ -193,13 +197,16 @@ def _create_keys(folder: Path, *, has_ca: bool, settings: MasterSettings, kubeco
 
     if not has_ca:
         files.save_authority(folder / "pki", ca.create(dt.datetime.now(dt.UTC)))
-        click.echo(f"the cluster's CA made in {folder}/pki")
+        click.echo(f"created the cluster CA in {folder}/pki")
     keys = recovery_keys.load(folder / "pki")
     if not keys:
         keys = (recovery_keys.new(random.SystemRandom()),)
         recovery_keys.save(folder / "pki", keys)
     write_own_kubeconfig(settings, kubeconfig)
-    click.echo("\nRecovery key, shown once; keep it where the cluster is not, for backups when all masters are lost:")
+    click.echo(
+        "\nRecovery key (shown once). Store it outside the cluster; you need it to restore a backup if all "
+        "masters are lost:"
+    )
     click.echo(f"  {keys[0].text()}")
 
 
@@ -219,21 +226,21 @@ def _write_adopted_worker_settings(master_name: str, master_address: str, chosen
     files.write_private(config.CONFIG_DIR / "worker.d" / DROP_IN, text.encode(), mode=0o644)
 
 
-def _own_address(preferred: str) -> str:
+def _detect_address(preferred: str) -> str:
     import trio
 
     from orchestr8.worker.network import host_address
 
     address = trio.run(host_address.initial_node_ip, preferred, host_address.TEST_NET_IP)
     if ipaddress.ip_address(address).is_loopback:
-        raise click.UsageError(_GIVE_ADDRESS)
+        raise click.UsageError(_ADDRESS_REQUIRED)
     return address
 
 
 def _start(
     settings: MasterSettings, chosen_address: str | None, *, also_worker: bool, with_tokens: bool, restart: bool
 ) -> None:
-    """Start the roles, and print the lines with which further hosts join."""
+    """Start the roles and print the join commands for other hosts."""
     from orchestr8.cli.host import access, roles
     from orchestr8.cli.verbs.token import create_token
 
@@ -241,32 +248,32 @@ def _start(
     roles.start_master(settings, restart=restart)
     if also_worker:
         add_worker_to_master(settings.master.name, chosen_address, restart=restart)
-        click.echo("\nA first application:\n  orchestr8 example | orchestr8 apply -f - --wait")
+        click.echo("\nDeploy an example application:\n  orchestr8 example | orchestr8 apply -f - --wait")
     if not with_tokens:
         return
     join = advice.as_root(f"{'./' if running_tree() else ''}orchestr8 join {settings.members[settings.master.name]}")
     start, as_master = "" if running_tree() else " --start", "--master --worker" if also_worker else "--master"
     with access.as_administrator(settings) as cluster:
-        for_masters, _ = create_token(cluster, "master", uses=_FURTHER_MASTERS, ttl="1h")
+        for_masters, _ = create_token(cluster, "master", uses=_ADDITIONAL_MASTERS, ttl="1h")
         for_workers, _ = create_token(cluster, "worker", uses=_FIRST_WORKERS, ttl="1h")
-    click.echo(f"\nOn each further master, one after the other ({_FURTHER_MASTERS} of them, within an hour):")
+    click.echo(f"\nOn each additional master, one at a time (up to {_ADDITIONAL_MASTERS}, within an hour):")
     click.echo(f"  {join} {for_masters.text()} {as_master}{start}")
     click.echo(f"On each worker (up to {_FIRST_WORKERS}, within an hour):\n  {join} {for_workers.text()}{start}")
-    click.echo("Later:  orchestr8 token create [--role master]    To withdraw these:  orchestr8 token delete TOKEN")
+    click.echo("Later:  orchestr8 token create [--role master]    To revoke a token:  orchestr8 token delete TOKEN")
 
 
-def _members(pairs: tuple[str, ...]) -> dict[str, str]:
+def _parse_members(pairs: tuple[str, ...]) -> dict[str, str]:
     members = {}
     for pair in pairs:
         name, equals, address = pair.partition("=")
         if not equals:
-            raise click.UsageError(f"--member {pair}: write NAME=HOST:PORT")
+            raise click.UsageError(f"--member {pair}: expected NAME=HOST:PORT")
         members[name] = address
     return members
 
 
 def _master_toml(name: str, address: str, members: dict[str, str], data_dir: Path | None) -> str:
-    """Return the text of master.toml. Strings of JSON are valid in TOML."""
+    """Return the contents of master.toml. JSON strings are valid TOML."""
     lines = ["[master]", f"name = {json.dumps(name)}", f"address = {json.dumps(address)}"]
     if data_dir is not None:
         lines.append(f"data_dir = {json.dumps(str(data_dir))}")
@@ -284,7 +291,7 @@ def _check_settings(file: Path, text: str) -> None:
 
 
 def _write_settings(file: Path, text: str) -> tuple[MasterSettings, bool]:
-    """Write the settings beside those that exist. Return all settings, and whether they have changed."""
+    """Write the settings, as a drop-in if the file exists. Return the merged settings and whether they changed."""
     from orchestr8 import config
     from orchestr8.pki import files
 
@@ -308,51 +315,51 @@ def restore_cluster(
     key_text: str | None,
     force: bool,
 ) -> NewCluster:
-    """Set up this host from a backup and write its settings. Without ``address`` the backup's address stays."""
+    """Set up this host from a backup and write its settings. ``address`` defaults to the one in the backup."""
     import trio
 
     from orchestr8.backup import new_cluster
     from orchestr8.master.state_lock import exclusive_state
 
     if not force and new_cluster.holds_data(folder):
-        raise Failure(f"{folder} holds a master's data", "set it aside and go on: add --force", 4)
+        raise Failure(f"{folder} already contains a master's data", "add --force to move it aside and continue", 4)
     keys = _recovery_keys(key_text, folder)
     at = host_port(address, 7443) if address is not None else None
     now, chance = dt.datetime.now(dt.UTC), random.SystemRandom()
 
-    async def begin() -> NewCluster:
+    async def restore() -> NewCluster:
         return await new_cluster.restore_into_new_cluster(
             file, keys, folder, name, at, force=force, now=now, chance=chance
         )
 
-    with exclusive_state(folder):  # a running master would go on writing into folders that are moved away
-        done = trio.run(begin)
+    with exclusive_state(folder):  # a running master would keep writing to the directories that are moved aside
+        done = trio.run(restore)
     _write_restored_settings(config_file, name, done, folder)
     return done
 
 
 def print_restored(done: NewCluster, name: str, config_file: Path) -> None:
-    """Print what was done, and what to do next."""
+    """Print the result of the restore and the next steps."""
     from orchestr8.cli.verbs.token import member_line
 
     verified = done.verified
     made_at = verified.header.made_at
     click.echo(
-        f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {verified.objects} objects, and the cluster's own CA."
-        " Later changes are lost."
+        f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {verified.objects} objects and the cluster CA. Later changes "
+        "are lost."
     )
     if done.aside is not None:
-        click.echo(f"what was here before is in {done.aside}; delete it when all is well")
+        click.echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
     click.echo(f"\nRun it:  {start_advice('master')}    (or: {advice.as_root(f'{advice.program()} master')})")
     for other in done.members:
         if other != name:
             click.echo(
-                f"\nOn {other}: start it if its data is still there, and it comes back by itself; else join it (good"
-                f" for one hour, once):\n  {member_line(other, None, config_file)}"
+                f"\nOn {other}: if it still has its data, start it and it rejoins automatically. Otherwise run "
+                f"(valid once, for one hour):\n  {member_line(other, None, config_file)}"
             )
-    click.echo("\nWorkers come back by themselves when a master has an address that they know; else tell each of them:")
+    click.echo("\nWorkers reconnect automatically if a master kept its address. Otherwise run on each worker:")
     click.echo(f"  printf '[worker]\\nmasters = [\"%s\"]\\n' {done.members[name]} > {_WORKERS_MASTERS}")
-    click.echo("  systemctl restart orchestr8-worker    (its pods run on)")
+    click.echo("  systemctl restart orchestr8-worker    (its pods keep running)")
 
 
 def _recovery_keys(text: str | None, folder: Path) -> tuple[RecoveryKey, ...]:
@@ -367,12 +374,13 @@ def _recovery_keys(text: str | None, folder: Path) -> tuple[RecoveryKey, ...]:
 def _write_restored_settings(config_file: Path, name: str, done: NewCluster, folder: Path) -> None:
     """Write the settings of the restored master.
 
-    They go beside a file that exists, so that its other settings stay, and are read after what `orchestr8 join` wrote.
+    If a settings file exists, write a drop-in, which preserves the other settings and overrides the drop-in from
+    `orchestr8 join`.
     """
     from orchestr8.pki import files
 
-    beside = config_file.with_suffix(".d")
-    targets = [beside / _RESTORE_DROP_IN] if config_file.exists() or beside.is_dir() else []
+    drop_in_dir = config_file.with_suffix(".d")
+    targets = [drop_in_dir / _RESTORE_DROP_IN] if config_file.exists() or drop_in_dir.is_dir() else []
     targets += [] if config_file.exists() else [config_file]
     lines = ["# Written by `orchestr8 master init --restore`.", "[master]", f"name = {json.dumps(name)}"]
     lines += [f"address = {json.dumps(done.members[name].rpartition(':')[0].strip('[]'))}"]

@@ -1,4 +1,4 @@
-"""Put this program in place with all that it needs, for `orchestr8 install`. Nothing is started."""
+"""The `install` command, which installs orchestr8 and its dependencies without starting anything."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from orchestr8.upgrade.systemd import unit_of
 @click.command(
     epilog="""\b
 Examples (as root):
-  ./orchestr8 install                  program, Debian's packages, units, completion and man pages
-  ./orchestr8 install --role master    without Podman
-`orchestr8 up`, `master init` and `join` do this by themselves when they are run from the file.
+  ./orchestr8 install                # Install the binary, packages, units, completion and man pages
+  ./orchestr8 install --role master  # Install only what a master needs (no Podman)
+
+`orchestr8 up`, `master init` and `join` do this automatically when you run them from the binary.
 """
 )
 @click.option(
@@ -25,17 +26,17 @@ Examples (as root):
     "roles",
     type=click.Choice(units.ROLES),
     multiple=True,
-    help="Install only what this role needs, and fail if it cannot work here; default: both, and warn.",
+    help="Install only what this role needs, and fail if the host cannot run it; default: both roles, with warnings.",
 )
 @click.option(
     "--unit-dir",
     type=click.Path(path_type=Path),
     default=units.UNIT_DIR,
     show_default=True,
-    help="With another folder, only the units are written, there.",
+    help="Directory for the systemd units. With any other directory, only the units are written.",
 )
 def install(roles: tuple[str, ...], unit_dir: Path) -> None:
-    """Install this program, the packages that it needs, and its systemd units."""
+    """Install orchestr8, its dependencies and its systemd units."""
     if unit_dir != units.UNIT_DIR:
         for path in units.place_units(unit_dir):
             click.echo(f"wrote {path}")
@@ -45,10 +46,10 @@ def install(roles: tuple[str, ...], unit_dir: Path) -> None:
     packages.install_missing(roles or units.ROLES)
     try:
         checks.require_fit_host(roles or units.ROLES)
-    except Failure as unfit:
+    except Failure as failure:
         if roles:
             raise
-        output.print_warnings([f"{unfit.message}: {unfit.hint}, for the role that it is to have"])
+        output.print_warnings([f"{failure.message}: {failure.hint} for the role that this host will have"])
     installation.place_program()
     installation.place_files()
     click.echo(_next_steps())
@@ -57,8 +58,8 @@ def install(roles: tuple[str, ...], unit_dir: Path) -> None:
 def _next_steps() -> str:
     if active := units.active_roles():
         restart = advice.as_root(f"systemctl restart {' '.join(map(unit_of, active))}")
-        return f"Next, for what runs to take this version:  {restart}"
+        return f"Next, restart to use this version:  {restart}"
     program = advice.as_root(advice.program())
     if not units.systemd_runs():
-        return f"systemd does not run here. Next:  {program} up"
-    return f"Next, unless this host is to join an existing cluster:  {program} master init --worker"
+        return f"systemd is not running on this host. Next:  {program} up"
+    return f"Next, unless this host will join an existing cluster:  {program} master init --worker"

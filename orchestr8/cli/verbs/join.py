@@ -1,7 +1,7 @@
-"""Make this host a worker, or another master, of a cluster, for `orchestr8 join`.
+"""The `join` command, which adds this host to a cluster as a worker or master.
 
-Identity and settings are written. Run from the file on a host with systemd, it also installs what is missing, starts
-the role and waits until it is ready; otherwise the last line says how to start.
+It writes the host's identity and settings. When run from the binary on a host with systemd, it also installs missing
+dependencies, starts the role and waits until it is ready. Otherwise it prints the command to start it.
 """
 
 from __future__ import annotations
@@ -32,41 +32,47 @@ if TYPE_CHECKING:
 _RPC_PORT = 7443
 _JOIN_SECONDS = 60
 DROP_IN = "10-join.toml"
-_SEE_STATUS = "see `orchestr8 status` on a master: which ones are up, and where; firewalls must let the port through"
+_SEE_STATUS = "check the masters' addresses with `orchestr8 status` on a master, and that no firewall blocks the port"
 
 start_option = click.option(
     "--start/--no-start",
     default=None,
-    help="Install, start with systemd and wait until ready; default: if run from the file with the usual folders.",
+    help="Install, start with systemd and wait until ready; default: on when run from the binary with the "
+    "default directories.",
 )
 
 
 @click.command(
     epilog="""\b
-Examples (make the token on a master with `orchestr8 token create`):
-  ./orchestr8 join 10.0.0.1:7443 o8.p71a0b.77x...                      as a worker named after this host
-  ./orchestr8 join 10.0.0.1:7443 o8.p71a0b.77x... --master --worker    as a further master that runs pods too
-  ./orchestr8 join 10.0.0.1:7443 --name w1                             asks for the token
-  ./orchestr8 join 10.0.0.1:7443 --token-file t --no-start             to change settings before the first start
-A token in the command line can be seen by every user of this host as long as the command runs.
+Examples (create the token on a master with `orchestr8 token create`):
+  # Join as a worker, named after this host
+  ./orchestr8 join 10.0.0.1:7443 o8.p71a0b.77x...
+  # Join as a master that also runs pods
+  ./orchestr8 join 10.0.0.1:7443 o8.p71a0b.77x... --master --worker
+  # Choose the name and prompt for the token
+  ./orchestr8 join 10.0.0.1:7443 --name w1
+  # Join without starting, to edit the settings first
+  ./orchestr8 join 10.0.0.1:7443 --token-file t --no-start
+
+Other users of this host can see a token on the command line while the command is running.
 """
 )
 @click.argument("address", metavar="HOST[:PORT]")
 @click.argument("token", metavar="[TOKEN]", required=False)
-@click.option("--token-file", type=read_text, metavar="FILE", help="File with the token; - is standard input.")
+@click.option("--token-file", type=read_text, metavar="FILE", help="File with the token, or - for standard input.")
 @click.option("--master", "as_master", is_flag=True, help="Join as a master.")
-@click.option("--worker", "also_worker", is_flag=True, help="With --master: run pods on this host too.")
+@click.option("--worker", "also_worker", is_flag=True, help="With --master, also run pods on this host.")
 @click.option(
-    "--learner", is_flag=True, help="Join as a master that replicates and does not vote, until it is promoted."
+    "--learner", is_flag=True, help="Join as a master that replicates the state but does not vote until promoted."
 )
 @click.option("--name", metavar="NAME", help="Name of this node or master; default: the host name.")
 @click.option(
     "--own-address",
     metavar="IP",
-    help="IP address at which other hosts reach this one; default: that of the route to the master.",
+    help="IP address at which other hosts reach this one; default: the source address of the route to the master.",
 )
-@click.option("--data-dir", type=click.Path(path_type=Path), help="State directory; default: below /var/lib/orchestr8.")
-@click.option("--config-dir", type=click.Path(path_type=Path), help="Configuration folder; default: /etc/orchestr8.")
+@click.option("--data-dir", type=click.Path(path_type=Path), help="State directory; default: under /var/lib/orchestr8.")
+@click.option("--config-dir", type=click.Path(path_type=Path), help="Configuration directory; default: /etc/orchestr8.")
 @start_option
 @click.option("--force", is_flag=True, help="Join even if this host has joined before.")
 def join(
@@ -83,45 +89,45 @@ def join(
     start: bool | None,
     force: bool,
 ) -> None:
-    """Join this host to a cluster, as a worker or another master."""
+    """Join this host to a cluster as a worker or master."""
     from orchestr8 import config
     from orchestr8.cli.host import installation, unfinished
     from orchestr8.pki import ca, files, join_tokens
 
     if token is not None and token_file is not None:
-        raise click.UsageError("give the token once: as TOKEN or with --token-file")
+        raise click.UsageError("specify the token either as TOKEN or with --token-file, not both")
     role = "master" if as_master or learner else "worker"
     roles = list(dict.fromkeys([role, "worker"] if also_worker else [role]))
-    starts = wants_start(start, both_roles=len(roles) > 1, has_own_places=bool(data_dir or config_dir))
+    starts = wants_start(start, both_roles=len(roles) > 1, has_custom_paths=bool(data_dir or config_dir))
     host = name.lower() if name else host_name()
     where = _with_port(address)
-    folder = (data_dir or config.STATE_DIR / role) / "pki"
+    directory = (data_dir or config.STATE_DIR / role) / "pki"
     drop_in = (config_dir or config.CONFIG_DIR) / f"{role}.d" / DROP_IN
     if starts:
         needs_root("join")
-    with reporting_errors(of_api=False):
-        must_be_writable(folder, drop_in.parent)  # all is checked before the token is used up
-        identity = None if force else files.load_identity(folder)
-        if identity is not None and unfinished.command_in(folder.parent) != unfinished.JOIN:
-            raise _joined_already(role, folder)
+    with reporting_errors(api_hints=False):
+        must_be_writable(directory, drop_in.parent)  # check everything before the token is consumed
+        identity = None if force else files.load_identity(directory)
+        if identity is not None and unfinished.command_in(directory.parent) != unfinished.JOIN:
+            raise _already_joined_error(role, directory)
         chosen_address = own_address or _route_address(where)
-        parsed = join_tokens.parse(_token(token, token_file))
+        parsed = join_tokens.parse(_read_token(token, token_file))
         if identity is not None and parsed.ca_sha256 not in map(ca.spki_sha256, ca.split_bundle(identity.ca_pem)):
-            raise _joined_already(role, folder)
+            raise _already_joined_error(role, directory)
         if starts:
             installation.prepare_for(roles, "join", host, data_dir)
         if identity is None:
             joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner)
             saved_address = chosen_address if role == "master" else own_address
-            unfinished.begin(folder.parent, unfinished.JOIN)
-            _save(joined, folder, drop_in, _settings(role, host, saved_address, joined, data_dir))
-            click.echo(f"joined as {role} {host}; identity in {folder}, settings in {drop_in}")
+            unfinished.begin(directory.parent, unfinished.JOIN)
+            _save(joined, directory, drop_in, _settings_toml(role, host, saved_address, joined, data_dir))
+            click.echo(f"joined as {role} {host}; identity in {directory}, settings in {drop_in}")
         else:
             host = _resumed_name(role, drop_in, name, own_address)
-            click.echo(f"resuming the setup of {role} {host}, which has joined already")
+            click.echo(f"resuming the setup of {role} {host}, which has already joined")
         if starts:
             _start(roles, host, own_address, must_vote=not learner, restart=identity is None)
-        unfinished.finish(folder.parent)
+        unfinished.finish(directory.parent)
     if starts:
         return
     if role == "worker":
@@ -131,7 +137,7 @@ def join(
 
 
 def start_advice(role: str) -> str:
-    """Return the command line that starts a role which has been set up."""
+    """Return the command that starts a role after it has been set up."""
     from orchestr8.cli.host import units
 
     enable = advice.as_root(f"systemctl enable --now {unit_of(role)}")
@@ -140,55 +146,55 @@ def start_advice(role: str) -> str:
     return f"{advice.as_root(f'{advice.program()} install')} && {enable}"
 
 
-def _joined_already(role: str, folder: Path) -> Failure:
+def _already_joined_error(role: str, directory: Path) -> Failure:
     from orchestr8 import config
     from orchestr8.cli.host import adoption
 
-    hint = f"to start it: {start_advice(role)}; to join another cluster and give up this one's pods, add --force"
-    master_dir = folder.parent.parent / "master"
+    hint = f"to start it: {start_advice(role)}; to abandon its pods and join another cluster, add --force"
+    master_dir = directory.parent.parent / "master"
     if master_dir.parent == config.STATE_DIR and adoption.is_cluster_of_up(config.load_master(), master_dir):
         adopt = advice.as_root(f"{advice.program()} master init --worker")
-        hint = f"it has the cluster of `orchestr8 up`; to let other hosts join that cluster instead: {adopt}"
-    return Failure(f"this host has joined already ({folder})", hint, 4)
+        hint = f"it has a cluster from `orchestr8 up`; to let other hosts join that cluster instead: {adopt}"
+    return Failure(f"this host has already joined a cluster ({directory})", hint, 4)
 
 
 def _resumed_name(role: str, drop_in: Path, name: str | None, own_address: str | None) -> str:
-    """Return the name that this host joined with. Raises Failure if the options now ask for another identity."""
+    """Return the name that this host joined with. Raises Failure if the options request a different identity."""
     from orchestr8.settings_sources import read_file
 
     saved = read_file(drop_in)[role]
     for option, given, key in (("--name", name and name.lower(), "name"), ("--own-address", own_address, "address")):
         if given and given != saved.get(key):
             hint = f"omit {option} to resume, or join again with a new token and --force"
-            raise Failure(f"this host has joined already, and not with {option} {given}", hint, 4)
+            raise Failure(f"this host has already joined, but not with {option} {given}", hint, 4)
     return str(saved["name"])
 
 
-def wants_start(start: bool | None, *, both_roles: bool, has_own_places: bool) -> bool:
-    """Return whether the role is started. The worker on a master's host gets its token from the running master."""
+def wants_start(start: bool | None, *, both_roles: bool, has_custom_paths: bool) -> bool:
+    """Return whether to start the role. A worker on a master's host needs a token from the running master."""
     from orchestr8.cli.host import installation
 
-    if both_roles and (start is False or has_own_places):
-        raise click.UsageError("--worker needs the master started by systemd, with the default folders")
-    return installation.will_start(both_roles or start, has_own_places=has_own_places)
+    if both_roles and (start is False or has_custom_paths):
+        raise click.UsageError("--worker requires the master to be started by systemd with the default directories")
+    return installation.will_start(both_roles or start, has_custom_paths=has_custom_paths)
 
 
 def add_worker_to_master(name: str, own_address: str | None, *, restart: bool = True) -> None:
-    """Make the host of a running master a worker too, unless it is one, and start that."""
+    """Join a running master's host as a worker if necessary, and start the worker."""
     from orchestr8 import config
     from orchestr8.cli.host import access, roles
     from orchestr8.cli.verbs.token import create_token
     from orchestr8.pki import ca, files
 
-    master, folder = config.load_master(), Path(config.load_worker().worker.data_dir) / "pki"
+    master, directory = config.load_master(), Path(config.load_worker().worker.data_dir) / "pki"
     with access.as_administrator(master) as cluster:
-        identity = files.load_identity(folder)
+        identity = files.load_identity(directory)
         trusted = ca.split_bundle(cluster.access.ca_pem or b"")
         if identity is None or set(trusted).isdisjoint(ca.split_bundle(identity.ca_pem)):
             token, _ = create_token(cluster, "worker", uses=1, ttl=None, name=name)
             joined = _join_cluster(config.own_rpc_address(master), token, name, "", as_master=False, learner=False)
             drop_in, restart = config.CONFIG_DIR / "worker.d" / DROP_IN, True
-            _save(joined, folder, drop_in, _settings("worker", name, own_address, joined, None))
+            _save(joined, directory, drop_in, _settings_toml("worker", name, own_address, joined, None))
     roles.start_worker(config.load_worker(), restart=restart)
 
 
@@ -209,7 +215,7 @@ def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: 
 
 
 def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
-    """Add the cluster of this host's master to a kubeconfig. A file that cannot be changed causes a warning."""
+    """Add the local master's cluster to a kubeconfig. Warn if the file cannot be updated."""
     from orchestr8.cli.host import sudo_user
     from orchestr8.pki import kubeconfig
 
@@ -218,38 +224,35 @@ def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
     try:
         lines = kubeconfig_hints(kubeconfig.merge_into_file(path, document, lineage=lineage), default_kubeconfig())
     except ConfigError as error:
-        output.print_warnings([f"{error.message}; write another: orchestr8 kubeconfig -o FILE"])
+        output.print_warnings([f"{error.message}; write a new one with: orchestr8 kubeconfig -o FILE"])
         lines = []
     for line in (*lines, *sudo_user.share_kubeconfig(document, path, lineage)):
         click.echo(line)
 
 
-def _save(joined: JoinResult, folder: Path, drop_in: Path, settings: str) -> None:
-    """Write the identity last, because its presence means that the host has joined."""
+def _save(joined: JoinResult, directory: Path, drop_in: Path, settings: str) -> None:
+    """Save the settings and keys. The identity is written last, because it marks the host as joined."""
     from orchestr8.pki import files
 
     files.write_private(drop_in, settings.encode(), mode=0o644)
     if joined.authority is not None:
-        files.save_authority(folder, joined.authority)
+        files.save_authority(directory, joined.authority)
     if joined.recovery_key:
         from orchestr8.backup import recovery_keys
 
-        recovery_keys.save(folder, [recovery_keys.parse(joined.recovery_key)])
-    files.save_identity(folder, joined.identity)
+        recovery_keys.save(directory, [recovery_keys.parse(joined.recovery_key)])
+    files.save_identity(directory, joined.identity)
 
 
 def _with_port(address: str) -> str:
     """Return ``host:port`` with the RPC port as default."""
     if "://" in address:
-        raise click.UsageError(f"{address} is a URL: write the master's HOST:PORT, for example 10.0.0.1:{_RPC_PORT}")
+        raise click.UsageError(f"{address} is a URL: expected the master's HOST:PORT, such as 10.0.0.1:{_RPC_PORT}")
     return with_port(address, _RPC_PORT)
 
 
-def _token(argument: str | None, in_file: str | None) -> str:
-    """Return the token from the command line, a file or standard input.
-
-    A terminal prompts for it and does not show it.
-    """
+def _read_token(argument: str | None, in_file: str | None) -> str:
+    """Return the token from the command line, a file or standard input. On a terminal, prompt without echo."""
     if argument is not None:
         return argument
     if in_file is not None:
@@ -259,12 +262,12 @@ def _token(argument: str | None, in_file: str | None) -> str:
         return typed
     line = sys.stdin.readline()
     if not line.strip():
-        raise click.UsageError("Missing argument 'TOKEN': give it after the address, with --token-file, or on stdin.")
+        raise click.UsageError("Missing argument 'TOKEN': pass it after the address, with --token-file, or on stdin.")
     return line
 
 
 def _warn_about_requirements() -> None:
-    """Warn about anything that would keep the worker from running pods, while there is time to fix it."""
+    """Warn about anything that would prevent the worker from running pods."""
     from orchestr8.worker import requirements
 
     try:
@@ -280,24 +283,24 @@ def _join_cluster(
 
     from orchestr8.pki.join import join_as_master, join_as_worker
 
-    async def ask() -> JoinResult:
+    async def request_join() -> JoinResult:
         with trio.move_on_after(_JOIN_SECONDS):
             if as_master:
                 address = host_port(own_address, _RPC_PORT)
                 return await join_as_master([where], token, name, [own_address, name], address=address, held=learner)
             return await join_as_worker([where], token, name)
-        raise Unavailable(f"no answer from {where} within {_JOIN_SECONDS} s")
+        raise Unavailable(f"no response from {where} within {_JOIN_SECONDS} s")
 
     try:
-        return trio.run(ask)
+        return trio.run(request_join)
     except Unavailable as error:
         raise Failure(error.message, _SEE_STATUS, UNREACHABLE) from error
 
 
-def _settings(role: str, name: str, own_address: str | None, joined: JoinResult, data_dir: Path | None) -> str:
-    """Return the settings as TOML, in which strings and lists of JSON are valid.
+def _settings_toml(role: str, name: str, own_address: str | None, joined: JoinResult, data_dir: Path | None) -> str:
+    """Return the settings as TOML. JSON strings and lists are valid TOML.
 
-    Without ``own_address`` the worker's address follows that of the host.
+    Without ``own_address``, the worker follows the host's address when it changes.
     """
     from orchestr8.settings_sources import WRITTEN_BY_JOIN, WRITTEN_BY_JOIN_WITH_ADDRESS
 
@@ -316,7 +319,7 @@ def _settings(role: str, name: str, own_address: str | None, joined: JoinResult,
 
 
 def _route_address(where: str) -> str:
-    """Return this host's address on the route to the master. No packet is sent."""
+    """Return this host's source address on the route to the master, without sending a packet."""
     host, _, port = where.rpartition(":")
     try:
         address_info = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_DGRAM)[0]
@@ -325,5 +328,5 @@ def _route_address(where: str) -> str:
             return str(probe.getsockname()[0])
     except OSError as error:
         raise Failure(
-            f"there is no way to {where}: {error.strerror}", "check the address, or give --own-address", UNREACHABLE
+            f"cannot reach {where}: {error.strerror}", "check the address, or specify --own-address", UNREACHABLE
         ) from error

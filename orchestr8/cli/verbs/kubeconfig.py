@@ -1,4 +1,4 @@
-"""Write a kubeconfig with the CA of this host's master, for `orchestr8 kubeconfig`."""
+"""The `kubeconfig` command, which issues a kubeconfig with the local master's CA."""
 
 from __future__ import annotations
 
@@ -23,28 +23,28 @@ from orchestr8.client.access import default_kubeconfig
 @click.command(
     epilog="""\b
 Examples (on a master, as root):
-  orchestr8 kubeconfig -o ~/.kube/config           for this host and emergencies: it needs no binding
-  orchestr8 kubeconfig --admin jo -o jo.yaml       for somebody who may do all, until you say otherwise
-  orchestr8 kubeconfig --viewer jo > jo.yaml       for somebody who may only look
-  orchestr8 kubeconfig --user jo --group dev       for somebody whose rights are in roles
+  orchestr8 kubeconfig -o ~/.kube/config      # For this host and emergencies; needs no role binding
+  orchestr8 kubeconfig --admin jo -o jo.yaml  # For an administrator whose access you can revoke
+  orchestr8 kubeconfig --viewer jo > jo.yaml  # For a user with read-only access
+  orchestr8 kubeconfig --user jo --group dev  # For a user whose permissions come from roles
   orchestr8 kubeconfig --server https://m1.lan:6443 --server https://m2.lan:6443
 """
 )
-@click.option("--admin", metavar="NAME", help="Make this person an administrator, until `orchestr8 cert revoke`.")
-@click.option("--viewer", metavar="NAME", help="Let this person read everything except Secrets.")
 @click.option(
-    "--user", metavar="NAME", help="Make a certificate for this person, whose rights come from role bindings."
+    "--admin", metavar="NAME", help="Issue it for an administrator (undo with `orchestr8 certificate revoke`)."
 )
-@click.option("--group", "groups", multiple=True, metavar="NAME", help="Group of the user.")
+@click.option("--viewer", metavar="NAME", help="Issue it for a user who can read everything except Secrets.")
+@click.option("--user", metavar="NAME", help="Issue it for a user whose permissions come from role bindings.")
+@click.option("--group", "groups", multiple=True, metavar="NAME", help="Group to add the user to.")
 @click.option("--server", "servers", multiple=True, metavar="URL", help="URL of an API server; default: all masters.")
 @click.option(
     "-o",
     "--output",
     "file",
     type=click.Path(path_type=Path),
-    help="File to write. An existing file is refused, except your default kubeconfig, whose other clusters stay.",
+    help="File to write. It must not exist, unless it is your default kubeconfig, whose other clusters are kept.",
 )
-@click.option("--force", is_flag=True, help="Overwrite the file, with all other clusters in it.")
+@click.option("--force", is_flag=True, help="Overwrite the file, including any other clusters in it.")
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory of this master.")
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")
 def kubeconfig(
@@ -58,17 +58,17 @@ def kubeconfig(
     data_dir: Path | None,
     config: Path | None,
 ) -> None:
-    """Write a kubeconfig for this cluster."""
+    """Create a kubeconfig for a user (run on a master)."""
     import yaml
 
     from orchestr8.pki import certificates, kubeconfig
 
     if len([each for each in (admin, viewer, user) if each]) > 1 or (groups and not user):
-        raise click.UsageError("give --admin NAME, --viewer NAME, or --user NAME with any number of --group")
-    with reporting_errors(of_api=False):
+        raise click.UsageError("specify one of --admin, --viewer and --user; --group requires --user")
+    with reporting_errors(api_hints=False):
         settings = local_master_settings(config, data_dir)
         if file is not None and not force and _has_content(file) and not kubeconfig.is_users_own(file):
-            raise Failure(f"{file} exists", "choose another file, or overwrite it with --force", exit_code=4)
+            raise Failure(f"{file} already exists", "choose another file, or overwrite it with --force", exit_code=4)
         subject = certificates.viewer(viewer) if viewer else certificates.person(user, groups) if user else None
         if admin:
             subject = new_administrator(settings, admin)
@@ -76,9 +76,9 @@ def kubeconfig(
         document = kubeconfig_document(settings, subject, servers, for_this_host=is_own)
         if subject is not None:
             record_issued(settings, document)
-            click.echo(f"To withdraw this access:  orchestr8 cert revoke {shlex.quote(subject.name)}", err=True)
+            click.echo(f"To revoke this access:  orchestr8 certificate revoke {shlex.quote(subject.name)}", err=True)
         elif not is_own:
-            click.echo("This one is root's. For another person:  orchestr8 kubeconfig --admin NAME", err=True)
+            click.echo("This is root's kubeconfig. For another user:  orchestr8 kubeconfig --admin NAME", err=True)
         if file is None:
             click.echo(yaml.safe_dump(document, sort_keys=False), nl=False)
             return
@@ -88,5 +88,5 @@ def kubeconfig(
 
 
 def _has_content(file: Path) -> bool:
-    """Return whether the path is taken by anything but an empty file, such as `mktemp` creates."""
+    """Return whether the path exists and is not an empty file, such as one from `mktemp`."""
     return file.exists() and not (file.is_file() and file.stat().st_size == 0)

@@ -1,4 +1,4 @@
-"""Run the kubectl that the release holds, or else the one on the PATH, for `orchestr8 kubectl`."""
+"""The `kubectl` command, which runs the bundled kubectl or the one on the PATH."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _OPTIONS = {"namespace": "--namespace", "context": "--context", "kubeconfig": "-
 _NO_FILES = 4  # cobra's ShellCompDirectiveNoFileComp
 
 
-class _Verbatim(click.Command):
-    """Leave every word to kubectl, also ``--``; only a lone --help is answered here."""
+class _PassthroughCommand(click.Command):
+    """A command that passes all arguments to kubectl, including ``--``. Only a lone --help is handled here."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if args in (["--help"], ["-h"]):
             return super().parse_args(ctx, args)
-        ctx.params["words"] = [*_options_before(ctx.find_root()), *args]
+        ctx.params["words"] = [*_global_options(ctx.find_root()), *args]
         return []
 
     def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
@@ -34,8 +34,8 @@ class _Verbatim(click.Command):
         program = _program()
         if program is None:
             return []
-        asked = [program, "__complete", *ctx.params.get("words", ()), incomplete]
-        done = subprocess.run(asked, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        request = [program, "__complete", *ctx.params.get("words", ()), incomplete]
+        done = subprocess.run(request, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
         *lines, directive = done.stdout.splitlines() or [""]
         if not lines and directive[1:].isdigit() and not int(directive[1:]) & _NO_FILES:
             return [CompletionItem(incomplete, type="file")]
@@ -43,28 +43,28 @@ class _Verbatim(click.Command):
 
 
 @click.command(
-    cls=_Verbatim,
+    cls=_PassthroughCommand,
     epilog="""\b
 Examples:
   orchestr8 kubectl get pods -o go-template='{{len .items}}'
   orchestr8 kubectl config get-contexts
-  orchestr8 kubectl help                          kubectl's own help
+  orchestr8 kubectl help  # Show kubectl's own help
   alias kubectl='orchestr8 kubectl'
 """,
 )
 def kubectl(words: list[str]) -> None:
-    """Run kubectl, with the same kubeconfig.
+    """Run kubectl with the same kubeconfig.
 
-    The one file and the .deb hold Kubernetes' own kubectl. Installed by pip, orchestr8 runs the one on the PATH.
+    The binary and the .deb package include the upstream kubectl. A pip installation uses the one on the PATH.
     """
     program = _program()
     if program is None:
         raise Failure(
-            "this orchestr8 was installed by pip, which brings no kubectl, and there is none on the PATH",
-            "use the one file or the .deb of orchestr8, which hold it, or see https://kubernetes.io/docs/tasks/tools/",
+            "kubectl is not on the PATH, and a pip installation of orchestr8 does not include it",
+            "use orchestr8's binary or .deb package, or see https://kubernetes.io/docs/tasks/tools/",
             NOT_FOUND,
         )
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, which kubectl would inherit
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores SIGPIPE, and kubectl would inherit that
     try:
         os.execv(program, [program, *words])
     except OSError as error:
@@ -76,8 +76,8 @@ def _program() -> str | None:
     return str(release / tree.KUBECTL) if release else shutil.which("kubectl")
 
 
-def _options_before(root: click.Context) -> list[str]:
-    """Return for kubectl what stood before the verb, as in `orchestr8 -n shop kubectl get pods`."""
+def _global_options(root: click.Context) -> list[str]:
+    """Return the global options that preceded the command, as in `orchestr8 -n shop kubectl get pods`."""
     typed = [name for name in _OPTIONS if root.get_parameter_source(name) is ParameterSource.COMMANDLINE]
     groups = root.params.get("groups") or ()
     return [*(f"{_OPTIONS[name]}={root.params[name]}" for name in typed), *(f"--as-group={each}" for each in groups)]

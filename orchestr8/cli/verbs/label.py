@@ -1,4 +1,4 @@
-"""Set and remove labels and annotations, for `orchestr8 label` and `annotate`."""
+"""The `label` and `annotate` commands."""
 
 from __future__ import annotations
 
@@ -27,17 +27,17 @@ _resource_version = click.option(
     "--resource-version", metavar="VERSION", help="Fail unless the object still has this resourceVersion."
 )
 
-_ALWAYS_NEW = {CHANGE_CAUSE}  # it is rewritten with every change of the object
+_ALWAYS_OVERWRITTEN = {CHANGE_CAUSE}  # replaced on every change, so --overwrite is not required
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 label node w1 disk=ssd                 for nodeSelector: disk: ssd
-  orchestr8 label node w1 disk=nvme --overwrite    another value
-  orchestr8 label node w1 disk-                    take it away
-  orchestr8 label pods -l app=web tier=front
-  orchestr8 label node w1 --list
+  orchestr8 label node w1 disk=ssd               # Add a label
+  orchestr8 label node w1 disk=nvme --overwrite  # Change its value
+  orchestr8 label node w1 disk-                  # Remove it
+  orchestr8 label pods -l app=web tier=front     # Label objects by selector
+  orchestr8 label node w1 --list                 # List the labels
 """
 )
 @_words
@@ -48,14 +48,16 @@ Examples:
 @with_change_options
 @with_cluster
 def label(cluster: Cluster, words: tuple[str, ...], **options: Any) -> None:
-    """Set and remove labels."""
-    _change(cluster, parse_changes(words, "label"), "labels", **options)
+    """Add, change or remove labels."""
+    _update_metadata(cluster, parse_changes(words, "label"), "labels", **options)
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 annotate deploy/web kubernetes.io/change-cause='version 2'    seen by: rollout history deploy/web
+  # Record a change cause for `rollout history`
+  orchestr8 annotate deploy/web kubernetes.io/change-cause='version 2'
+  # Remove an annotation
   orchestr8 annotate sc local storageclass.kubernetes.io/is-default-class-
 """
 )
@@ -67,11 +69,11 @@ Examples:
 @with_change_options
 @with_cluster
 def annotate(cluster: Cluster, words: tuple[str, ...], **options: Any) -> None:
-    """Set and remove annotations."""
-    _change(cluster, parse_changes(words, "annotation"), "annotations", **options)
+    """Add, change or remove annotations."""
+    _update_metadata(cluster, parse_changes(words, "annotation"), "annotations", **options)
 
 
-def _change(
+def _update_metadata(
     cluster: Cluster,
     change: KeyValueChanges,
     section: str,
@@ -83,10 +85,10 @@ def _change(
     resource_version: str | None,
 ) -> None:
     if not listing and not change.assigned and not change.removed:
-        raise BadRequest(f"say what to set or remove: NAME=VALUE or NAME- ({section})")
+        raise BadRequest(f"specify the {section} to set (NAME=VALUE) or remove (NAME-)")
     selected = selection.objects(cluster, change.objects)
     if resource_version and len(selected) != 1:
-        raise BadRequest("--resource-version is for a single object")
+        raise BadRequest("--resource-version requires a single object")
     for item, document in selected:
         existing = document["metadata"].get(section) or {}
         if listing:
@@ -95,10 +97,12 @@ def _change(
             indent = " " if len(selected) > 1 else ""
             click.echo("".join(f"{indent}{name}={existing[name]}\n" for name in sorted(existing)), nl=False)
             continue
-        others = {name for name, value in change.assigned.items() if existing.get(name, value) != value} - _ALWAYS_NEW
+        others = {
+            name for name, value in change.assigned.items() if existing.get(name, value) != value
+        } - _ALWAYS_OVERWRITTEN
         if others and not overwrite:
             conflicts = ", ".join(f"{name} is {existing[name]!r}" for name in sorted(others))
-            raise BadRequest(f"{item.text} has other {section} already: {conflicts}; to replace them add --overwrite")
+            raise BadRequest(f"{item.text} already has these {section}: {conflicts}; add --overwrite to replace them")
         added = {name: value for name, value in change.assigned.items() if existing.get(name) != value}
         removed = [name for name in change.removed if name in existing]
         if section == "labels":

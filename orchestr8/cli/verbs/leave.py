@@ -1,4 +1,4 @@
-"""Take this host out of its cluster, for `orchestr8 leave`. The program stays installed, and the host can join anew."""
+"""The `leave` command. orchestr8 stays installed, so the host can join a cluster again."""
 
 from __future__ import annotations
 
@@ -10,24 +10,28 @@ from orchestr8.cli.failures import needs_root
 
 @click.command(
     epilog="""\b
-Examples (as root, on the host that leaves):
-  orchestr8 leave            its pods move away; it is no worker and no master any more
-  orchestr8 leave --force    also with pods that nothing makes again, and with data of claims
-To remove orchestr8 from the host as well: orchestr8 uninstall --all
+Examples (as root, on the host that is leaving):
+  orchestr8 leave          # Drain this host and remove it from the cluster
+  orchestr8 leave --force  # Leave even if unmanaged pods or volume data would be lost
+
+To also remove orchestr8 from the host, run `orchestr8 uninstall --all`.
 """
 )
-@click.option("--force", is_flag=True, help="Give up its bare pods and emptyDir volumes, and the claims that it holds.")
-@click.option("--timeout", default="15m", show_default=True, metavar="TIME", help="How long to wait for its pods.")
+@click.option("--force", is_flag=True, help="Abandon unmanaged pods, emptyDir volumes and local volume claims.")
+@click.option("--timeout", default="15m", show_default=True, metavar="TIME", help="How long to wait for the drain.")
 def leave(force: bool, timeout: str) -> None:
-    """Drain this host and take it out of its cluster. Data of claims stays on its disk."""
+    """Drain this host and remove it from its cluster.
+
+    Volume data stays on the host's disk.
+    """
     seconds = duration_seconds(timeout)
     needs_root("leave")
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         from orchestr8.cli.host import leaving
 
         master, worker = leaving.own_roles()
         if master is None and worker is None:
-            click.echo("this host belongs to no cluster")
+            click.echo("this host is not part of a cluster")
             return
         leaving.leave(master, worker, force=force, seconds=seconds)
-    click.echo("Next:  paste a line for joining, or remove the rest: orchestr8 uninstall --all")
+    click.echo("Next:  join another cluster, or remove orchestr8: orchestr8 uninstall --all")

@@ -1,4 +1,4 @@
-"""Show the logs of one pod, or of several merged by time with each line marked, for `orchestr8 logs`."""
+"""The `logs` command, which prints the logs of one pod or merges those of several by time."""
 
 from __future__ import annotations
 
@@ -29,26 +29,30 @@ _POLL_SECONDS = 0.3
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 logs web-7d9f                     what its container printed
-  orchestr8 logs web-7d9f -f --tail 20        the last 20 lines and what comes
-  orchestr8 logs web-7d9f -c init --previous  of the run before the last restart
-  orchestr8 logs deploy/web -f                of all its pods, also of new ones
-  orchestr8 logs deploy/web --grep timeout    searched on the nodes
-  orchestr8 logs deploy/web --level warn      warnings and errors
-  orchestr8 logs web-7d9f --deleted           of a pod deleted in the last day
-  orchestr8 logs -l app=web --since 10m
-  orchestr8 logs job/tidy main                of its container main
+  orchestr8 logs web-7d9f                     # Print a pod's log
+  orchestr8 logs web-7d9f -f --tail 20        # Print the last 20 lines and follow
+  orchestr8 logs web-7d9f -c init --previous  # Print the log from before the last restart
+  orchestr8 logs deploy/web -f                # Follow all pods of a Deployment, including new ones
+  orchestr8 logs deploy/web --grep timeout    # Search the logs on the nodes
+  orchestr8 logs deploy/web --level warn      # Print only warnings and errors
+  orchestr8 logs web-7d9f --deleted           # Print the log of a pod deleted in the last day
+  orchestr8 logs -l app=web --since 10m       # Print recent lines of pods with a label
+  orchestr8 logs job/tidy main                # Print the log of the container main
 """
 )
 @click.argument("what", required=False, metavar="POD | KIND/NAME", shell_complete=complete_names("pods"))
 @click.argument("of", required=False, metavar="[CONTAINER]")
-@click.option("-c", "--container", metavar="NAME", help="Container name; needed if the pod has several.")
+@click.option("-c", "--container", metavar="NAME", help="Container name; default: the pod's default container.")
 @click.option("--all-containers", is_flag=True, help="Print the logs of every container.")
 @click.option(
-    "--all-pods", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
+    "--all-pods",
+    is_flag=True,
+    expose_value=False,
+    hidden=True,
+    help="Accepted for compatibility with kubectl; always on.",
 )
 @click.option("-l", "--selector", metavar="LABELS", help="Print the logs of all pods with these labels.")
-@click.option("-f", "--follow", is_flag=True, help="Keep printing new lines.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new lines.")
 @click.option("-p", "--previous", is_flag=True, help="Print the log of the container's previous run.")
 @click.option(
     "--tail",
@@ -57,16 +61,16 @@ Examples:
     metavar="N",
     help="Print only the last N lines of each container.",
 )
-@click.option("--grep", "match", metavar="TEXT", help="Print only lines that hold this text, in whatever case.")
-@click.option("--level", type=click.Choice(LEVELS), help="Print only lines that name this level or a higher one.")
+@click.option("--grep", "match", metavar="TEXT", help="Print only lines that contain this text, ignoring case.")
+@click.option("--level", type=click.Choice(LEVELS), help="Print only lines with this log level or higher.")
 @click.option("--deleted", is_flag=True, help="Include pods that were deleted in the last 24 hours.")
-@click.option("--ignore-errors", is_flag=True, help="Succeed even if some of several logs cannot be read.")
-@click.option("--since", metavar="TIME", help="Print only lines of the last 5m, 1h ...")
-@click.option("--since-time", metavar="MOMENT", help="Print only lines since 2026-01-31T12:00:00Z.")
-@click.option("--timestamps", is_flag=True, help="Print the time of each line.")
+@click.option("--ignore-errors", is_flag=True, help="Succeed even if some logs cannot be read.")
+@click.option("--since", metavar="TIME", help="Print only lines newer than this, such as 5m or 1h.")
+@click.option("--since-time", metavar="TIMESTAMP", help="Print only lines after this time: 2026-01-31T12:00:00Z.")
+@click.option("--timestamps", is_flag=True, help="Prefix each line with its timestamp.")
 @click.option("--limit-bytes", type=click.IntRange(min=1), metavar="N", help="Print at most N bytes.")
 @click.option(
-    "--prefix", is_flag=True, help="Print pod and container before each line; always on for several containers."
+    "--prefix", is_flag=True, help="Prefix each line with its pod and container; always on for several containers."
 )
 @click.option("--max-log-requests", "most", type=click.IntRange(min=1), default=AT_ONCE, metavar="N", hidden=True)
 @with_pod_timeout_option
@@ -81,13 +85,13 @@ def logs(
     selector: str | None,
     prefix: bool,
     most: int,
-    patience: str,
+    pod_timeout: str,
     ignore_errors: bool,
     **options: Any,
 ) -> None:
-    """Print the logs of containers."""
+    """Print container logs."""
     if (what is None) == (selector is None):
-        raise BadRequest("say which logs: a pod, KIND/NAME, or -l LABELS")
+        raise BadRequest("specify exactly one of POD, KIND/NAME and -l LABELS")
     query = {
         "follow": options["follow"],
         "previous": options["previous"],
@@ -98,42 +102,46 @@ def logs(
         "limitBytes": options["limit_bytes"],
     }
     search = {name: options[name] for name in ("match", "level", "deleted") if options[name]}
-    deadline = time.monotonic() + duration_seconds(patience)
-    choice, pods = _pods(cluster, what, selector, deleted=options["deleted"])
+    deadline = time.monotonic() + duration_seconds(pod_timeout)
+    choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
     while pods is not None and _are_starting(pods) and time.monotonic() < deadline:
         time.sleep(_POLL_SECONDS)
-        choice, pods = _pods(cluster, what, selector, deleted=options["deleted"])
+        choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
     if pods == [] and not options["deleted"]:
-        raise NotFound(f"no pod of {what or selector} in namespace {cluster.namespace}; --deleted shows former ones")
+        raise NotFound(
+            f"no pods found for {what or selector} in namespace {cluster.namespace}; --deleted includes deleted pods"
+        )
     pods = pods or []
     sources = [(pod, name) for pod in pods for name in _containers(pod, container or of, all_containers)]
-    is_of_several = len(sources) > 1 or (options["follow"] and "pod" not in choice)
-    if search or not pods or (is_of_several and not options["limit_bytes"]):
-        asked = {**query, **search, **choice, "container": container or of, "allContainers": all_containers}
+    has_several_sources = len(sources) > 1 or (options["follow"] and "pod" not in choice)
+    if search or not pods or (has_several_sources and not options["limit_bytes"]):
+        request = {**query, **search, **choice, "container": container or of, "allContainers": all_containers}
         marked = prefix or len(sources) > 1 or (options["deleted"] and "pod" not in choice)
-        if (failed := _merged(cluster, asked, query, None if search or not pods else sources, marked)) is not None:
+        if (
+            failed := _print_merged_stream(cluster, request, query, None if search or not pods else sources, marked)
+        ) is not None:
             if failed and not ignore_errors:
                 raise SystemExit(failed[0].exit_code)
             return
     named = [(pod["metadata"]["name"], name) for pod, name in sources]
     if len(named) == 1:
-        _print(cluster, cluster.api, named[0], query, _line_prefix(named[0]) if prefix else "")
+        _print_log(cluster, cluster.api, named[0], query, _line_prefix(named[0]) if prefix else "")
         return
     if len(named) > most:
-        raise BadRequest(f"{len(named)} containers match, at most {most} are shown at once: narrow it with -l or -c")
+        raise BadRequest(f"{len(named)} containers match, but the limit is {most}: narrow the selection with -l or -c")
     print_all(cluster, named, query, ignore_errors=ignore_errors)
 
 
 def _are_starting(pods: list[Pod]) -> bool:
-    """Tell whether it is worth waiting: no pod has started, or one that has a node is about to."""
+    """Return whether it is worth waiting: no pod has started, or a scheduled pod is about to start."""
     pending = [pod for pod in pods if (pod.get("status") or {}).get("phase", "Pending") == "Pending"]
     return len(pending) == len(pods) or any(pod["spec"].get("nodeName") for pod in pending)
 
 
-def _pods(
+def _select_pods(
     cluster: Cluster, what: str | None, selector: str | None, *, deleted: bool
 ) -> tuple[dict[str, str], list[Pod] | None]:
-    """Return how the masters' route is told which pods are meant, and those that exist: None if only it can tell."""
+    """Return the query that selects the pods, and the existing pods, or None if only the master can list them."""
     if what is None:
         choice = {"selector": selector or ""}
         pods = list(cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=selector))
@@ -149,15 +157,19 @@ def _pods(
     return choice, pods
 
 
-def _merged(
-    cluster: Cluster, asked: dict[str, Any], query: dict[str, Any], sources: list[tuple[Pod, str]] | None, marked: bool
+def _print_merged_stream(
+    cluster: Cluster,
+    request: dict[str, Any],
+    query: dict[str, Any],
+    sources: list[tuple[Pod, str]] | None,
+    marked: bool,
 ) -> list[Failure] | None:
-    """Print what a master merges, and return what has failed.
+    """Print the stream that a master merges, and return the failures.
 
-    ``sources`` are given if the log of each container would do as well. Then pods of older workers are read that way,
-    and None is returned when the master is older, or the user may read only some pods by name.
+    ``sources`` is given if reading each container's log separately would work too. In that case, pods on older workers
+    are read separately, and None is returned if the master is too old or the user may only read specific pods.
     """
-    events = open_merged(cluster, asked)
+    events = open_merged(cluster, request)
     try:
         first = list(itertools.islice(events, 1))
     except (NotFound, Forbidden) as error:
@@ -165,14 +177,14 @@ def _merged(
             return None
         if isinstance(error, NotFound) and '" not found' not in error.message:
             raise OlderMasters(
-                "this master is of a version that cannot search logs: see `orchestr8 upgrade`"
+                "this master runs an older version that cannot search logs: see `orchestr8 upgrade`"
             ) from error
         raise
     failed: list[Failure] = []
     threads: list[threading.Thread] = []
 
     def read_older_node(node: str) -> None:
-        click.echo(f"node {node} runs an older version: its lines are not in order with the others", err=True)
+        click.echo(f"node {node} runs an older version, so its lines may be out of order", err=True)
         named = [(pod["metadata"]["name"], name) for pod, name in sources or () if pod["spec"].get("nodeName") == node]
         threads.extend(_start_printing(cluster, named, query, failed, marked=marked))
 
@@ -208,25 +220,27 @@ def _line_prefix(source: tuple[str, str]) -> str:
     return f"[{'/'.join(source)}] "
 
 
-def _print(cluster: Cluster, api: ApiClient, source: tuple[str, str], query: dict[str, Any], mark: str) -> None:
+def _print_log(
+    cluster: Cluster, api: ApiClient, source: tuple[str, str], query: dict[str, Any], line_prefix: str
+) -> None:
     pod, container = source
     path = cluster.find("pods").path(cluster.namespace, pod, "log")
-    pieces = api.stream(with_query(path, {**query, "container": container}))
+    chunks = api.stream(with_query(path, {**query, "container": container}))
     out = program_output(sys.stdout)
-    if not mark:
-        for piece in pieces:
-            out.write(piece)
+    if not line_prefix:
+        for chunk in chunks:
+            out.write(chunk)
             out.flush()
         return
-    for line in split_lines(pieces):
-        out.write(mark.encode() + line + b"\n")
+    for line in split_lines(chunks):
+        out.write(line_prefix.encode() + line + b"\n")
         out.flush()
 
 
 def print_all(
     cluster: Cluster, sources: list[tuple[str, str]], query: dict[str, Any], *, ignore_errors: bool = False
 ) -> None:
-    """Print several logs at once, each over its own connection. One that fails does not end the others."""
+    """Print several logs concurrently, each over its own connection. A failure does not stop the others."""
     failed: list[Failure] = []
     for thread in _start_printing(cluster, sources, query, failed, marked=True):
         thread.join()
@@ -237,17 +251,17 @@ def print_all(
 def _start_printing(
     cluster: Cluster, sources: list[tuple[str, str]], query: dict[str, Any], failed: list[Failure], *, marked: bool
 ) -> list[threading.Thread]:
-    def one(source: tuple[str, str]) -> None:
-        api = cluster.another_api()
+    def print_source(source: tuple[str, str]) -> None:
+        api = cluster.new_api_client()
         try:
-            _print(cluster, api, source, query, _line_prefix(source) if marked else "")
+            _print_log(cluster, api, source, query, _line_prefix(source) if marked else "")
         except Orchestr8Error as error:
             failed.append(failure(error, where="/".join(source)))
             failed[-1].show()
         finally:
             api.close()
 
-    threads = [threading.Thread(target=one, args=(source,), daemon=True) for source in sources]
+    threads = [threading.Thread(target=print_source, args=(source,), daemon=True) for source in sources]
     for thread in threads:
         thread.start()
     return threads

@@ -1,7 +1,7 @@
-"""List and change the masters, for `orchestr8 master list`, `add`, `remove` and the like.
+"""The `master` subcommands that list and change the membership.
 
-Any master takes these requests, from an administrator. A change is one entry of the Raft log, so it is done whole or
-not at all. One that would cost the quorum is refused with the reason.
+Any master accepts these requests from an administrator. Each change is one Raft log entry and is therefore atomic. A
+change that would lose the quorum is rejected.
 """
 
 from __future__ import annotations
@@ -26,53 +26,56 @@ RPC_PORT = 7443
     "list",
     epilog="""\b
 Examples:
-  orchestr8 master list            also without a quorum, from whichever master answers
+  orchestr8 master list  # Works even without a quorum
   orchestr8 master list -o json
 """,
 )
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
-    """List the masters with their role and how far they have replicated."""
-    answer = cluster.api.get(MASTERS_PATH)
+    """List the masters with their roles and replication lag."""
+    response = cluster.api.get(MASTERS_PATH)
     if output_format:
-        output.show_object(answer, output_format)
+        output.show_object(response, output_format)
         return
-    print_masters(answer["masters"])
-    output.print_warnings(answer.get("warnings") or ())
+    print_masters(response["masters"])
+    output.print_warnings(response.get("warnings") or ())
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 master add m4 10.0.0.4            prints the line to paste on the new host
+  orchestr8 master add m4 10.0.0.4  # Print the join command for the new host
   orchestr8 master add m4 10.0.0.4:7443 --learner
 """
 )
 @click.argument("name", metavar="NAME")
 @click.argument("address", metavar="HOST[:PORT]")
-@click.option("--learner", is_flag=True, help="Keep it a learner until `orchestr8 master promote`.")
+@click.option("--learner", is_flag=True, help="Keep it a learner until you run `orchestr8 master promote`.")
 @click.option("-q", "--quiet", is_flag=True, help="Print only the token.")
 @with_cluster
 def add(cluster: Cluster, name: str, address: str, learner: bool, quiet: bool) -> None:
-    """Add a master as a learner. It becomes a voter when it has caught up."""
+    """Add a master and print its join command.
+
+    The master starts as a learner and becomes a voter when it has caught up.
+    """
     from orchestr8.cli.verbs import token
 
-    answer = _post(cluster, "", {"name": name, "address": with_port(address, RPC_PORT), "held": learner})
+    response = _post(cluster, "", {"name": name, "address": with_port(address, RPC_PORT), "held": learner})
     join_token, lifetime = token.create_token(cluster, "master", uses=1, ttl=None, name=name)
     if quiet:
         click.echo(join_token.text())
         return
-    # The new host must reach the address in this line, and the leader is known to be up.
-    leads = next((each["address"] for each in answer["masters"] if each["role"] == "leader"), None)
+    # Use the leader's address, because the new host must reach it and the leader is known to be up.
+    leader_address = next((each["address"] for each in response["masters"] if each["role"] == "leader"), None)
     flag = " --learner" if learner else ""
     click.echo(
-        f"{name} may join now, and votes when it has caught up. Type this line on its host, as root; it is good once,"
-        f" for {format_duration(lifetime.total_seconds())}:",
+        f"{name} can join now and will vote once it has caught up. Run this command as root on its host; it is valid "
+        f"once, for {format_duration(lifetime.total_seconds())}:",
         err=True,
     )
     click.echo(
-        f"orchestr8 join {leads or token.rpc_address(cluster)} {join_token.text()} --master --name {name}"
+        f"orchestr8 join {leader_address or token.rpc_address(cluster)} {join_token.text()} --master --name {name}"
         f" --own-address {with_port(address, RPC_PORT).rpartition(':')[0].strip('[]')}{flag}"
     )
 
@@ -80,52 +83,62 @@ def add(cluster: Cluster, name: str, address: str, learner: bool, quiet: bool) -
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 master remove m3           its certificate is refused from then on
-  orchestr8 master remove m2 --force   although too few of the others are there just now
+  orchestr8 master remove m3          # Remove m3 and reject its certificate
+  orchestr8 master remove m2 --force  # Remove m2 even if the others have no quorum
 """
 )
 @click.argument("name", metavar="NAME", shell_complete=complete_masters)
-@click.option("--force", is_flag=True, help="Remove it even if the other masters have no quorum at the moment.")
+@click.option("--force", is_flag=True, help="Remove it even if the remaining masters have no quorum.")
 @with_cluster
 def remove(cluster: Cluster, name: str, force: bool) -> None:
-    """Remove a master. A leader hands over first."""
-    answer = remove_master(cluster, name, force=force)
+    """Remove a master.
+
+    A leader transfers its leadership first.
+    """
+    response = remove_master(cluster, name, force=force)
     click.echo(f"master {name} removed")
-    click.echo("on its host, for good: orchestr8 uninstall --purge    (it holds the cluster's keys)", err=True)
-    _print_answer(answer)
+    click.echo(
+        "its host still has the cluster's keys; to delete them, run there: orchestr8 uninstall --purge", err=True
+    )
+    _print_result(response)
 
 
 @click.command(epilog="\b\nExample:\n  orchestr8 master promote m4\n")
 @click.argument("name", metavar="NAME", shell_complete=complete_masters)
 @with_cluster
 def promote(cluster: Cluster, name: str) -> None:
-    """Make a learner a voter, once it has caught up."""
-    _print_answer(_post(cluster, f"{_quoted_name(name)}/promote", {}), f"master {name} votes")
+    """Promote a learner that has caught up to a voter."""
+    _print_result(_post(cluster, f"{_quoted_name(name)}/promote", {}), f"master {name} is a voter")
 
 
-@click.command(epilog="\b\nExample:\n  orchestr8 master demote m3     it follows, and counts no more\n")
+@click.command(epilog="\b\nExample:\n  orchestr8 master demote m3  # m3 keeps replicating but no longer votes\n")
 @click.argument("name", metavar="NAME", shell_complete=complete_masters)
-@click.option("--force", is_flag=True, help="Demote it even if the other voters have no quorum at the moment.")
+@click.option("--force", is_flag=True, help="Demote it even if the remaining voters have no quorum.")
 @with_cluster
 def demote(cluster: Cluster, name: str, force: bool) -> None:
-    """Make a voter a learner. A leader hands over first."""
-    _print_answer(_post(cluster, f"{_quoted_name(name)}/demote", {"force": force}), f"master {name} is a learner")
+    """Demote a voter to a learner.
+
+    A leader transfers its leadership first.
+    """
+    _print_result(_post(cluster, f"{_quoted_name(name)}/demote", {"force": force}), f"master {name} is a learner")
 
 
 @click.command(
     epilog="""\b
-Example (only when a master cannot say so itself; one that is restarted with another master.address does):
+Example:
   orchestr8 master move m2 10.9.0.2
+
+You rarely need this: a master that restarts with a new master.address announces the change itself.
 """
 )
 @click.argument("name", metavar="NAME", shell_complete=complete_masters)
 @click.argument("address", metavar="HOST[:PORT]")
 @with_cluster
 def move(cluster: Cluster, name: str, address: str) -> None:
-    """Change the address at which the others reach a master."""
+    """Change the address at which other hosts reach a master."""
     where = with_port(address, RPC_PORT)
-    _print_answer(
-        _post(cluster, f"{_quoted_name(name)}/move", {"address": where}), f"master {name} is looked for at {where}"
+    _print_result(
+        _post(cluster, f"{_quoted_name(name)}/move", {"address": where}), f"master {name} now has the address {where}"
     )
 
 
@@ -133,16 +146,16 @@ def move(cluster: Cluster, name: str, address: str) -> None:
     "transfer-leadership",
     epilog="""\b
 Examples:
-  orchestr8 master transfer-leadership            to whichever master has most of the log
-  orchestr8 master transfer-leadership --to m2    before m1 is rebooted
+  orchestr8 master transfer-leadership          # Choose the most up-to-date master
+  orchestr8 master transfer-leadership --to m2  # Choose m2, for example before rebooting the leader
 """,
 )
 @click.option("--to", metavar="NAME", default="", help="Name of the new leader.")
 @with_cluster
 def transfer_leadership(cluster: Cluster, to: str) -> None:
-    """Make another master the leader."""
-    answer = _post(cluster, "transfer-leadership", {"to": to})
-    click.echo(f"{answer.get('leader')} leads in term {answer.get('term')}")
+    """Transfer the leadership to another master."""
+    response = _post(cluster, "transfer-leadership", {"to": to})
+    click.echo(f"{response.get('leader')} is the leader in term {response.get('term')}")
 
 
 COMMANDS = (list_, add, remove, promote, demote, move, transfer_leadership)
@@ -171,15 +184,15 @@ def _last_contact(master: Mapping[str, Any]) -> str:
 
 
 def _post(cluster: Cluster, what: str, body: dict[str, Any]) -> dict[str, Any]:
-    answer: dict[str, Any] = cluster.api.request("POST", f"{MASTERS_PATH}/{what}".rstrip("/"), body).json()
-    return answer
+    response: dict[str, Any] = cluster.api.request("POST", f"{MASTERS_PATH}/{what}".rstrip("/"), body).json()
+    return response
 
 
 def _quoted_name(name: str) -> str:
     return quote(name, safe="")
 
 
-def _print_answer(answer: dict[str, Any], done: str = "") -> None:
+def _print_result(response: dict[str, Any], done: str = "") -> None:
     if done:
         click.echo(done)
-    output.print_warnings(answer.get("warnings") or ())
+    output.print_warnings(response.get("warnings") or ())

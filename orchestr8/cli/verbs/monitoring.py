@@ -1,4 +1,4 @@
-"""Print what ships for Prometheus and Grafana, for `orchestr8 monitoring`."""
+"""The `monitoring` command, which prints the bundled Prometheus rules and Grafana dashboard."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from orchestr8.cli.monitoring import alerts, grafana
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 monitoring rules > orchestr8-rules.yaml       for rule_files of Prometheus
-  orchestr8 monitoring grafana > orchestr8-grafana.json   in Grafana: Dashboards, New, Import
+  orchestr8 monitoring rules > orchestr8-rules.yaml      # Add this to rule_files in Prometheus
+  orchestr8 monitoring grafana > orchestr8-grafana.json  # Import this in Grafana
 """
 )
 def monitoring() -> None:
-    """Print alert rules for Prometheus, or a dashboard for Grafana."""
+    """Print Prometheus alert rules or a Grafana dashboard."""
 
 
 @monitoring.command()
 def rules() -> None:
-    """Print the alert rules, as a rule file of Prometheus."""
+    """Print the alert rules as a Prometheus rule file."""
     output.show_yaml(alerts.RULES)
 
 
 @monitoring.command("grafana")
 def grafana_() -> None:
-    """Print the dashboard, as JSON for Grafana."""
+    """Print the Grafana dashboard as JSON."""
     output.show_json(grafana.dashboard())

@@ -1,4 +1,4 @@
-"""Show the network between nodes, and rotate its keys, for `orchestr8 network`."""
+"""The `network` command, which inspects the cluster network and rotates its keys."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ from orchestr8.cli.verbs.secrets import SETTINGS, wait_rotated
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 network reach deploy/db  who may talk to these pods, and to whom they may talk
-  orchestr8 network show             how nodes reach each other, node by node
-  orchestr8 network rotate-keys      new WireGuard keys on every node; no traffic is interrupted
+  orchestr8 network reach deploy/db  # Show which traffic the network policies allow
+  orchestr8 network show             # Show each node's network mode and keys
+  orchestr8 network rotate-keys      # Rotate the WireGuard keys without interrupting traffic
 """
 )
 def network() -> None:
-    """Show the network between nodes, rotate its keys, and tell who may talk to whom."""
+    """Inspect the cluster network and rotate its keys."""
 
 
 @network.command()
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def show(cluster: Cluster, output_format: str | None) -> None:
-    """Show how nodes reach each other, and the state of each node."""
+    """Show the network mode and state of each node."""
     status = cluster.api.get("/orchestr8/v1/status")["network"]
-    nodes = [_node(node) for node in cluster.api.get("/api/v1/nodes")["items"]]
+    nodes = [_node_summary(node) for node in cluster.api.get("/api/v1/nodes")["items"]]
     if output_format:
         output.show_object({**status, "nodes": nodes}, output_format)
         return
@@ -54,20 +54,25 @@ def show(cluster: Cluster, output_format: str | None) -> None:
 
 @network.command("rotate-keys")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait.")
-@click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until every node uses only new keys.")
+@click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until all nodes use the new keys.")
 @with_cluster
 def rotate_keys(cluster: Cluster, timeout: str, wait: bool) -> None:
-    """Make a new WireGuard key on every node, and delete old ones when nobody uses them any more."""
+    """Rotate the WireGuard keys of all nodes.
+
+    Each old key is deleted once no node uses it.
+    """
     wait_seconds = duration_seconds(timeout)
     status = cluster.api.get("/orchestr8/v1/status")
     current, nodes = status["network"], len(status["nodes"])
     if not current["encrypted"]:
-        raise Failure("traffic between nodes is not encrypted: there are no keys in use", "orchestr8 network show")
+        raise Failure(
+            "traffic between nodes is not encrypted, so there are no keys to rotate", "orchestr8 network show"
+        )
     if current["keysSettled"] < nodes:
         raise Failure(
             f"the previous rotation is not complete: {current['keysSettled']} of {nodes} nodes use the keys of"
             f" generation {current['keyGeneration']}",
-            "see which with `orchestr8 network show`; a node that is lost for good: orchestr8 delete node NAME",
+            "check the nodes with `orchestr8 network show`; if one is permanently lost: orchestr8 delete node NAME",
             CHECK_FAILED,
         )
     generation = current["keyGeneration"] + 1
@@ -79,7 +84,7 @@ def rotate_keys(cluster: Cluster, timeout: str, wait: bool) -> None:
     cluster.api.request("PATCH", SETTINGS, body, content_type=MERGE)
     if wait:
         wait_rotated(cluster, wait_seconds, lambda status: _nodes_behind(status, generation), "orchestr8 network show")
-        click.echo(f"every node uses keys of generation {generation} alone")
+        click.echo(f"all nodes now use keys of generation {generation}")
     else:
         click.echo(f"generation {generation} was requested: see `orchestr8 network show`")
 
@@ -87,10 +92,10 @@ def rotate_keys(cluster: Cluster, timeout: str, wait: bool) -> None:
 def _nodes_behind(status: dict[str, Any], generation: int) -> str:
     done, nodes = status["network"]["keysSettled"], len(status["nodes"])
     is_done = status["network"]["keyGeneration"] >= generation and done == nodes
-    return "" if is_done else f"{done} of {nodes} nodes use new keys alone"
+    return "" if is_done else f"{done} of {nodes} nodes have switched to the new keys"
 
 
-def _node(node: dict[str, Any]) -> dict[str, Any]:
+def _node_summary(node: dict[str, Any]) -> dict[str, Any]:
     overlay = node["status"].get("overlay") or {}
     conditions = {each["type"]: each["status"] for each in node["status"].get("conditions", ())}
     return {
@@ -109,23 +114,23 @@ def _node(node: dict[str, Any]) -> dict[str, Any]:
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def reach(cluster: Cluster, what: str, output_format: str | None) -> None:
-    """Show who may talk to a pod and to whom it may talk, by the NetworkPolicies of both sides."""
+    """Show which traffic to and from a pod the NetworkPolicies allow."""
     name = find_pod(cluster, what)[0]["metadata"]["name"]
-    answer = cluster.api.get(f"/orchestr8/v1/reach/{quote(cluster.namespace)}/{quote(name)}")
+    response = cluster.api.get(f"/orchestr8/v1/reach/{quote(cluster.namespace)}/{quote(name)}")
     if output_format:
-        output.show_object(answer, output_format)
+        output.show_object(response, output_format)
         return
-    click.echo(f"Policies of pod {name}: {', '.join(answer['policies']) or 'none'}")
-    for heading, direction in (("From", answer["ingress"]), ("To", answer["egress"])):
+    click.echo(f"Policies of pod {name}: {', '.join(response['policies']) or 'none'}")
+    for heading, direction in (("From", response["ingress"]), ("To", response["egress"])):
         rows = [
-            [each["workload"], each["pods"], ", ".join(each["ports"]) or f"closed by {each['closedBy']}"]
+            [each["workload"], each["pods"], ", ".join(each["ports"]) or f"blocked by {each['closedBy']}"]
             for each in direction["peers"]
         ]
         rows += [
-            [", ".join(each["networks"]) or "any address outside", "-", ", ".join(each["ports"])]
+            [", ".join(each["networks"]) or "any external address", "-", ", ".join(each["ports"])]
             for each in direction["outside"]
         ]
         click.echo()
         output.TextTable([heading, "Pods", "Ports"]).show(rows)
-    if not answer["allNamespaces"]:
-        click.echo("\nOnly namespaces whose pods and policies you may list are shown.")
+    if not response["allNamespaces"]:
+        click.echo("\nShowing only namespaces whose pods and policies you are allowed to list.")

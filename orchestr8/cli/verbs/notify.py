@@ -1,4 +1,4 @@
-"""Add, list, test and remove the channels to which problems are told, for `orchestr8 notify`."""
+"""The `notify` command, which manages the channels that alerts are sent to."""
 
 from __future__ import annotations
 
@@ -15,39 +15,41 @@ from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 _PATH = "/orchestr8/v1/notifications"
-_OF_CLUSTER = "kube-system"
+_CLUSTER_NAMESPACE = "kube-system"
 
 
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 notify add chat https://chat.example.org/hooks/KEY            all problems of the cluster
-  orchestr8 notify add team https://chat.example.org/hooks/KEY -n shop    those of one namespace
+  orchestr8 notify add chat https://chat.example.org/hooks/KEY          # Alert on all problems
+  orchestr8 notify add team https://chat.example.org/hooks/KEY -n shop  # Alert on one namespace
   orchestr8 notify add ops smtp://mail.example.org --to ops@example.org \\
       --from cluster@example.org --username cluster --password-file -
   orchestr8 notify test chat
 """
 )
 def notify() -> None:
-    """Have problems told by webhook or mail when they open and close.
+    """Send alerts by webhook or email.
 
-    Without -n a channel is one of the whole cluster.
+    An alert is sent when a problem appears and when it is resolved. Without -n, a channel covers the whole cluster.
     """
 
 
 @notify.command()
 @click.argument("name")
 @click.argument("url")
-@click.option("--to", "recipients", multiple=True, metavar="ADDRESS", help="Recipient of the mails.")
-@click.option("--from", "sender", default="", metavar="ADDRESS", help="Sender of the mails.")
-@click.option("--username", default="", metavar="NAME", help="Login at the mail server.")
+@click.option("--to", "recipients", multiple=True, metavar="ADDRESS", help="Email recipient.")
+@click.option("--from", "sender", default="", metavar="ADDRESS", help="Email sender.")
+@click.option("--username", default="", metavar="NAME", help="User name for the mail server.")
 @click.option(
-    "--password-file", "password", type=read_text, metavar="FILE", help="File with the password of that login, or -."
+    "--password-file", "password", type=read_text, metavar="FILE", help="File with the mail server password, or -."
 )
-@click.option("--ca-file", "authorities", type=read_text, metavar="FILE", help="The server's CA, if no public one.")
-@click.option("--about", "namespaces", multiple=True, metavar="NAMESPACE", help="Tell only of these namespaces.")
-@click.option("--failures-only", is_flag=True, help="Tell only of parts of the cluster itself that do not work.")
-@click.option("--text-only", is_flag=True, help="Post only the field text, for services that refuse others.")
+@click.option(
+    "--ca-file", "authorities", type=read_text, metavar="FILE", help="CA certificate of the server, if private."
+)
+@click.option("--about", "namespaces", multiple=True, metavar="NAMESPACE", help="Alert only on these namespaces.")
+@click.option("--failures-only", is_flag=True, help="Alert only on failures of the cluster itself.")
+@click.option("--text-only", is_flag=True, help="Post only the `text` field, for webhooks that reject other fields.")
 @with_cluster
 def add(
     cluster: Cluster,
@@ -62,10 +64,10 @@ def add(
     failures_only: bool,
     text_only: bool,
 ) -> None:
-    """Add a channel.
+    """Add an alert channel.
 
-    URL is that of a webhook, smtp://HOST:587 (STARTTLS), smtps://HOST:465 (TLS) or smtp+plain://HOST:25. With - it is
-    read from standard input.
+    URL is a webhook URL, smtp://HOST:587 (STARTTLS), smtps://HOST:465 (TLS) or smtp+plain://HOST:25. Use - to read it
+    from standard input.
     """
     keys = {
         "url": read_text(url) if url == "-" else url,
@@ -78,37 +80,42 @@ def add(
         "severity": "failure" if failures_only else "",
         "format": "text" if text_only else "",
     }
-    _ask(cluster, "POST", _path(cluster, name), keys)
-    where = f" -n {cluster.namespace_asked}" if cluster.namespace_asked else ""
-    click.echo(f"channel {name} added; try it: orchestr8 notify test {name}{where}")
+    _request(cluster, "POST", _path(cluster, name), keys)
+    where = f" -n {cluster.explicit_namespace}" if cluster.explicit_namespace else ""
+    click.echo(f"channel {name} added; test it with: orchestr8 notify test {name}{where}")
 
 
 @notify.command("list")
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
-    """List the channels, of all namespaces unless one is named, and whether they work."""
-    answer = _ask(cluster, "GET", with_query(_PATH, {"namespace": cluster.namespace_asked}))
+    """List the channels and their state.
+
+    Without -n, list the channels of all namespaces.
+    """
+    response = _request(cluster, "GET", with_query(_PATH, {"namespace": cluster.explicit_namespace}))
     if output_format:
-        output.show_object(answer, output_format)
-    elif answer["channels"]:
-        output.TextTable(["Namespace", "Name", "To", "About", "Last Told", "State"]).show(map(_row, answer["channels"]))
+        output.show_object(response, output_format)
+    elif response["channels"]:
+        output.TextTable(["Namespace", "Name", "To", "About", "Last Told", "State"]).show(
+            map(_row, response["channels"])
+        )
     else:
-        click.echo("Nobody is told of problems: orchestr8 notify add NAME URL", err=True)
+        click.echo("No alert channels found. Add one with `orchestr8 notify add NAME URL`.", err=True)
 
 
 @notify.command()
 @click.argument("name")
 @with_cluster
 def test(cluster: Cluster, name: str) -> None:
-    """Have a master send a message to the channel now."""
-    answer = _ask(cluster, "POST", f"{_path(cluster, name)}/test")
-    if answer["error"]:
+    """Send a test message to a channel."""
+    response = _request(cluster, "POST", f"{_path(cluster, name)}/test")
+    if response["error"]:
         raise Failure(
-            f"master {answer['master']} could not send to channel {name}: {answer['error']}",
-            "mend its server, or remove the channel and add it anew",
+            f"master {response['master']} could not send to channel {name}: {response['error']}",
+            "fix the receiving server, or remove the channel and add it again",
         )
-    click.echo(f"channel {name} took a test message from master {answer['master']}")
+    click.echo(f"master {response['master']} sent a test message to channel {name}")
 
 
 @notify.command()
@@ -116,27 +123,27 @@ def test(cluster: Cluster, name: str) -> None:
 @with_cluster
 def remove(cluster: Cluster, name: str) -> None:
     """Remove a channel."""
-    _ask(cluster, "DELETE", _path(cluster, name))
+    _request(cluster, "DELETE", _path(cluster, name))
     click.echo(f"channel {name} removed")
 
 
 def _path(cluster: Cluster, name: str) -> str:
     if not name or "/" in name:
-        raise BadRequest("a channel's NAME is one word such as chat, and stands before the URL")
-    return f"{_PATH}/{quote(cluster.namespace_asked or _OF_CLUSTER, safe='')}/{quote(name, safe='')}"
+        raise BadRequest("NAME must be a single word, such as chat, and come before the URL")
+    return f"{_PATH}/{quote(cluster.explicit_namespace or _CLUSTER_NAMESPACE, safe='')}/{quote(name, safe='')}"
 
 
-def _ask(cluster: Cluster, method: str, path: str, body: Any = None) -> Any:
+def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> Any:
     try:
         return cluster.api.request(method, path, body).json()
     except Forbidden as error:
-        if cluster.namespace_asked:
+        if cluster.explicit_namespace:
             raise
         raise Forbidden(f"{error.message}; for the channels of one namespace, add -n NAMESPACE") from error
     except NotFound as error:
         if "could not find the requested resource" not in error.message:
             raise
-        raise Failure("this master runs a version without notifications", "orchestr8 upgrade FILE") from error
+        raise Failure("this master runs an older version without notifications", "orchestr8 upgrade FILE") from error
 
 
 def _row(channel: dict[str, Any]) -> list[str]:

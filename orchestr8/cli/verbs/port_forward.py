@@ -1,4 +1,4 @@
-"""Forward ports of this host to a pod, for `orchestr8 port-forward`. Each connection has its own WebSocket."""
+"""The `port-forward` command. Each forwarded connection uses its own WebSocket."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Orchestr8Error
 
 _DATA, _ERROR = 0, 1
-_AT_ONCE = 64
+_MAX_CONNECTIONS = 64
 _READ_BYTES = 32 * 1024
-Ask = Callable[[int], tuple[ApiClient, str]]
+_OpenApi = Callable[[int], tuple[ApiClient, str]]
 
 
 @click.command(
     "port-forward",
     epilog="""\b
 Examples:
-  orchestr8 port-forward web-7d9f 8080:80      http://localhost:8080 is its port 80
-  orchestr8 port-forward svc/web 8080:http     a pod of the Service; ports by number or name
-  orchestr8 port-forward deploy/web :80        any free port, which is said
+  orchestr8 port-forward web-7d9f 8080:80   # Forward localhost:8080 to port 80 of the pod
+  orchestr8 port-forward svc/web 8080:http  # Use a pod of a Service, and a named port
+  orchestr8 port-forward deploy/web :80     # Use any free local port
 """,
 )
 @click.argument("what", metavar="POD | KIND/NAME", shell_complete=complete_names("pods"))
@@ -39,10 +39,10 @@ Examples:
 )
 @with_pod_timeout_option
 @with_cluster
-def port_forward(cluster: Cluster, what: str, ports: tuple[str, ...], address: str, patience: str) -> None:
-    """Forward local ports to a pod, until ^C."""
-    pod, named = find_pod(cluster, what, patience)
-    pairs = [_pair(pod, named, text) for text in ports]
+def port_forward(cluster: Cluster, what: str, ports: tuple[str, ...], address: str, pod_timeout: str) -> None:
+    """Forward local ports to a pod until you press Ctrl-C."""
+    pod, named = find_pod(cluster, what, pod_timeout)
+    pairs = [_parse_ports(pod, named, text) for text in ports]
     name = pod["metadata"]["name"]
     path = cluster.path(ResourceRef(cluster.find("pods"), name), "portforward")
     listeners: dict[socket.socket, int] = {}
@@ -53,18 +53,18 @@ def port_forward(cluster: Cluster, what: str, ports: tuple[str, ...], address: s
             host, port = listener.getsockname()[:2]
             printed_host = f"[{host}]" if ":" in host else host
             click.echo(f"Forwarding from {printed_host}:{port} -> {remote}")
-        _serve(listeners, lambda remote: (cluster.another_api(), with_query(path, {"ports": remote})))
+        _serve(listeners, lambda remote: (cluster.new_api_client(), with_query(path, {"ports": remote})))
     finally:
         for listener in listeners:
             listener.close()
 
 
-def _pair(pod: Pod, named: Pod, text: str) -> tuple[int, int]:
-    """Return the local port and the pod's port. For a Service the remote port is the Service's own."""
+def _parse_ports(pod: Pod, named: Pod, text: str) -> tuple[int, int]:
+    """Return the local port and the pod's port. For a Service, the given remote port is a Service port."""
     local, colon, remote = text.rpartition(":")
     local_port = local if colon else remote
     if local_port and not (local_port.isdecimal() and int(local_port) < 65536) and colon:
-        raise BadRequest(f"{text}: write [LOCAL:]PORT, such as 8080:80")
+        raise BadRequest(f"{text}: expected [LOCAL:]PORT, such as 8080:80")
     if named.get("kind") == "Service":
         spec = named["spec"]
         for service_port in spec.get("ports") or ():
@@ -76,7 +76,7 @@ def _pair(pod: Pod, named: Pod, text: str) -> tuple[int, int]:
             raise BadRequest(f"service {named['metadata']['name']} has no port {remote}")
     number = port_number(pod, remote)
     if not 0 < number < 65536:
-        raise BadRequest(f"{text}: ports go from 1 to 65535")
+        raise BadRequest(f"{text}: the port must be between 1 and 65535")
     if not local_port and colon:
         return 0, number
     return (int(local_port) if local_port.isdecimal() else number), number
@@ -90,21 +90,21 @@ def _listen(address: str, port: int) -> socket.socket:
         raise BadRequest(f"cannot listen on {address}:{port}: {error.strerror}") from error
 
 
-def _serve(listeners: dict[socket.socket, int], ask: Ask) -> None:
-    """Accept connections until ^C. Those beyond the limit wait until others have ended."""
-    slots = threading.Semaphore(_AT_ONCE)
+def _serve(listeners: dict[socket.socket, int], open_api: _OpenApi) -> None:
+    """Accept connections until interrupted. Connections beyond the limit wait for a free slot."""
+    slots = threading.Semaphore(_MAX_CONNECTIONS)
     while True:
         ready, _, _ = select.select(list(listeners), [], [])
         for listener in ready:
             slots.acquire()
             client, _ = listener.accept()
-            threading.Thread(target=_connect, args=(client, listeners[listener], ask, slots), daemon=True).start()
+            threading.Thread(target=_connect, args=(client, listeners[listener], open_api, slots), daemon=True).start()
 
 
-def _connect(client: socket.socket, remote: int, ask: Ask, slots: threading.Semaphore) -> None:
+def _connect(client: socket.socket, remote: int, open_api: _OpenApi, slots: threading.Semaphore) -> None:
     try:
         with client:
-            api, path = ask(remote)
+            api, path = open_api(remote)
             _relay(client, Channels(api, path))
     except Orchestr8Error as error:
         click.echo(f"port {remote}: {error.message}", err=True)
@@ -113,7 +113,7 @@ def _connect(client: socket.socket, remote: int, ask: Ask, slots: threading.Sema
 
 
 def _relay(client: socket.socket, channels: Channels) -> None:
-    """Copy data until either side closes the connection. The first message of each channel only repeats the port."""
+    """Relay data until either side closes. The first message on each channel only repeats the port number."""
     opened: set[int] = set()
     reading: Sequence[Channels | socket.socket] = [channels, client]
     with channels:

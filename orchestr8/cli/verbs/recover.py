@@ -1,7 +1,8 @@
-"""Make this host's copy the whole cluster when most masters are lost for good, for `orchestr8 master recover`.
+"""The `master recover` command, which rebuilds the cluster from one master after the quorum is lost.
 
-It runs on the survivor while its master is stopped. It shows what this copy holds and what may be lost, asks, makes a
-backup and then changes the disk in one atomic step. Pods run on, and workers find this master again.
+It runs on the surviving master while that master is stopped. It shows what the local copy contains and what may be
+lost, asks for confirmation, creates a backup, and then updates the disk atomically. Pods keep running, and workers
+reconnect to this master.
 """
 
 from __future__ import annotations
@@ -29,145 +30,147 @@ if TYPE_CHECKING:
     from orchestr8.raft.membership.lost_quorum import SurvivingCopy
     from orchestr8.raft.membership.members import Members
 
-_KNOCK_SECONDS = 2.0
+_PROBE_SECONDS = 2.0
 _CONFLICT = 4
 
 
 @click.command(
     epilog="""\b
-Examples (as root, on the master that is left):
+Examples (as root, on the surviving master):
   systemctl stop orchestr8-master
-  orchestr8 master recover                      shows what this host holds, asks, and does it
-  orchestr8 master recover --lost m2,m3         without asking
+  orchestr8 master recover               # Show this host's state and ask which masters are lost
+  orchestr8 master recover --lost m2,m3  # Or name them without a prompt
   systemctl start orchestr8-master
-With more than one survivor: on the one that shows the higher term, then the higher entry; the others are not lost.
+
+If several masters survive, run this on the one with the highest term, then the highest log entry, and do not
+list the other survivors as lost.
 """
 )
 @click.option(
-    "--lost", metavar="NAMES", help="Names of the masters that are lost for good, separated by commas; asks nothing."
+    "--lost", metavar="NAMES", help="Comma-separated names of the permanently lost masters; skips the prompt."
 )
-@click.option("--yes", is_flag=True, help="Take all other masters as lost, and ask nothing.")
-@click.option("--force", is_flag=True, help="Continue although a lost master seems to answer.")
+@click.option("--yes", is_flag=True, help="Treat all other masters as lost, without prompting.")
+@click.option("--force", is_flag=True, help="Continue even if a lost master appears to be reachable.")
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory of this master.")
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")
 def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, config: Path | None) -> None:
-    """Make this host's copy the new cluster, when most masters are lost for good."""
+    """Recover the cluster from this host after permanently losing the quorum."""
     from orchestr8.master.state_lock import exclusive_state
     from orchestr8.pki import authorities
     from orchestr8.raft.files.journal import last_written
     from orchestr8.raft.membership.lost_quorum import check_lost
 
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         settings = local_master_settings(config, data_dir)
-        folder = Path(settings.master.data_dir)
-        own = authorities.load(folder / "pki")
+        directory = Path(settings.master.data_dir)
+        own = authorities.load(directory / "pki")
         if own is None:
-            raise ConfigError(f"{folder}/pki has no cluster CA: run this on a master, as root")
-        with exclusive_state(folder):
-            _refuse_running(settings)
-            written_at = last_written(folder / "raft")
+            raise ConfigError(f"{directory}/pki has no cluster CA: run this on a master, as root")
+        with exclusive_state(directory):
+            _require_stopped(settings)
+            written_at = last_written(directory / "raft")
             if written_at is None:
-                raise ConfigError(f"{folder}/raft holds no log: this host has no copy of the cluster's state")
-            copy = _read(folder, settings)
+                raise ConfigError(f"{directory}/raft contains no log: this host has no copy of the cluster state")
+            copy = _read_local_copy(directory, settings)
             others = sorted(copy.members.members.keys() - {copy.me})
             click.echo("\n".join(statement(copy, written_at, dt.datetime.now(dt.UTC))))
-            gone = _names(lost) if lost is not None else others if yes else _ask_for_names(others)
-            check_lost(copy, gone)
+            lost_names = _names(lost) if lost is not None else others if yes else _prompt_for_names(others)
+            check_lost(copy, lost_names)
             if not force:
-                _refuse_reachable({name: copy.members.addresses[name] for name in gone})
+                _require_unreachable({name: copy.members.addresses[name] for name in lost_names})
             backup = _back_up(settings, own, copy)
-            members = _found_cluster(folder, settings, copy, gone)
-    click.echo(f"backup of what was here: {backup}")
-    click.echo("\n".join(what_next(copy.me, members, gone)))
+            members = _become_only_voter(directory, settings, copy, lost_names)
+    click.echo(f"backup of the previous state: {backup}")
+    click.echo("\n".join(what_next(copy.me, members, lost_names)))
 
 
-# -- what is said; pure ------------------------------------------------------------------------------------------
+# -- messages (pure) ---------------------------------------------------------------------------------------------
 
 
 def statement(copy: SurvivingCopy, written_at: dt.datetime, now: dt.datetime) -> list[str]:
-    """Return lines that say what this copy holds, what may be lost and what will happen."""
+    """Return lines that describe the local copy, what may be lost and what will happen."""
     others = sorted(copy.members.members.keys() - {copy.me})
-    named = " and ".join(others) or "nobody"
+    named = " and ".join(others) or "other masters"
     at = f"{written_at:%Y-%m-%d %H:%M:%S} UTC"
     return [
         f"This host: master {copy.me}, epoch {copy.members.epoch}; voters: {', '.join(copy.members.voters)}",
         f"Its copy:  revision {copy.state.revision}, log up to entry {copy.index} of term {copy.term},"
         f" last written {at} ({output.format_age((now - written_at).total_seconds())} ago)",
         "",
-        f"May be lost: every write that {named} acknowledged without this host, above all those after {at}.",
-        "Is kept:     everything that this host has, also writes whose clients heard no answer.",
-        f"Then:        {copy.me} alone is the cluster, in epoch {copy.members.epoch + 1}. Lost masters are refused with"
-        " the data they have, also when they come back. Pods run on.",
+        f"May be lost: any write that {named} acknowledged without this host, especially after {at}.",
+        "Kept:        everything on this host, including writes that were never acknowledged to clients.",
+        f"Then:        {copy.me} becomes the only master, in epoch {copy.members.epoch + 1}. Lost masters cannot "
+        "rejoin with their old data. Pods keep running.",
     ]
 
 
 def what_next(me: str, members: Members, lost: Iterable[str]) -> list[str]:
     invited = [name for name in members.members if name != me]
-    lines = [f"{me} is the only voter now, in epoch {members.epoch}", "", "Run it:  systemctl start orchestr8-master"]
+    lines = [f"{me} is now the only voter, in epoch {members.epoch}", "", "Run it:  systemctl start orchestr8-master"]
     if invited:
-        lines.append(f"Start {', '.join(invited)} as well: they fetch a fresh copy and vote when they have it.")
-    lines.append("Then, until there are three masters again, one after the other:  orchestr8 master add NAME ADDRESS")
+        lines.append(f"Start {', '.join(invited)} as well: they will download the state and then vote.")
+    lines.append("Then add masters one at a time until there are three:  orchestr8 master add NAME ADDRESS")
     for name in sorted(lost):
         lines.append(
-            f"Should {name} come back: orchestr8 master add {name} ADDRESS, start it, and it fetches a fresh copy."
+            f"If {name} comes back: run orchestr8 master add {name} ADDRESS and start it; it will download the state."
         )
     return lines
 
 
-# -- what is done ------------------------------------------------------------------------------------------------
+# -- recovery steps ----------------------------------------------------------------------------------------------
 
 
 def _names(text: str) -> list[str]:
     return sorted(filter(None, (name.strip() for name in text.split(","))))
 
 
-def _ask_for_names(others: list[str]) -> list[str]:
+def _prompt_for_names(others: list[str]) -> list[str]:
     if not others:
         return []
     click.echo()
-    return _names(click.prompt("Type the names of the masters that are lost for good, separated by commas", err=True))
+    return _names(click.prompt("Enter the names of the permanently lost masters, separated by commas", err=True))
 
 
-def _read(folder: Path, settings: MasterSettings) -> SurvivingCopy:
+def _read_local_copy(directory: Path, settings: MasterSettings) -> SurvivingCopy:
     import trio
 
     from orchestr8.raft.files.disk import FolderDisk
     from orchestr8.raft.membership.lost_quorum import read_surviving_copy
 
     async def read() -> SurvivingCopy:
-        async with FolderDisk(folder / "raft") as disk:
-            return await read_surviving_copy(_decrypted(disk, folder), settings.master.name, _addresses(settings))
+        async with FolderDisk(directory / "raft") as disk:
+            return await read_surviving_copy(_decrypted(disk, directory), settings.master.name, _addresses(settings))
 
     return trio.run(read)
 
 
-def _found_cluster(folder: Path, settings: MasterSettings, copy: SurvivingCopy, lost: list[str]) -> Members:
+def _become_only_voter(directory: Path, settings: MasterSettings, copy: SurvivingCopy, lost: list[str]) -> Members:
     import trio
 
     from orchestr8.config import own_rpc_address
     from orchestr8.raft.files.disk import FolderDisk
     from orchestr8.raft.membership.lost_quorum import continue_as_only_voter
 
-    async def found_cluster() -> Members:
-        async with FolderDisk(folder / "raft") as disk:
+    async def rewrite_membership() -> Members:
+        async with FolderDisk(directory / "raft") as disk:
             return await continue_as_only_voter(
-                _decrypted(disk, folder), copy, own_rpc_address(settings), lost, random.SystemRandom()
+                _decrypted(disk, directory), copy, own_rpc_address(settings), lost, random.SystemRandom()
             )
 
     try:
-        return trio.run(found_cluster)
+        return trio.run(rewrite_membership)
     except OSError as error:
         raise Failure(
-            f"{folder}/raft: {error.strerror or error}: nothing was changed", "free some space and try again"
+            f"{directory}/raft: {error.strerror or error}: nothing was changed", "free some space and try again"
         ) from error
 
 
-def _decrypted(disk: Disk, folder: Path) -> Disk:
-    """Return the disk as the master of ``folder`` reads and writes it."""
+def _decrypted(disk: Disk, directory: Path) -> Disk:
+    """Wrap the disk in the encryption that this master uses."""
     from orchestr8.pki.encryption_keys import EncryptionKeys
     from orchestr8.raft.files.encrypted import EncryptedDisk
 
-    return EncryptedDisk(disk, EncryptionKeys(folder / "pki", random.SystemRandom()))
+    return EncryptedDisk(disk, EncryptionKeys(directory / "pki", random.SystemRandom()))
 
 
 def _back_up(settings: MasterSettings, own: Authorities, copy: SurvivingCopy) -> Path:
@@ -189,7 +192,7 @@ def _back_up(settings: MasterSettings, own: Authorities, copy: SurvivingCopy) ->
         )
     except OSError as error:
         raise Failure(
-            f"{targets.folder}: no backup could be written ({error.strerror or error}): nothing was changed",
+            f"{targets.folder}: cannot write a backup ({error.strerror or error}): nothing was changed",
             "free some space and try again",
         ) from error
 
@@ -200,24 +203,23 @@ def _addresses(settings: MasterSettings) -> dict[str, str]:
     return {**settings.members, settings.master.name: own_rpc_address(settings)}
 
 
-def _refuse_running(settings: MasterSettings) -> None:
-    """Raise Failure if this host's master runs. Its port tells, because masters of older versions hold no lock."""
+def _require_stopped(settings: MasterSettings) -> None:
+    """Raise Failure if this host's master is running. Probe its port, because older masters hold no lock."""
     if reachable_masters({settings.master.name: f"127.0.0.1:{settings.master.rpc_port}"}):
         raise Failure(
-            f"a master runs on this host (port {settings.master.rpc_port})",
+            f"a master is running on this host (port {settings.master.rpc_port})",
             "systemctl stop orchestr8-master",
             _CONFLICT,
         )
 
 
-def _refuse_reachable(lost: Mapping[str, str]) -> None:
+def _require_unreachable(lost: Mapping[str, str]) -> None:
     alive = reachable_masters(lost)
     if alive:
         masters = ", ".join(f"{name} ({lost[name]})" for name in alive)
         raise Failure(
-            f"{masters} answers: a master that is alive is not lost; there would be two clusters, each"
-            " without the other's writes",
-            "look there: systemctl status orchestr8-master. If it is not that master: add --force",
+            f"{masters} is reachable, so it is not lost; recovering would split the cluster in two",
+            "check that host with: systemctl status orchestr8-master. If it is not that master, add --force",
             _CONFLICT,
         )
 
@@ -228,7 +230,7 @@ def reachable_masters(addresses: Mapping[str, str]) -> list[str]:
     def accepts_connection(address: str) -> bool:
         host, _, port = address.rpartition(":")
         try:
-            socket.create_connection((host.strip("[]"), int(port)), timeout=_KNOCK_SECONDS).close()
+            socket.create_connection((host.strip("[]"), int(port)), timeout=_PROBE_SECONDS).close()
         except OSError:
             return False
         return True

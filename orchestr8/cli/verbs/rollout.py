@@ -1,4 +1,4 @@
-"""Follow, undo, restart and pause roll-outs of workloads, for `orchestr8 rollout`."""
+"""The `rollout` command, which watches, rolls back, restarts and pauses rollouts."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import Any
 
 import click
 
-from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
-from orchestr8.cli import output
+from orchestr8.api.workloads.revision_list import Revision, revision_by_number, rollback_patch
+from orchestr8.cli import output, revision_picker
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.http import JSON_PATCH, STRATEGIC
@@ -26,24 +26,27 @@ _POLL_SECONDS = 0.2
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 rollout status deploy/web        wait until the update is done
-  orchestr8 rollout history deploy/web       which revisions there were
-  orchestr8 rollout undo deploy/web          back to the one before
-  orchestr8 rollout restart deploy/web       replace every pod, one after another
+  orchestr8 rollout status deploy/web   # Wait until the rollout is complete
+  orchestr8 rollout history deploy/web  # List the revisions
+  orchestr8 rollout undo deploy/web     # Roll back to the previous revision
+  orchestr8 rollout restart deploy/web  # Replace all pods with a rolling update
 """
 )
 def rollout() -> None:
-    """Follow, undo, restart or pause the roll-out of a Deployment, StatefulSet or DaemonSet."""
+    """Watch, roll back, restart or pause a rollout.
+
+    These commands work on Deployments, StatefulSets and DaemonSets.
+    """
 
 
 @rollout.command()
 @click.argument("what", nargs=-1, metavar="KIND/NAME | NAME", shell_complete=complete_names())
 @click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="How long to wait.")
-@click.option("-w", "--watch/--no-watch", default=True, show_default=True, help="Wait until the roll-out is complete.")
+@click.option("-w", "--watch/--no-watch", default=True, show_default=True, help="Wait until the rollout is complete.")
 @with_selection_options
 @with_cluster
 def status(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, timeout: str, watch: bool) -> None:
-    """Wait until a roll-out is complete."""
+    """Wait until a rollout is complete."""
     wait_seconds = duration_seconds(timeout)
     for item in selected_workloads(cluster, what, selection):
         if watch:
@@ -68,17 +71,38 @@ def history(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions
         table.show([number, ",".join(each.images), each.change_cause] for number, each in sorted(revisions.items()))
 
 
-@rollout.command()
+@rollout.command(
+    epilog="""\b
+Examples:
+  orchestr8 rollout undo deploy/web                            # Roll back to the previous revision
+  orchestr8 rollout undo deploy/web --interactive              # Choose from a list, newest healthy first
+  orchestr8 rollout undo deploy/web --to-revision 3 --dry-run  # Show what would change
+  orchestr8 rollout undo deploy/web --to-revision 3 --wait     # Roll back and wait for the rollout
+
+To restore other fields, other kinds or a deleted object, use `orchestr8 revert`.
+"""
+)
 @click.argument("what", nargs=-1, metavar="KIND/NAME | NAME", shell_complete=complete_names())
 @click.option(
-    "--to-revision", type=int, default=0, metavar="N", help="Revision to return to; default: the previous one."
+    "--to-revision", type=int, default=0, metavar="N", help="Revision to roll back to; default: the previous one."
 )
+@click.option("-i", "--interactive", is_flag=True, help="Without --to-revision, list the revisions and prompt for one.")
+@click.option(
+    "--dry-run",
+    type=click.Choice(("none", "client", "server")),
+    is_flag=False,
+    flag_value="client",
+    default="none",
+    callback=lambda _, __, value: value != "none",
+    help="Show the diff without changing anything; client and server are equivalent.",
+)
+@click.option("--wait", is_flag=True, help="Wait until the rollout is complete.")
+@click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_selection_options
 @with_cluster
-def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, to_revision: int) -> None:
-    """Return to an earlier revision."""
-    for item in selected_workloads(cluster, what, selection):
-        return_to(cluster, item, to_revision)
+def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, **options: Any) -> None:
+    """Roll a workload's pod template back to an earlier revision."""
+    undo_rollouts(cluster, what, selection, **options)
 
 
 @rollout.command()
@@ -86,7 +110,7 @@ def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, t
 @with_selection_options
 @with_cluster
 def restart(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) -> None:
-    """Replace all pods, one after another."""
+    """Replace all pods with a rolling update."""
     now = dt.datetime.now().astimezone().isoformat(timespec="seconds")
     change = {"spec": {"template": {"metadata": {"annotations": {_RESTARTED_AT: now}}}}}
     _patch(cluster, what, selection, change, "restarted")
@@ -97,7 +121,10 @@ def restart(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions
 @with_selection_options
 @with_cluster
 def pause(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) -> None:
-    """Pause a roll-out: changes of the pod template have no effect until it is resumed."""
+    """Pause a Deployment's rollout.
+
+    Changes to the pod template have no effect until you resume it.
+    """
     _patch(cluster, what, selection, {"spec": {"paused": True}}, "paused", ("Deployment",))
 
 
@@ -106,30 +133,73 @@ def pause(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) 
 @with_selection_options
 @with_cluster
 def resume(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) -> None:
-    """Resume a paused roll-out."""
+    """Resume a paused rollout."""
     _patch(cluster, what, selection, {"spec": {"paused": None}}, "resumed", ("Deployment",))
 
 
-def return_to(cluster: Cluster, item: ResourceRef, number: int) -> None:
-    """Give the workload the template of a revision, with 0 that of the previous one. Raises NotFound and BadRequest."""
+def undo_rollouts(
+    cluster: Cluster,
+    what: tuple[str, ...],
+    selection: SelectionOptions,
+    *,
+    to_revision: int,
+    interactive: bool,
+    dry_run: bool,
+    wait: bool,
+    timeout: str,
+) -> None:
+    """Roll back the selected workloads. A ``to_revision`` of 0 means the previous revision, or a prompt."""
+    wait_seconds = duration_seconds(timeout)
+    items = selected_workloads(cluster, what, selection)
+    if interactive and len(items) != 1:
+        raise BadRequest("specify exactly one workload: deploy/NAME, sts/NAME or ds/NAME")
+    if interactive and not to_revision:
+        rows = revision_picker.fetch_revisions(cluster, items[0])
+        revision_picker.print_revisions(rows)
+        if dry_run:
+            return
+        to_revision = revision_picker.prompt_for_revision(items[0], rows)
+        _print_diff(cluster, items[0], to_revision)
+        click.confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True, abort=True)
+    for item in items:
+        if dry_run:
+            _print_diff(cluster, item, to_revision)
+        else:
+            _roll_back(cluster, item, to_revision)
+    if wait and not dry_run:
+        for item in items:
+            wait_rolled_out(cluster, item, item.namespace, wait_seconds)
+
+
+def _print_diff(cluster: Cluster, item: ResourceRef, number: int) -> None:
+    workload = cluster.get(item)
+    revision_picker.print_template_diff(workload, _find_revision(cluster, item, workload, number))
+
+
+def _roll_back(cluster: Cluster, item: ResourceRef, number: int) -> None:
     workload = cluster.get(item)
     if workload["spec"].get("paused"):
-        raise BadRequest(f"{item.text} is paused: orchestr8 rollout resume {item.text}")
-    revisions = revisions_of(cluster, workload)
-    earlier = [each.number for each in revisions.values() if not each.is_current]
-    if not number and not earlier:
-        raise NotFound(f"{item.text} has no earlier revision")
-    revision = revision_by_number(item.text, revisions, number or max(earlier))
+        raise BadRequest(f"{item.text} is paused; resume it first: orchestr8 rollout resume {item.text}")
+    revision = _find_revision(cluster, item, workload, number)
     patch_type, patch = rollback_patch(workload, revision)
     content_type = JSON_PATCH if patch_type == "json" else STRATEGIC
     cluster.api.request("PATCH", cluster.path(item), patch, content_type=content_type)
     click.echo(f"{item.text} rolled back to revision {revision.number}")
 
 
-def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_seconds: float) -> None:
-    """Wait until the roll-out is done. Raises Failure that names what keeps its pods from running.
+def _find_revision(cluster: Cluster, item: ResourceRef, workload: dict[str, Any], number: int) -> Revision:
+    """Return the workload's revision with this number; 0 means the previous one. Raises NotFound."""
+    revisions = revisions_of(cluster, workload)
+    earlier = [each.number for each in revisions.values() if not each.is_current]
+    if not number and not earlier:
+        raise NotFound(f"{item.text} has no earlier revision")
+    return revision_by_number(item.text, revisions, number or max(earlier))
 
-    A problem that does not pass by itself ends the wait early.
+
+def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_seconds: float) -> None:
+    """Wait until the rollout is complete. Raises Failure with the reason why its pods are not running.
+
+    A persistent problem ends the wait early.
     """
     deadline = time.monotonic() + wait_seconds
     finder = PodProblemFinder(cluster)
@@ -139,21 +209,21 @@ def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_se
             try:
                 done, text = rollout_progress(workload)
             except Failure as failure:
-                finder.look(workload, at_once=True)
-                raise _explained(failure, finder.problem) from failure
+                finder.check(workload, force=True)
+                raise _with_problem(failure, finder.problem) from failure
             if done:
                 break
-            is_late = time.monotonic() >= deadline
-            finder.look(workload, at_once=is_late)
-            if is_late or finder.is_hopeless:
-                hint = f"see why: orchestr8 describe {item.text} -n {namespace}"
-                raise _explained(Failure(text, hint, TIMED_OUT if is_late else FAILED), finder.problem)
+            timed_out = time.monotonic() >= deadline
+            finder.check(workload, force=timed_out)
+            if timed_out or finder.is_persistent:
+                hint = f"for details: orchestr8 describe {item.text} -n {namespace}"
+                raise _with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
             progress.update(text + (f"; {finder.problem['cause']}" if finder.problem else ""))
             time.sleep(_POLL_SECONDS)
     click.echo(text)
 
 
-def _explained(failure: Failure, problem: dict[str, Any] | None) -> Failure:
+def _with_problem(failure: Failure, problem: dict[str, Any] | None) -> Failure:
     if problem is None:
         return failure
     message = f"{failure.message}\n  {problem['hurts']}: {problem['cause']}"
@@ -163,9 +233,9 @@ def _explained(failure: Failure, problem: dict[str, Any] | None) -> Failure:
 def selected_workloads(
     cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, kinds: tuple[str, ...] = KINDS
 ) -> list[ResourceRef]:
-    """Return references to the selected workloads, to all of a kind if only that is given.
+    """Return references to the selected workloads. A kind alone selects all workloads of that kind.
 
-    A single word may be the name of a workload of any kind.
+    A single argument may also be the name of a workload of any kind.
     """
     require_objects(what, selection.sources)
     is_name = (
@@ -175,7 +245,7 @@ def selected_workloads(
     for item in items:
         if item.resource.kind not in kinds:
             names = "deploy/NAME, sts/NAME or ds/NAME" if len(kinds) > 1 else "deploy/NAME"
-            raise BadRequest(f"a rollout belongs to a {' or '.join(kinds)}: {names}, not {' '.join(what)}")
+            raise BadRequest(f"{' '.join(what)} is not a {' or '.join(kinds)}: use {names}")
     return items
 
 
@@ -187,7 +257,7 @@ def _is_kind(cluster: Cluster, word: str) -> bool:
 
 
 def _find_by_name(cluster: Cluster, name: str) -> ResourceRef:
-    """Return the one workload of this name, whatever its kind. Raises NotFound, or BadRequest if there are several."""
+    """Return the only workload with this name. Raises NotFound, or BadRequest if there are several."""
     matches = []
     for kind in KINDS:
         item = ResourceRef(cluster.find(kind.lower()), name, cluster.namespace)
@@ -197,8 +267,8 @@ def _find_by_name(cluster: Cluster, name: str) -> ResourceRef:
     if len(matches) == 1:
         return matches[0]
     if matches:
-        raise BadRequest(f"there are several called {name}: say which, {' or '.join(item.text for item in matches)}")
-    raise NotFound(f"there is no Deployment, StatefulSet or DaemonSet {name} in namespace {cluster.namespace}")
+        raise BadRequest(f"several workloads are named {name}: specify {' or '.join(item.text for item in matches)}")
+    raise NotFound(f"no Deployment, StatefulSet or DaemonSet named {name} in namespace {cluster.namespace}")
 
 
 def _patch(

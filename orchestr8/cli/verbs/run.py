@@ -1,4 +1,4 @@
-"""Run one pod of an image, in the background or joined to this terminal, for `orchestr8 run`."""
+"""The `run` command, which runs a single pod in the background or attached to the terminal."""
 
 from __future__ import annotations
 
@@ -24,21 +24,26 @@ from orchestr8.terminal_text import program_output
 
 Document = dict[str, Any]
 _OVERRIDES = {"merge": MERGE, "strategic": STRATEGIC, "json": JSON_PATCH}
-_END_SECONDS = 60
+_EXIT_TIMEOUT_SECONDS = 60
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 run web --image=nginx --port=80 --expose      a pod and a Service
-  orchestr8 run -it --rm shell --image=busybox -- sh      a shell that leaves nothing behind
+  # Create a pod and a Service
+  orchestr8 run web --image=nginx --port=80 --expose
+  # Open a shell in a temporary pod
+  orchestr8 run -it --rm shell --image=busybox -- sh
+  # Run a command once and print its output
   orchestr8 run sum --image=busybox --restart=Never --attach -- expr 1 + 1
 """
 )
 @click.argument("name")
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- ARGUMENT...]")
 @click.option("--image", required=True, metavar="IMAGE", help="Image of the container.")
-@click.option("--command", "is_command", is_flag=True, help="Use the arguments as the command instead of the image's.")
+@click.option(
+    "--command", "is_command", is_flag=True, help="Use the arguments as the container's command instead of its args."
+)
 @click.option("--env", multiple=True, metavar="NAME=VALUE", help="Environment variable of the container.")
 @click.option("-l", "--labels", metavar="LABELS", help="Labels of the pod; default: run=NAME.")
 @click.option("--annotations", multiple=True, metavar="NAME=VALUE", help="Annotation of the pod.")
@@ -54,23 +59,23 @@ Examples:
 )
 @click.option("-t", "--tty", is_flag=True, help="Allocate a terminal.")
 @click.option(
-    "--attach/--no-attach", default=None, help="Wait until the container runs and print its output; always on with -i."
+    "--attach/--no-attach", default=None, help="Wait for the container to start and print its output; implied by -i."
 )
-@click.option("--leave-stdin-open", is_flag=True, help="Keep standard input open after the first client has left.")
-@click.option("--rm", "is_removed", is_flag=True, help="Delete the pod when it has ended.")
+@click.option("--leave-stdin-open", is_flag=True, help="Keep standard input open after the first client detaches.")
+@click.option("--rm", "is_removed", is_flag=True, help="Delete the pod after it exits.")
 @click.option("-q", "--quiet", is_flag=True, help="Print only the output of the container.")
 @click.option(
     "--pod-running-timeout",
     default="5m",
     show_default=True,
     metavar="TIME",
-    help="How long to wait until the pod runs.",
+    help="How long to wait for the pod to start.",
 )
-@click.option("--overrides", metavar="JSON", help="Patch for the pod, for any other field.")
+@click.option("--overrides", metavar="JSON", help="Inline JSON to merge into the generated pod.")
 @click.option(
     "--override-type", type=click.Choice(tuple(_OVERRIDES)), default="merge", help="Type of the patch in --overrides."
 )
-@click.option("--save-config", is_flag=True, help="Save the configuration for a later `apply`.")
+@click.option("--save-config", is_flag=True, help="Record the last-applied annotation for a later `apply`.")
 @with_change_options
 @with_cluster
 def run(
@@ -87,25 +92,25 @@ def run(
     pod_running_timeout: str,
     **options: Any,
 ) -> None:
-    """Run one pod of an image."""
-    joins = options["with_stdin"] if attach is None else attach
+    """Run an image in a single pod."""
+    should_attach = options["with_stdin"] if attach is None else attach
     if options["tty"] and not options["with_stdin"]:
-        raise BadRequest("-t needs -i: a terminal needs standard input")
-    if is_removed and not joins:
-        raise BadRequest("--rm needs --attach or -i, to notice when the pod has ended")
+        raise BadRequest("-t requires -i")
+    if is_removed and not should_attach:
+        raise BadRequest("--rm requires --attach or -i")
     if expose and options["port"] is None:
-        raise BadRequest("--expose needs --port")
-    if joins and sender.is_dry:
-        raise BadRequest("a dry run starts nothing to attach to: leave out --attach and -i")
+        raise BadRequest("--expose requires --port")
+    if should_attach and sender.is_dry:
+        raise BadRequest("--dry-run cannot be combined with --attach or -i")
     pod = with_overrides(pod_for(name, **options), overrides, _OVERRIDES[override_type])
     wait_seconds = duration_seconds(pod_running_timeout)
-    pod = create_object(cluster, sender, pod, None if joins else "created", is_applied=save_config)
+    pod = create_object(cluster, sender, pod, None if should_attach else "created", is_applied=save_config)
     if expose:
         service = service_for(pod)
         if not options["labels"]:
             del service["metadata"]["labels"]
         create_object(cluster, sender, service)
-    if not joins:
+    if not should_attach:
         if sys.stdout.isatty() and not quiet and is_for_people(click.get_current_context()):
             click.echo(f"\n{link_line(cluster, *object_page('Pod', cluster.namespace, pod['metadata']['name']))}")
         return
@@ -123,7 +128,7 @@ def run(
 
 
 def pod_for(name: str, **options: Any) -> Document:
-    """Return the pod for the options of `run`."""
+    """Build the pod from the options of `run`."""
     container: Document = {"name": name, "image": options["image"]}
     if options["words"]:
         container["command" if options["is_command"] else "args"] = list(options["words"])
@@ -153,24 +158,24 @@ def pod_for(name: str, **options: Any) -> Document:
 def _attach_and_wait(
     cluster: Cluster, pod: Document, with_stdin: bool, tty: bool, wait_seconds: float, leaves_open: bool
 ) -> int:
-    """Join the container until it ends. Return its exit code, or 0 if it is restarted or left running."""
+    """Attach to the container until it exits. Return its exit code, or 0 if it restarts or keeps running."""
     name, container = pod["metadata"]["name"], pod["spec"]["containers"][0]["name"]
-    pod, ended = wait_started(cluster, name, container, wait_seconds)
-    if ended is not None or not with_stdin:
-        _print(cluster, name, container)
+    pod, terminated = wait_started(cluster, name, container, wait_seconds)
+    if terminated is not None or not with_stdin:
+        _print_log(cluster, name, container)
     else:
         try:
             attach_to(cluster, pod, container, with_stdin=with_stdin, tty=tty)
-        except Orchestr8Error:  # the container has ended meanwhile
-            _print(cluster, name, container)
+        except Orchestr8Error:  # the container has exited in the meantime
+            _print_log(cluster, name, container)
     if leaves_open or pod["spec"]["restartPolicy"] == "Always":
         return 0
-    return wait_exit_code(cluster, name, container, _END_SECONDS)
+    return wait_exit_code(cluster, name, container, _EXIT_TIMEOUT_SECONDS)
 
 
-def _print(cluster: Cluster, name: str, container: str) -> None:
+def _print_log(cluster: Cluster, name: str, container: str) -> None:
     path = cluster.path(ResourceRef(cluster.find("pods"), name), "log")
     out = program_output(sys.stdout)
-    for piece in cluster.api.stream(with_query(path, {"follow": True, "container": container})):
-        out.write(piece)
+    for chunk in cluster.api.stream(with_query(path, {"follow": True, "container": container})):
+        out.write(chunk)
         out.flush()

@@ -1,4 +1,4 @@
-"""Set the number of replicas, or let an autoscaler set it, for `orchestr8 scale` and `autoscale`."""
+"""The `scale` and `autoscale` commands."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.cli.selection import SelectionOptions, require_objects, with_file
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict
 
-_TRIES = 10
+_MAX_ATTEMPTS = 10
 _UNITS = {"cpu": "m", "memory": "Mi"}
 
 
@@ -22,8 +22,8 @@ _UNITS = {"cpu": "m", "memory": "Mi"}
     epilog="""\b
 Examples:
   orchestr8 scale deploy/web --replicas 5
-  orchestr8 scale deploy/web --replicas 5 --current 3    only if it is 3 now
-  orchestr8 scale deploy/web --replicas 5 --wait         until all five run
+  orchestr8 scale deploy/web --replicas 5 --current 3  # Scale only if there are 3 replicas
+  orchestr8 scale deploy/web --replicas 5 --wait       # Wait until all 5 are running
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND/NAME...", shell_complete=complete_names())
@@ -33,10 +33,10 @@ Examples:
     "--current-replicas",
     "current",
     type=click.IntRange(min=0),
-    help="Scale only if this is the present number of replicas.",
+    help="Scale only if this is the current number of replicas.",
 )
-@click.option("--wait", is_flag=True, help="Wait until all replicas run.")
-@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long --wait waits.")
+@click.option("--wait", is_flag=True, help="Wait until all replicas are running.")
+@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_selection_options
 @with_change_options
 @with_cluster
@@ -68,14 +68,14 @@ def scale(
 def _scale(
     cluster: Cluster, sender: ChangeSender, item: ResourceRef, replicas: int, current: int | None
 ) -> dict[str, Any]:
-    """Set the number of replicas. ``current`` is the number that must be there before.
+    """Set the number of replicas. If ``current`` is given, it must match the existing number.
 
-    The status of a Deployment changes all the time while it rolls out. So after a conflict the object is read again,
-    and only another number of replicas is an error.
+    A Deployment's status changes constantly during a rollout, so a conflict is retried. Only a different number of
+    replicas is an error.
     """
     path = cluster.path(item, "scale")
     body: dict[str, object] = {"spec": {"replicas": replicas}}
-    for attempt in range(_TRIES):
+    for attempt in range(_MAX_ATTEMPTS):
         if current is not None:
             now = cluster.api.get(path)
             if now["spec"].get("replicas", 0) != current:
@@ -84,45 +84,45 @@ def _scale(
         try:
             return sender.send(cluster, "PATCH", path, body, content_type=MERGE)
         except Conflict:
-            if current is None or attempt == _TRIES - 1:
+            if current is None or attempt == _MAX_ATTEMPTS - 1:
                 raise
-    raise AssertionError("unreachable: the last round returns or raises")
+    raise AssertionError("unreachable: the last attempt returns or raises")
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 autoscale deploy/web --min 2 --max 10 --cpu 80%    as many as keep them at 80 % of the CPU they ask for
-  orchestr8 autoscale sts/db --max 5 --memory 500Mi
-  orchestr8 get hpa
+  orchestr8 autoscale deploy/web --min 2 --max 10 --cpu 80%  # Target 80% of the requested CPU
+  orchestr8 autoscale sts/db --max 5 --memory 500Mi          # Target 500Mi of memory per pod
+  orchestr8 get hpa                                          # List the autoscalers
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND NAME | KIND/NAME", shell_complete=complete_names())
-@click.option("--min", "least", type=int, default=-1, metavar="N", help="Lowest number of replicas; default: 1.")
+@click.option("--min", "minimum", type=int, default=-1, metavar="N", help="Minimum number of replicas; default: 1.")
 @click.option(
-    "--max", "most", type=click.IntRange(min=1), required=True, metavar="N", help="Highest number of replicas."
+    "--max", "maximum", type=click.IntRange(min=1), required=True, metavar="N", help="Maximum number of replicas."
 )
 @click.option(
     "--cpu",
     metavar="N%|AMOUNT",
-    help="Target per pod: a share of its CPU request such as 80%, or an amount such as 500m.",
+    help="Target usage per pod: a percentage of its CPU request, such as 80%, or an amount, such as 500m.",
 )
 @click.option(
     "--memory",
     metavar="N%|AMOUNT",
-    help="Target per pod: a share of its memory request such as 70%, or an amount such as 200Mi.",
+    help="Target usage per pod: a percentage of its memory request, such as 70%, or an amount, such as 200Mi.",
 )
 @click.option("--cpu-percent", type=int, metavar="N", hidden=True)
 @click.option("--name", metavar="NAME", help="Name of the autoscaler; default: the workload's name.")
-@click.option("--save-config", is_flag=True, help="Save the configuration for a later `apply`.")
+@click.option("--save-config", is_flag=True, help="Record the last-applied annotation for a later `apply`.")
 @with_file_selection
 @with_change_options
 @with_cluster
 def autoscale(
     cluster: Cluster,
     what: tuple[str, ...],
-    least: int,
-    most: int,
+    minimum: int,
+    maximum: int,
     cpu: str | None,
     memory: str | None,
     cpu_percent: int | None,
@@ -131,21 +131,21 @@ def autoscale(
     selection: SelectionOptions,
     sender: ChangeSender,
 ) -> None:
-    """Let a HorizontalPodAutoscaler set the number of replicas by their load."""
-    if least > most:
-        raise BadRequest(f"--min {least} is more than --max {most}")
+    """Scale a workload automatically with a HorizontalPodAutoscaler."""
+    if minimum > maximum:
+        raise BadRequest(f"--min {minimum} is greater than --max {maximum}")
     if cpu_percent is not None and cpu:
-        raise BadRequest("--cpu and --cpu-percent say the same: give one")
+        raise BadRequest("--cpu cannot be combined with --cpu-percent")
     for item, document in selection.objects(cluster, what):
         if "replicas" not in (document.get("spec") or {}):
-            raise BadRequest(f"{item.text} has no number of replicas: name a Deployment, StatefulSet or ReplicaSet")
+            raise BadRequest(f"{item.text} cannot be scaled: specify a Deployment, StatefulSet or ReplicaSet")
         target = {"apiVersion": document["apiVersion"], "kind": document["kind"], "name": item.name}
         usage_targets = {"cpu": f"{cpu_percent}%" if cpu_percent is not None else cpu, "memory": memory}
         metrics = [_metric(resource, amount) for resource, amount in usage_targets.items() if amount]
         spec = {
             "scaleTargetRef": target,
-            **({"minReplicas": least} if least > 0 else {}),
-            "maxReplicas": most,
+            **({"minReplicas": minimum} if minimum > 0 else {}),
+            "maxReplicas": maximum,
             **({"metrics": metrics} if metrics else {}),
         }
         scaler = {
@@ -158,11 +158,11 @@ def autoscale(
 
 
 def _metric(resource: str, amount: str) -> dict[str, Any]:
-    share = amount.removesuffix("%")
-    if share != amount:
-        if not share.isdecimal():
-            raise BadRequest(f"--{resource} {amount}: write a share such as 80%")
-        target: dict[str, Any] = {"type": "Utilization", "averageUtilization": int(share)}
+    percentage = amount.removesuffix("%")
+    if percentage != amount:
+        if not percentage.isdecimal():
+            raise BadRequest(f"--{resource} {amount}: expected a percentage such as 80%")
+        target: dict[str, Any] = {"type": "Utilization", "averageUtilization": int(percentage)}
     else:
         text = amount + _UNITS[resource] if amount.isdecimal() else amount
         target = {"type": "AverageValue", "averageValue": text}

@@ -1,4 +1,4 @@
-"""Rotate the keys that encrypt the cluster's state on disk, for `orchestr8 secrets`."""
+"""The `secrets` command, which rotates the keys for encryption at rest."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.failures import CHECK_FAILED, TIMED_OUT, Failure
 from orchestr8.cli.http import MERGE
 
-SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"  # the object in which a rotation is requested
+SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"  # a rotation is requested by patching this object
 _POLL_SECONDS = 0.5
 
 
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 secrets rotate-key       a new key on every host; everything goes on meanwhile
+  orchestr8 secrets rotate-key  # Rotate the key on every host, without downtime
 """
 )
 def secrets() -> None:
-    """Rotate the keys that encrypt the cluster's state on disk."""
+    """Rotate the keys that encrypt cluster state on disk."""
 
 
 @secrets.command("rotate-key")
@@ -32,7 +32,7 @@ def secrets() -> None:
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until no master needs the old key.")
 @with_cluster
 def rotate_key(cluster: Cluster, timeout: str, wait: bool) -> None:
-    """Make a new key on every host, encrypt its files again with it, and delete the old one."""
+    """Create a new key on every host, re-encrypt its files and delete the old key."""
     wait_seconds = duration_seconds(timeout)
     encryption = _encryption(cluster)
     reached = encryption["masters"].values()
@@ -43,37 +43,37 @@ def rotate_key(cluster: Cluster, timeout: str, wait: bool) -> None:
     cluster.api.request("PATCH", SETTINGS, body, content_type=MERGE)
     if wait:
         wait_rotated(cluster, wait_seconds, lambda status: _masters_behind(status, generation), "orchestr8 status")
-        click.echo(f"the state on every master's disk is under key {generation} alone")
+        click.echo(f"all masters now encrypt their state with key {generation}")
     else:
-        click.echo(f"key {generation} was requested: `orchestr8 status` shows who has it")
+        click.echo(f"key {generation} was requested: check the progress with `orchestr8 status`")
 
 
 def _masters_behind(status: dict[str, Any], generation: int) -> str:
     reached = (status.get("encryption") or {}).get("masters", {})
     behind = [each["name"] for each in status["masters"] if reached.get(each["name"], 0) < generation]
-    return f"{', '.join(behind)} not yet under key {generation}" if behind else ""
+    return f"waiting for {', '.join(behind)} to switch to key {generation}" if behind else ""
 
 
 def _encryption(cluster: Cluster) -> dict[str, Any]:
     encryption: dict[str, Any] | None = cluster.api.get("/orchestr8/v1/status").get("encryption")
     if encryption is None:
         raise Failure(
-            f"{cluster.api.server} does not report how its state is encrypted: it has an older version, or is busy",
+            f"{cluster.api.server} did not report its encryption status: it runs an older version or is busy",
             "upgrade every master, or try again",
         )
     return encryption
 
 
-def wait_rotated(cluster: Cluster, wait_seconds: float, remaining: Callable[[dict[str, Any]], str], look: str) -> None:
-    """Wait until nobody is left that uses old keys. Raises Failure after ``wait_seconds``; the rotation goes on by
-    itself.
+def wait_rotated(cluster: Cluster, wait_seconds: float, remaining: Callable[[dict[str, Any]], str], hint: str) -> None:
+    """Wait until no host uses the old keys. Raises Failure after ``wait_seconds``; the rotation continues.
 
-    ``left`` takes the answer of `status` and says who is left, "" for nobody. ``look`` is a command that shows more.
+    ``remaining`` takes the cluster status and describes the pending hosts, or returns "" if there are none. ``hint`` is
+    a command that shows more detail.
     """
     deadline = time.monotonic() + wait_seconds
     with output.ProgressLine() as progress:
         while behind := remaining(cluster.api.get("/orchestr8/v1/status")):
             progress.update(behind)
             if time.monotonic() > deadline:
-                raise Failure(f"{behind}; it continues by itself", look, TIMED_OUT)
+                raise Failure(f"{behind}; the rotation continues in the background", hint, TIMED_OUT)
             time.sleep(_POLL_SECONDS)

@@ -1,4 +1,4 @@
-"""Change images, variables, resources and the account of a workload's pods, for `orchestr8 set`."""
+"""The `set` command, which changes fields of a workload's pod template."""
 
 from __future__ import annotations
 
@@ -27,21 +27,21 @@ _NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9_]")
     "set",
     epilog="""\b
 Examples:
-  orchestr8 set image deploy/web web=web:2        its container web runs web:2 from now on
-  orchestr8 set env deploy/web LEVEL=debug OLD-   set one variable, take another away
+  orchestr8 set image deploy/web web=web:2       # Update the image of the container web
+  orchestr8 set env deploy/web LEVEL=debug OLD-  # Set one variable and remove another
   orchestr8 set resources deploy/web --limits=memory=512Mi
 """,
 )
 def set_() -> None:
-    """Change images, variables, resources and the service account of a workload's pods."""
+    """Set a workload's image, environment, resources or service account."""
 
 
 @set_.command(
     epilog="""\b
 Examples:
-  orchestr8 set image deploy/web web=web:2
-  orchestr8 set image deploy/web,cronjob/clean '*=web:2'    every container
-  orchestr8 rollout status deploy/web                       wait until it runs everywhere
+  orchestr8 set image deploy/web web=web:2                # Update one container
+  orchestr8 set image deploy/web,cronjob/clean '*=web:2'  # Update all containers
+  orchestr8 rollout status deploy/web                     # Wait for the rollout
 """
 )
 @click.argument(
@@ -51,40 +51,40 @@ Examples:
 @with_change_options
 @with_cluster
 def image(cluster: Cluster, words: tuple[str, ...], selection: SelectionOptions, sender: ChangeSender) -> None:
-    """Change the image of containers."""
+    """Update container images."""
     change = parse_changes(words, "image")
     if not change.assigned or change.removed:
-        raise BadRequest("say which container gets which image: CONTAINER=IMAGE")
+        raise BadRequest("specify at least one CONTAINER=IMAGE")
     if "*" in change.assigned and len(change.assigned) > 1:
-        raise BadRequest("* means every container: give one image")
+        raise BadRequest("*=IMAGE cannot be combined with other containers")
 
     def changed(container: Container) -> Container:
         new_image = change.assigned.get(container["name"], change.assigned.get("*"))
         return {"image": new_image} if new_image not in (None, container.get("image")) else {}
 
-    _change(cluster, change, selection, sender, set(change.assigned) - {"*"}, changed, "image updated")
+    _patch_containers(cluster, change, selection, sender, set(change.assigned) - {"*"}, changed, "image updated")
 
 
 @set_.command(
     epilog="""\b
 Examples:
-  orchestr8 set env deploy/web LEVEL=debug
-  orchestr8 set env deploy/web LEVEL- -c web
-  orchestr8 set env deploy/web --from=secret/db --prefix=DB_    a variable for each of its keys
-  orchestr8 set env deploy/web --list
+  orchestr8 set env deploy/web LEVEL=debug                    # Set a variable
+  orchestr8 set env deploy/web LEVEL- -c web                  # Remove it from one container
+  orchestr8 set env deploy/web --from=secret/db --prefix=DB_  # Add a variable for each key
+  orchestr8 set env deploy/web --list                         # List the variables
 """
 )
 @click.argument(
     "words", nargs=-1, required=True, metavar="KIND/NAME... NAME=VALUE... NAME-...", shell_complete=complete_names()
 )
 @click.option("-c", "--containers", default="*", metavar="NAME", help="Change only this container; default: all.")
-@click.option("-e", "--env", "more", multiple=True, metavar="NAME=VALUE", help="Variable to set, like an argument.")
+@click.option("-e", "--env", "more", multiple=True, metavar="NAME=VALUE", help="Variable to set; same as an argument.")
 @click.option(
     "--from", "source", metavar="cm/NAME|secret/NAME", help="Set a variable for each key of this ConfigMap or Secret."
 )
 @click.option("--keys", metavar="KEYS", help="Use only these keys.")
 @click.option("--prefix", default="", metavar="TEXT", help="Prefix for the names of the variables.")
-@click.option("--overwrite/--no-overwrite", default=True, help="Whether existing variables are replaced.")
+@click.option("--overwrite/--no-overwrite", default=True, help="Replace existing variables.")
 @click.option("--list", "listing", is_flag=True, help="Print the variables.")
 @with_selection_options
 @with_change_options
@@ -120,14 +120,14 @@ def env(
         variables |= _variables_from(cluster, source, keys.split(",") if keys else None)
     new_variables = {prefix + name: value for name, value in variables.items()}
     if not new_variables and not change.removed:
-        raise BadRequest("say what to set or remove: NAME=VALUE, NAME- or --from=cm/NAME")
+        raise BadRequest("specify the variables to change: NAME=VALUE, NAME- or --from=cm/NAME")
 
     def changed(container: Container) -> Container:
         if containers not in ("*", container["name"]):
             return {}
         existing = {each["name"]: each for each in container.get("env") or ()}
         if not overwrite and (taken := sorted({*new_variables} & {*existing})):
-            raise BadRequest(f"container {container['name']} has {', '.join(taken)} already")
+            raise BadRequest(f"container {container['name']} already has {', '.join(taken)}")
         patches: list[dict[str, Any]] = []
         for name, fields in new_variables.items():
             before = existing.get(name, {})
@@ -136,11 +136,11 @@ def env(
         patches += [{"name": name, "$patch": "delete"} for name in change.removed if name in existing]
         order = [
             name for name in {**existing, **new_variables} if name not in change.removed
-        ]  # a variable may refer to those before it
+        ]  # keep the order, because a variable may refer to earlier ones
         return {"env": patches, "$setElementOrder/env": [{"name": name} for name in order]} if patches else {}
 
     named = set() if containers == "*" else {containers}
-    _change(cluster, change, selection, sender, named, changed, "env updated")
+    _patch_containers(cluster, change, selection, sender, named, changed, "env updated")
 
 
 @set_.command(
@@ -152,8 +152,8 @@ Examples:
 )
 @click.argument("words", nargs=-1, metavar="KIND/NAME...", shell_complete=complete_names())
 @click.option("-c", "--containers", default="*", metavar="NAME", help="Change only this container; default: all.")
-@click.option("--requests", metavar="NAME=AMOUNT,...", help="Resources that are reserved for each container.")
-@click.option("--limits", metavar="NAME=AMOUNT,...", help="Resources that each container may use at most.")
+@click.option("--requests", metavar="NAME=AMOUNT,...", help="Resource requests for each container.")
+@click.option("--limits", metavar="NAME=AMOUNT,...", help="Resource limits for each container.")
 @with_selection_options
 @with_change_options
 @with_cluster
@@ -166,17 +166,19 @@ def resources(
     selection: SelectionOptions,
     sender: ChangeSender,
 ) -> None:
-    """Change resource requests and limits of containers."""
+    """Set the resource requests and limits of containers."""
     options = {"requests": parse_map(requests), "limits": parse_map(limits)}
     new_resources = {field: amounts for field, amounts in options.items() if amounts}
     if not new_resources:
-        raise BadRequest("say how much: --requests=cpu=100m,memory=256Mi or --limits=...")
+        raise BadRequest("specify --requests or --limits, for example: --requests=cpu=100m,memory=256Mi")
 
     def changed(container: Container) -> Container:
         return {"resources": new_resources} if containers in ("*", container["name"]) else {}
 
     named = set() if containers == "*" else {containers}
-    _change(cluster, KeyValueChanges(words), selection, sender, named, changed, "resource requirements updated")
+    _patch_containers(
+        cluster, KeyValueChanges(words), selection, sender, named, changed, "resource requirements updated"
+    )
 
 
 @set_.command(
@@ -190,13 +192,13 @@ Examples:
 @with_change_options
 @with_cluster
 def serviceaccount(cluster: Cluster, words: tuple[str, ...], selection: SelectionOptions, sender: ChangeSender) -> None:
-    """Change the service account of pods."""
+    """Set the service account of a workload's pods."""
     for item, document in selection.objects(cluster, words[:-1]):
-        _send(cluster, sender, item, document, {"serviceAccountName": words[-1]}, "serviceaccount updated")
+        _patch_pod_spec(cluster, sender, item, document, {"serviceAccountName": words[-1]}, "serviceaccount updated")
 
 
 def _replacement_patch(before: dict[str, Any], after: dict[str, Any]) -> dict[str, Any]:
-    """Return the merge patch that turns ``before`` into ``given``, where None stands for an absent field."""
+    """Return the merge patch that turns ``before`` into ``after``, in which None means an absent field."""
     patch: dict[str, Any] = {}
     for field, value in after.items():
         if isinstance(value, dict):
@@ -211,11 +213,13 @@ def _variables_from(cluster: Cluster, source: str, keys: Sequence[str] | None) -
     items = cluster.items([source])
     kind = items[0].resource.kind
     if kind not in _REFERENCES or len(items) != 1 or not items[0].name:
-        raise BadRequest(f"--from={source}: write configmap/NAME or secret/NAME")
+        raise BadRequest(f"--from={source}: expected configmap/NAME or secret/NAME")
     document = cluster.get(items[0])
     available = {*(document.get("data") or {}), *(document.get("binaryData") or {})}
     if missing := [key for key in keys or () if key not in available]:
-        raise NotFound(f"{items[0].text} has no {', '.join(missing)}: it has {', '.join(sorted(available))}")
+        raise NotFound(
+            f"{items[0].text} has no key {', '.join(missing)}; available keys: {', '.join(sorted(available))}"
+        )
     return {
         _NOT_IN_NAMES.sub("_", key).upper(): {
             "value": None,
@@ -226,7 +230,7 @@ def _variables_from(cluster: Cluster, source: str, keys: Sequence[str] | None) -
     }
 
 
-def _change(
+def _patch_containers(
     cluster: Cluster,
     change: KeyValueChanges,
     selection: SelectionOptions,
@@ -235,25 +239,27 @@ def _change(
     changed: Callable[[Container], Container],
     done: str,
 ) -> None:
-    """Change the containers of each object. ``changed`` returns the patch of one container, {} for none.
+    """Patch the containers of each object. ``changed`` returns a container's patch, or {} for no change.
 
-    ``named`` are containers that must exist.
+    The containers in ``named`` must exist.
     """
     for item, document in selection.objects(cluster, change.objects):
         spec = pod_spec_of(document)
         names = [container["name"] for _, container in _containers(spec)]
         if missing := named - set(names):
-            raise NotFound(f"{item.text} has no container {', '.join(sorted(missing))}: it has {', '.join(names)}")
+            raise NotFound(
+                f"{item.text} has no container {', '.join(sorted(missing))}; available containers: {', '.join(names)}"
+            )
         patches: dict[str, list[Container]] = {}
         for field, container in _containers(spec):
             if patch := changed(container):
                 patches.setdefault(field, []).append({"name": container["name"], **patch})
         if not patches:
             continue
-        _send(cluster, sender, item, document, patches, done)
+        _patch_pod_spec(cluster, sender, item, document, patches, done)
 
 
-def _send(
+def _patch_pod_spec(
     cluster: Cluster,
     sender: ChangeSender,
     item: ResourceRef,
@@ -261,7 +267,6 @@ def _send(
     patch: dict[str, Any],
     done: str,
 ) -> None:
-    """Patch the pod spec of a workload with ``below``."""
     for step in reversed(pod_spec_path(document)):
         patch = {step: patch}
     sender.show(item, sender.send(cluster, "PATCH", cluster.path(item), patch, content_type=STRATEGIC), done)

@@ -1,4 +1,4 @@
-"""Add, list, run and remove git sources, for `orchestr8 source`. The leading master does the work."""
+"""The `source` command, which manages Git sources. The leader does the syncing."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Source = dict[str, Any]
 _SOURCES = "/orchestr8/v1/sources"
 _POLL_SECONDS = 0.3
 _timeout = click.option(
-    "--timeout", default="3m", show_default=True, metavar="TIME", help="0: do not wait for the run."
+    "--timeout", default="3m", show_default=True, metavar="TIME", help="How long to wait for the sync; 0 to not wait."
 )
 
 
@@ -26,31 +26,31 @@ _timeout = click.option(
     epilog="""\b
 Examples:
   orchestr8 source add https://git.example.com/shop.git --path k8s --branch main --every 1m
-  orchestr8 source list                 commit, last error and drift
-  orchestr8 source sync shop            now, and wait for it
-  orchestr8 source remove shop          its objects stay
+  orchestr8 source list         # Show each source's commit, last error and drift
+  orchestr8 source sync shop    # Sync now and wait for the result
+  orchestr8 source remove shop  # Stop syncing; the objects are kept
 """
 )
 def source() -> None:
-    """Keep objects as the manifests in a git repository say."""
+    """Sync objects from a Git repository."""
 
 
 @source.command(
     epilog="""\b
-A private repository:
+Example for a private repository:
   orchestr8 create secret generic git --from-literal=username=ann --from-file=password=token.txt
   orchestr8 source add https://git.example.com/shop.git --secret git
 
-With ssh, the Secret has ssh-privatekey and known_hosts. With ca.crt, https trusts that authority.
+For SSH, the Secret needs the keys ssh-privatekey and known_hosts. For HTTPS with a private CA, add ca.crt.
 """
 )
 @click.argument("url")
-@click.option("--name", help="Default: that of the repository.")
-@click.option("--path", default="", help="A folder, with all below it, or a file; default: the whole repository.")
-@click.option("--branch", default="", help="Default: the repository's own.")
-@click.option("--every", default="1m", show_default=True, metavar="TIME", help="How often to look.")
-@click.option("--secret", default="", metavar="NAME", help="A Secret with the credentials.")
-@click.option("--replace", is_flag=True, help="Change the source of that name, which keeps track of its objects.")
+@click.option("--name", help="Name of the source; default: the repository name.")
+@click.option("--path", default="", help="Directory (read recursively) or file; default: the whole repository.")
+@click.option("--branch", default="", help="Branch to follow; default: the repository's default branch.")
+@click.option("--every", default="1m", show_default=True, metavar="TIME", help="Polling interval.")
+@click.option("--secret", default="", metavar="NAME", help="Secret with the Git credentials.")
+@click.option("--replace", is_flag=True, help="Update an existing source with this name; it keeps its objects.")
 @_timeout
 @with_cluster
 def add(
@@ -64,9 +64,10 @@ def add(
     replace: bool,
     timeout: str,
 ) -> None:
-    """Apply a repository's manifests now and whenever they change, with your own rights.
+    """Apply a repository's manifests now and whenever they change.
 
-    What is taken out of the repository is deleted, and what somebody changes in the cluster is put back.
+    The source uses your permissions. Objects that are removed from the repository are deleted, and manual changes in
+    the cluster are reverted.
     """
     wait_seconds = duration_seconds(timeout)
     repository = re.split("[/:]", url.rstrip("/"))[-1].removesuffix(".git").lower()
@@ -74,33 +75,33 @@ def add(
     spec = {"url": url, "path": path, "branch": branch, "everySeconds": int(duration_seconds(every)), "secret": secret}
     added = cluster.api.request("PUT", f"{_path(cluster, name)}?replace={replace}", spec).json()
     click.echo(f"source/{name} added")
-    click.echo(f"A webhook can wake it (shown only now): {cluster.api.server}{added['webhook']}")
-    _wait(cluster, added, wait_seconds)
+    click.echo(f"Webhook URL to trigger a sync (shown only once): {cluster.api.server}{added['webhook']}")
+    _wait_for_sync(cluster, added, wait_seconds)
 
 
 @source.command("list")
-@click.option("-A", "--all-namespaces", is_flag=True, help="Of all namespaces that you may see.")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Print all that is known.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces that you can read.")
+@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> None:
     """List the sources with their commits, last errors and drift."""
-    answer = cluster.api.get(_SOURCES if all_namespaces else _path(cluster))
+    response = cluster.api.get(_SOURCES if all_namespaces else _path(cluster))
     if output_format:
-        output.show_object(answer, output_format)
+        output.show_object(response, output_format)
         return
-    if not answer["items"]:
-        click.echo("No sources: `orchestr8 source add URL` adds one.", err=True)
+    if not response["items"]:
+        click.echo("No sources found. Add one with `orchestr8 source add URL`.", err=True)
         return
     skipped = 0 if all_namespaces else 1
     columns = ("namespace", "name", "state", "commit", "applied", "objects", "drift", "owner", "repository")
-    output.TextTable(columns[skipped:]).show(_row(each)[skipped:] for each in answer["items"])
-    for each in answer["items"]:
+    output.TextTable(columns[skipped:]).show(_row(each)[skipped:] for each in response["items"])
+    for each in response["items"]:
         status = each["status"]
         if status["error"]:
             click.echo(sanitized(f"{each['name']}: {status['error']}. Next: {status['remedy']}"))
         for drift in status["drift"]:
             what = f"{drift['kind'].lower()}/{drift['name']}: {drift['change']}"
-            click.echo(sanitized(f"{each['name']}: {what}; put back {output.age_of(drift['at'])} ago"))
+            click.echo(sanitized(f"{each['name']}: {what}; reverted {output.age_of(drift['at'])} ago"))
 
 
 @source.command()
@@ -110,34 +111,34 @@ def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> 
 def sync(cluster: Cluster, name: str, timeout: str) -> None:
     """Fetch and apply a source now."""
     wait_seconds = duration_seconds(timeout)
-    _wait(cluster, cluster.api.request("POST", f"{_path(cluster, name)}/sync", {}).json(), wait_seconds)
+    _wait_for_sync(cluster, cluster.api.request("POST", f"{_path(cluster, name)}/sync", {}).json(), wait_seconds)
 
 
 @source.command()
 @click.argument("name")
 @with_cluster
 def remove(cluster: Cluster, name: str) -> None:
-    """Stop following a repository. Its objects stay."""
+    """Stop syncing a repository and keep its objects."""
     removed = cluster.api.request("DELETE", _path(cluster, name)).json()
-    click.echo(f"source/{name} removed; what it has applied stays: {_objects(removed)}")
+    click.echo(f"source/{name} removed; kept {_object_count(removed)}")
 
 
-def _wait(cluster: Cluster, asked: Source, wait_seconds: float) -> None:
-    """Wait for the run that was asked for, and say how it went. Raises Failure."""
-    deadline, current, name = time.monotonic() + wait_seconds, asked, asked["name"]
+def _wait_for_sync(cluster: Cluster, requested: Source, wait_seconds: float) -> None:
+    """Wait for the requested sync and print its result. Raises Failure."""
+    deadline, current, name = time.monotonic() + wait_seconds, requested, requested["name"]
     if not wait_seconds:
         return
     with output.ProgressLine() as progress:
-        while current["id"] != asked["id"] or current["status"]["answered"] < asked["requested"]:
+        while current["id"] != requested["id"] or current["status"]["answered"] < requested["requested"]:
             if time.monotonic() >= deadline:
-                raise Failure(f"source {name} has not been run yet", "orchestr8 source list", TIMED_OUT)
+                raise Failure(f"timed out waiting for source {name} to sync", "orchestr8 source list", TIMED_OUT)
             progress.update(f"fetching and applying source/{name}")
             time.sleep(_POLL_SECONDS)
             current = next((each for each in cluster.api.get(_path(cluster))["items"] if each["name"] == name), current)
     status = current["status"]
     if status["error"]:
-        raise Failure(f"source {name} failed, and is tried again by itself: {status['error']}", status["remedy"])
-    click.echo(sanitized(f"source/{name} is at {status['commit'][:7]} ({status['subject']}): {_objects(current)}"))
+        raise Failure(f"source {name} failed and will be retried: {status['error']}", status["remedy"])
+    click.echo(sanitized(f"source/{name} is at {status['commit'][:7]} ({status['subject']}): {_object_count(current)}"))
 
 
 def _row(item: Source) -> tuple[Any, ...]:
@@ -155,7 +156,7 @@ def _row(item: Source) -> tuple[Any, ...]:
     )
 
 
-def _objects(item: Source) -> str:
+def _object_count(item: Source) -> str:
     return output.format_count(len(item["status"]["objects"]), "object")
 
 

@@ -1,4 +1,4 @@
-"""Show the state of the cluster, versions, and why a pod does not run, for `status`, `version` and `why`."""
+"""The `status`, `why` and `version` commands."""
 
 from __future__ import annotations
 
@@ -28,101 +28,100 @@ from orchestr8.terminal_text import styled
     epilog="""\b
 Examples:
   orchestr8 status
-  orchestr8 status --watch      stays up to date, until Ctrl-C
+  orchestr8 status --watch  # Keep updating until you press Ctrl-C
   orchestr8 status -o json
-  orchestr8 status --check      exit code 0 healthy, 11 something needs attention, 6 no quorum
+  orchestr8 status --check  # Exit with 0 if healthy, 11 on problems, 6 without a quorum
 """
 )
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
-@click.option("--check", is_flag=True, help="Exit with 11 if something needs attention, with 6 without a quorum.")
-@click.option("-w", "--watch", is_flag=True, help="Show the state anew whenever it changes.")
+@click.option("--check", is_flag=True, help="Exit with 11 if there are problems, or with 6 without a quorum.")
+@click.option("-w", "--watch", is_flag=True, help="Refresh the status whenever it changes.")
 @with_cluster
 def status(cluster: Cluster, output_format: str | None, check: bool, watch: bool) -> None:
-    """Show masters, nodes and everything that needs attention."""
+    """Show the cluster's masters, nodes and problems."""
     if watch and (check or output_format):
-        raise click.UsageError("--watch is for people and never ends: leave out --check and -o, or --watch")
+        raise click.UsageError("--watch cannot be combined with --check or -o")
     if watch:
-        redraw_for_ever(lambda: _show_newest(cluster))
+        redraw_for_ever(lambda: _refresh(cluster))
     with output.ProgressLine() as progress:
-        progress.update(f"asking {cluster.api.server}")
+        progress.update(f"contacting {cluster.api.server}")
         try:
-            answer = _status(cluster)
+            response = _fetch_status(cluster)
         except Unavailable as error:
             raise Failure(
-                error.message, "look on their hosts: systemctl status orchestr8-master", UNREACHABLE
+                error.message, "check on the masters: systemctl status orchestr8-master", UNREACHABLE
             ) from error
     if output_format:
-        output.show_object(answer, output_format)
+        output.show_object(response, output_format)
     else:
-        _show(answer)
-    if check and not (answer.get("quorum") or _is_partial(answer)):
+        _show(response)
+    if check and not (response.get("quorum") or _is_partial(response)):
         raise SystemExit(UNREACHABLE)
-    if check and (answer.get("warnings") or answer.get("alarms") or answer.get("total")):
+    if check and (response.get("warnings") or response.get("alarms") or response.get("total")):
         raise SystemExit(CHECK_FAILED)
 
 
-def _status(cluster: Cluster) -> Any:
-    """Return the status; for somebody who may not read it, the problems of the objects that he may read."""
+def _fetch_status(cluster: Cluster) -> Any:
+    """Return the cluster status or, if the user may not read it, the problems of the objects they can read."""
     try:
         return cluster.api.get("/orchestr8/v1/status")
     except Forbidden:
         with contextlib.suppress(Forbidden, NotFound):  # an older master
-            return cluster.api.get(with_query("/orchestr8/v1/problems", {"namespace": cluster.namespace_asked}))
+            return cluster.api.get(with_query("/orchestr8/v1/problems", {"namespace": cluster.explicit_namespace}))
         raise
 
 
-def _is_partial(answer: dict[str, Any]) -> bool:
-    return answer.get("whole") is False
+def _is_partial(response: dict[str, Any]) -> bool:
+    return response.get("whole") is False
 
 
-def _show_own(answer: dict[str, Any]) -> None:
-    import msgspec  # loaded here because the whole status needs none of these
+def _show_visible_problems(response: dict[str, Any]) -> None:
+    import msgspec  # imported late: the full status does not need these
 
     from orchestr8.cli.checks import print_problems
     from orchestr8.problems import Problem, shown
 
-    found = format_count(answer["total"], "problem") if answer["total"] else "no problem"
-    click.echo(f"Found {found} among the objects that you may read. The rest of the status needs a viewer's rights.")
-    print_problems(shown(msgspec.convert(answer["problems"], list[Problem])), dt.datetime.now(dt.UTC))
+    found = format_count(response["total"], "problem") if response["total"] else "no problems"
+    click.echo(f"Found {found} among the objects that you can read. The full status requires viewer permissions.")
+    print_problems(shown(msgspec.convert(response["problems"], list[Problem])), dt.datetime.now(dt.UTC))
 
 
-def _show_newest(cluster: Cluster) -> None:
-    """Show the status, or that there is none: an old one would pass for the present."""
+def _refresh(cluster: Cluster) -> None:
+    """Show the status or the connection error. Leaving the old status on the screen would be misleading."""
     try:
-        _show(_status(cluster))
+        _show(_fetch_status(cluster))
     except Unavailable as error:
-        click.echo(f"Cluster {styled('not reached', 'red')}: {error.message}")
+        click.echo(f"Cluster {styled('unreachable', 'red')}: {error.message}")
 
 
-def _usage_cell(node: dict[str, Any], name: str, write: Callable[[int], str]) -> str:
-    """Return a usage such as ``250m (12%)`` of the allocatable amount, "-" if the node or an older master reports
-    none."""
+def _usage_cell(node: dict[str, Any], name: str, format_amount: Callable[[int], str]) -> str:
+    """Format usage as ``250m (12%)`` of the allocatable amount, or "-" if none is reported."""
     used, allocatable = node.get(name), node.get(f"{name}Allocatable") or 0
-    return f"{write(used)} ({format_percent(used, allocatable)})" if used is not None else "-"
+    return f"{format_amount(used)} ({format_percent(used, allocatable)})" if used is not None else "-"
 
 
-def _show(answer: dict[str, Any]) -> None:
-    if _is_partial(answer):
-        _show_own(answer)
+def _show(response: dict[str, Any]) -> None:
+    if _is_partial(response):
+        _show_visible_problems(response)
         return
-    alarms, warnings = answer.get("alarms") or [], answer.get("warnings") or []
-    if answer.get("quorum"):
+    alarms, warnings = response.get("alarms") or [], response.get("warnings") or []
+    if response.get("quorum"):
         state = styled("healthy", "green") if not warnings else styled("working", "yellow")
         if alarms:
             state = styled("damaged", "red")
         click.echo(
-            f"Cluster {state}: {answer.get('leader')} leads in term {answer.get('term')},"
-            f" revision {answer.get('revision')}"
+            f"Cluster {state}: {response.get('leader')} is the leader in term {response.get('term')}, revision "
+            f"{response.get('revision')}"
         )
     else:
-        age = answer.get("ageSeconds")
-        contact = ", which has heard no other since it started"
+        age = response.get("ageSeconds")
+        contact = ", which has had no contact with other masters since it started"
         if age is not None:
-            contact = f", last heard of the others {f'{age} s' if age < 120 else output.format_age(age)} ago"
-        click.echo(f"Cluster {styled('without a quorum', 'red')}: as {answer.get('answeredBy')} knows it{contact}")
+            contact = f", last contact with other masters {f'{age} s' if age < 120 else output.format_age(age)} ago"
+        click.echo(f"Cluster {styled('without a quorum', 'red')}: as seen by {response.get('answeredBy')}{contact}")
     click.echo()
-    print_masters(answer.get("masters", ()))
-    nodes = answer.get("nodes", ())
+    print_masters(response.get("masters", ()))
+    nodes = response.get("nodes", ())
     if nodes:
         click.echo()
         output.TextTable(["Node", "Status", "Pod addresses", "CPU", "Memory", "Version"]).show(
@@ -136,26 +135,26 @@ def _show(answer: dict[str, Any]) -> None:
             ]
             for each in nodes
         )
-    pods = answer.get("pods") or {}
+    pods = response.get("pods") or {}
     click.echo()
-    pods_with_problems = sum(each.get("pods", 0) for each in answer.get("problems") or ())
+    pods_with_problems = sum(each.get("pods", 0) for each in response.get("problems") or ())
     click.echo(
         "Pods: "
         + (", ".join(f"{count} {phase}" for phase, count in pods.items()) or "none")
         + (f"; {format_count(pods_with_problems, 'pod')} with a problem, see below" if pods_with_problems else "")
     )
-    if nodes and (network := answer.get("network")):
+    if nodes and (network := response.get("network")):
         click.echo(f"Network: {network['line']}")
-    if encryption := answer.get("encryption"):
+    if encryption := response.get("encryption"):
         click.echo(f"State on disk: {encryption['line']}")
-    upgrade = answer.get("upgrade")
+    upgrade = response.get("upgrade")
     if upgrade and any(step["state"] != "Done" for step in upgrade["steps"]):
         click.echo(f"Upgrade {upgrade['line']}")
-    backup = answer.get("backup")
+    backup = response.get("backup")
     if backup and backup["count"]:
         click.echo(
-            f"Backups: {backup['count']} on {answer['answeredBy']},"
-            f" the newest {output.format_age(backup['ageSeconds'])} old"
+            f"Backups: {backup['count']} on {response['answeredBy']}, the newest is "
+            f"{output.format_age(backup['ageSeconds'])} old"
         )
     output.print_warnings([*alarms, *warnings])
 
@@ -163,7 +162,7 @@ def _show(answer: dict[str, Any]) -> None:
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 why web-7d9f            every node with all that speaks against it
+  orchestr8 why web-7d9f  # Show the pod's problem, or why each node does not fit
   orchestr8 why pod/web-7d9f -n prod
   orchestr8 why web-7d9f -o json
 """
@@ -173,33 +172,33 @@ Examples:
 @with_cluster
 @with_stale_option
 def why(cluster: Cluster, pod: str, output_format: str | None) -> None:
-    """Explain why a pod does not run, or why it is on its node."""
+    """Explain why a pod is not running, or why it is on its node."""
     kind, _, name = pod.rpartition("/")
     if kind not in ("", "pod", "pods", "po"):
-        raise BadRequest(f"why is asked of a pod, not of a {kind}: see its pods with `orchestr8 get pods`")
-    answer = cluster.api.get(f"/orchestr8/v1/why/{quote(cluster.namespace)}/{quote(name)}")
+        raise BadRequest(f"`why` takes a pod, not a {kind}: list the pods with `orchestr8 get pods`")
+    response = cluster.api.get(f"/orchestr8/v1/why/{quote(cluster.namespace)}/{quote(name)}")
     if output_format:
-        output.show_object(answer, output_format)
+        output.show_object(response, output_format)
     else:
-        click.echo(answer["text"].rstrip())
+        click.echo(response["text"].rstrip())
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 version               of this program, and which build runs on which host
-  orchestr8 version --client      without asking the cluster
+  orchestr8 version           # Show the client's version and that of each host
+  orchestr8 version --client  # Do not contact the cluster
 """
 )
-@click.option("--client", "only_client", is_flag=True, help="Show only the version of this program.")
+@click.option("--client", "only_client", is_flag=True, help="Show only the client version.")
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster_opener
-def version(choose: Callable[[], Cluster], only_client: bool, output_format: str | None) -> None:
-    """Show the versions of the program and of the cluster's hosts."""
+def version(open_cluster: Callable[[], Cluster], only_client: bool, output_format: str | None) -> None:
+    """Show the client and cluster versions."""
     versions, builds, problem = {"client": __version__}, {}, ""
     if not only_client:
         try:
-            with contextlib.closing(choose()) as cluster:
+            with contextlib.closing(open_cluster()) as cluster:
                 versions["server"] = str(cluster.api.get("/version").get("gitVersion"))
                 with contextlib.suppress(Forbidden, NotFound):
                     builds = _builds(cluster.api.get("/orchestr8/v1/status"))
@@ -213,14 +212,14 @@ def version(choose: Callable[[], Cluster], only_client: bool, output_format: str
         for build, hosts in builds.items():
             click.echo(f"{', '.join(hosts)}: {build}")
     if problem:
-        click.echo(f"server: not reached ({problem})", err=True)
+        click.echo(f"server: unreachable ({problem})", err=True)
 
 
 def _builds(status: dict[str, Any]) -> dict[str, list[str]]:
-    """Return the masters and nodes of each build. During an upgrade there are two builds."""
+    """Return the names of the masters and nodes by version. There are two versions during an upgrade."""
     builds: dict[str, list[str]] = {}
     for each in (*status.get("masters", ()), *status.get("nodes", ())):
-        hosts = builds.setdefault(str(each.get("version") or "not told").removeprefix("v"), [])
+        hosts = builds.setdefault(str(each.get("version") or "unknown").removeprefix("v"), [])
         if each["name"] not in hosts:
             hosts.append(each["name"])
     return builds

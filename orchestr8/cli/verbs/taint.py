@@ -1,4 +1,4 @@
-"""Keep pods off nodes, for `orchestr8 taint`."""
+"""The `taint` command."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ Taint = dict[str, Any]
 
 
 class _Change(NamedTuple):
-    """Hold one change of a taint. An empty ``effect`` removes the taint with any effect."""
+    """A taint to add or remove. A removal with an empty ``effect`` matches any effect."""
 
     key: str
     value: str
     effect: str
     is_removal: bool
 
-    def is_about(self, taint: Taint) -> bool:
+    def matches(self, taint: Taint) -> bool:
         return taint["key"] == self.key and self.effect in ("", taint["effect"])
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 taint node w1 gpu=yes:NoSchedule       only for pods that tolerate gpu
-  orchestr8 taint node w1 gpu=yes:NoExecute        and those without it leave
-  orchestr8 taint node w1 gpu-                     take it away
+  orchestr8 taint node w1 gpu=yes:NoSchedule  # Schedule only pods that tolerate the taint
+  orchestr8 taint node w1 gpu=yes:NoExecute   # Also evict pods that do not tolerate it
+  orchestr8 taint node w1 gpu-                # Remove the taint
 """
 )
 @click.argument("words", nargs=-1, metavar="node NAME... KEY=VALUE:EFFECT... KEY-...", shell_complete=complete_names())
@@ -46,13 +46,16 @@ Examples:
 def taint(
     cluster: Cluster, words: tuple[str, ...], overwrite: bool, selection: SelectionOptions, sender: ChangeSender
 ) -> None:
-    """Set and remove taints, which keep pods off nodes unless they tolerate them."""
-    changes = [_change(word) for word in words if ":" in word or "=" in word or word.endswith("-")]
+    """Add or remove node taints.
+
+    A taint keeps pods off a node unless they tolerate it.
+    """
+    changes = [_parse_change(word) for word in words if ":" in word or "=" in word or word.endswith("-")]
     if not changes:
-        raise BadRequest(f"give taints as KEY=VALUE:EFFECT, with one of the effects {', '.join(_EFFECTS)}")
+        raise BadRequest(f"specify taints as KEY=VALUE:EFFECT, where EFFECT is one of {', '.join(_EFFECTS)}")
     for item, node in selection.objects(cluster, words[: -len(changes)]):
         if item.resource.kind != "Node":
-            raise BadRequest(f"only nodes have taints, {item.text} has none")
+            raise BadRequest(f"{item.text} is not a node, and only nodes have taints")
         before = (node.get("spec") or {}).get("taints") or []
         after, done = _apply_changes(before, changes, overwrite, item.name)
         updated = send_change(cluster, sender, item, node, {"spec": {"taints": after or None}})
@@ -62,15 +65,17 @@ def taint(
 def _apply_changes(
     before: Sequence[Taint], changes: Sequence[_Change], overwrite: bool, node: str
 ) -> tuple[list[Taint], str]:
-    """Return the new taints, added ones first, and a word for what was done. Raises BadRequest and NotFound."""
+    """Return the new taints, added ones first, and the word to report. Raises BadRequest and NotFound."""
     after, added, is_modified = list(before), list[Taint](), False
     for change in changes:
-        existing = [taint for taint in after if change.is_about(taint)]
+        existing = [taint for taint in after if change.matches(taint)]
         if change.is_removal and not existing:
             raise NotFound(f'taint "{change.key}" not found on node {node}')
         if existing and not change.is_removal:
             if not overwrite:
-                raise BadRequest(f"node {node} has {change.key} with {change.effect} already: add --overwrite")
+                raise BadRequest(
+                    f"node {node} already has the taint {change.key} with effect {change.effect}: add --overwrite"
+                )
             is_modified = True
         after = [taint for taint in after if taint not in existing]
         if not change.is_removal:
@@ -82,11 +87,11 @@ def _apply_changes(
     } else "tainted"
 
 
-def _change(word: str) -> _Change:
+def _parse_change(word: str) -> _Change:
     """Parse one change. Raises BadRequest."""
     bare = word.removesuffix("-")
     label, _, effect = bare.partition(":")
     key, _, value = label.partition("=")
     if effect not in _EFFECTS and (effect or bare == word):
-        raise BadRequest(f"{word}: write KEY=VALUE:EFFECT, the effect one of {', '.join(_EFFECTS)}")
+        raise BadRequest(f"{word}: expected KEY=VALUE:EFFECT, where EFFECT is one of {', '.join(_EFFECTS)}")
     return _Change(key, value, effect, bare != word)

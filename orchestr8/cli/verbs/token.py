@@ -1,7 +1,8 @@
-"""Make, list and delete the tokens with which hosts join, for `orchestr8 token`.
+"""The `token` command, which manages join tokens.
 
-A token is a Secret of type bootstrap.kubernetes.io/token in kube-system, which holds only its hash. Before the first
-quorum there is no store, so the first master keeps tokens for the others in its state directory (for-member).
+A token is stored as a hash in a Secret of type bootstrap.kubernetes.io/token in kube-system. The store does not exist
+before the first quorum, so the first master keeps tokens for the other masters in its state directory
+(`token for-member`).
 """
 
 from __future__ import annotations
@@ -32,14 +33,14 @@ _LOCAL = ("127.0.0.1", "::1", "localhost")
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 token create                          for one worker, good for an hour
-  orchestr8 token create --uses 20 --ttl 4h       for twenty
-  orchestr8 token for-member m2                   for master m2, on the first master, before there is a quorum
+  orchestr8 token create                     # For one worker, valid for an hour
+  orchestr8 token create --uses 20 --ttl 4h  # For 20 workers, valid for 4 hours
+  orchestr8 token for-member m2              # For master m2, before the cluster has a quorum
   orchestr8 token list
 """
 )
 def token() -> None:
-    """Make, list and delete the tokens with which hosts join."""
+    """Create, list and delete join tokens."""
 
 
 @token.command()
@@ -48,32 +49,34 @@ def token() -> None:
     "--uses", type=click.IntRange(1, 1000), default=1, show_default=True, help="Number of hosts that can use the token."
 )
 @click.option("--ttl", metavar="TIME", help="Lifetime of the token; default: 1h for a worker, 15m for a master.")
-@click.option("--address", metavar="HOST:PORT", help="RPC address of a master, for the printed line.")
+@click.option("--address", metavar="HOST:PORT", help="RPC address of the master to use in the join command.")
 @click.option("-q", "--quiet", is_flag=True, help="Print only the token.")
 @with_cluster
 def create(cluster: Cluster, role: str, uses: int, ttl: str | None, address: str | None, quiet: bool) -> None:
-    """Make a token and print the line to paste on the joining host."""
+    """Create a token and print the join command."""
     join_token, lifetime = create_token(cluster, role, uses=uses, ttl=ttl)
     if quiet:
         click.echo(join_token.text())
         return
     master = " --master --name NAME" if role == "master" else ""
     click.echo(f"orchestr8 join {address or rpc_address(cluster)} {join_token.text()}{master}")
-    where = "the new host" if uses == 1 else f"each new host, {uses} at most"
+    where = "the new host" if uses == 1 else f"up to {uses} new hosts"
     click.echo(
-        f"Type this line as root on {where}; it is good for {format_duration(lifetime.total_seconds())}.", err=True
+        f"Run this command as root on {where}. It is valid for {format_duration(lifetime.total_seconds())}.", err=True
     )
 
 
 def create_token(
     cluster: Cluster, role: str, *, uses: int, ttl: str | None, name: str = ""
 ) -> tuple[join_tokens.JoinToken, dt.timedelta]:
-    """Create a token in the cluster and return it with its lifetime. ``name`` is the only host that may use it."""
+    """Create a token and return it with its lifetime. If ``name`` is given, only that host may use it."""
     from orchestr8.api import codec
     from orchestr8.pki import ca, join_tokens
 
     if cluster.access.ca_pem is None:
-        raise ConfigError("this kubeconfig does not hold the cluster's CA, which a token pins: fetch one from a master")
+        raise ConfigError(
+            "this kubeconfig lacks the cluster CA, which a token must pin: get a kubeconfig from a master"
+        )
     default = join_tokens.WORKER_TTL if role == "worker" else join_tokens.MASTER_TTL
     lifetime = dt.timedelta(seconds=duration_seconds(ttl)) if ttl else default
     join_token = join_tokens.new(random.SystemRandom(), ca.spki_sha256(_servers_ca(cluster, cluster.access.ca_pem)))
@@ -84,7 +87,7 @@ def create_token(
 
 
 def _servers_ca(cluster: Cluster, trusted_pem: bytes) -> bytes:
-    """Return the CA that the masters show. A kubeconfig that was made during a rotation has two."""
+    """Return the CA that signs the masters' certificates. A kubeconfig created during a rotation has two CAs."""
     if trusted_pem.count(b"BEGIN CERTIFICATE") < 2:
         return trusted_pem
     published = cluster.api.get(cluster.find("configmaps").path("kube-system", "kube-root-ca.crt"))
@@ -92,12 +95,12 @@ def _servers_ca(cluster: Cluster, trusted_pem: bytes) -> bytes:
 
 
 def rpc_address(cluster: Cluster) -> str:
-    """Return the RPC address of the master that answers, for other hosts to join."""
+    """Return the RPC address of the connected master, for use in a join command."""
     url = urlsplit(cluster.api.server)
     if url.hostname not in _LOCAL:
         return f"{url.netloc.removesuffix(f':{url.port}')}:{_RPC_PORT}"
-    answer = cluster.api.get("/orchestr8/v1/masters")
-    return next(str(each["address"]) for each in answer["masters"] if each["name"] == answer["answeredBy"])
+    response = cluster.api.get("/orchestr8/v1/masters")
+    return next(str(each["address"]) for each in response["masters"] if each["name"] == response["answeredBy"])
 
 
 @token.command("for-member")
@@ -105,27 +108,30 @@ def rpc_address(cluster: Cluster) -> str:
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory of this master.")
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")
 def for_member(member: str, data_dir: Path | None, config: Path | None) -> None:
-    """Make a token for the master NAME of [members]. Run it on the first master; it needs no quorum."""
-    with reporting_errors(of_api=False):
+    """Create a token for a master that is listed in [members].
+
+    Run this on the first master. It does not need a quorum.
+    """
+    with reporting_errors(api_hints=False):
         click.echo(member_line(member, data_dir, config))
 
 
 def member_line(member: str, data_dir: Path | None, config: Path | None) -> str:
-    """Return the command to paste on the host of ``member``."""
+    """Return the join command for the host of ``member``."""
     from orchestr8.pki import ca, files
     from orchestr8.pki.join_tokens import BootstrapTokens
 
     settings = local_master_settings(config, data_dir)
     if member not in settings.members or member == settings.master.name:
         others = ", ".join(sorted(settings.members.keys() - {settings.master.name})) or "none"
-        raise BadRequest(f"[members] lists no other master {member!r}; there are: {others}")
-    folder = Path(settings.master.data_dir)
-    authority = files.load_authority(folder / "pki")
+        raise BadRequest(f"[members] does not list another master {member!r}; other masters: {others}")
+    directory = Path(settings.master.data_dir)
+    authority = files.load_authority(directory / "pki")
     if authority is None:
         raise ConfigError(
-            f"{folder}/pki has no cluster CA: run this on the first master, after `orchestr8 master init`"
+            f"{directory}/pki has no cluster CA: run this on the first master, after `orchestr8 master init`"
         )
-    join_token = BootstrapTokens(folder / "bootstrap-tokens").create(
+    join_token = BootstrapTokens(directory / "bootstrap-tokens").create(
         member,
         source=random.SystemRandom(),
         ca_sha256=ca.spki_sha256(authority.certificate_pem),
@@ -146,21 +152,21 @@ def list_(cluster: Cluster) -> None:
     if rows:
         output.TextTable(["Id", "Role", "Uses left", "Until"]).show(rows)
     else:
-        click.echo("There are no tokens: make one with `orchestr8 token create`.", err=True)
+        click.echo("No tokens found. Create one with `orchestr8 token create`.", err=True)
 
 
 @token.command()
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
 @with_cluster
 def delete(cluster: Cluster, ids: tuple[str, ...]) -> None:
-    """Delete tokens by their id (or the whole token)."""
+    """Delete tokens by ID or by their full text."""
     secrets = cluster.find("secrets")
     for each in ids:
         token_id = each.split(".")[1] if each.startswith("o8.") else each
         try:
             cluster.api.request("DELETE", secrets.path("kube-system", f"bootstrap-token-{token_id}"))
         except NotFound as error:
-            raise NotFound(f"there is no token {token_id}, or it was used up: see `orchestr8 token list`") from error
+            raise NotFound(f"token {token_id} does not exist or was used up: see `orchestr8 token list`") from error
         click.echo(f"token {token_id} removed")
 
 

@@ -1,4 +1,4 @@
-"""Show what nodes and pods use now, as metrics.k8s.io reports it, or used over hours, for `orchestr8 top`."""
+"""The `top` command, which shows current usage from metrics.k8s.io, or the usage history."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ Examples:
   orchestr8 top nodes
   orchestr8 top pods -A --sort-by memory
   orchestr8 top pods -l app=web --containers
-  orchestr8 top nodes --history             the last 24 hours
+  orchestr8 top nodes --history  # Show the last 24 hours
   orchestr8 top pod web-7d9f --since 30m
 """
 )
 @click.argument("what", type=click.Choice(("nodes", "node", "no", "pods", "pod", "po")), metavar="nodes | pods")
 @click.argument("name", required=False, shell_complete=_complete_name)
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include pods of all namespaces.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces.")
 @click.option("-l", "--selector", metavar="LABELS", help="Select by label: app=web.")
 @click.option("--containers", is_flag=True, help="Show a line for each container.")
 @click.option(
@@ -46,11 +46,11 @@ Examples:
     type=click.Choice(_SORTS),
     default="name",
     show_default=True,
-    help="Sort by this column, the highest value first.",
+    help="Sort by this column; CPU and memory sort in descending order.",
 )
-@click.option("--history", is_flag=True, help="Show the last 24 hours, the oldest on the left; a dot is unknown.")
-@click.option("--since", metavar="TIME", help="Show the history of the last 30m, 6h ...")
-@click.option("--no-headers", is_flag=True, help="Leave out the line of column names.")
+@click.option("--history", is_flag=True, help="Graph the last 24 hours, oldest first; a dot means no data.")
+@click.option("--since", metavar="TIME", help="Graph this period instead, such as 30m or 6h.")
+@click.option("--no-headers", is_flag=True, help="Do not print column headers.")
 @with_cluster
 def top(
     cluster: Cluster,
@@ -64,73 +64,78 @@ def top(
     since: str | None,
     no_headers: bool,
 ) -> None:
-    """Show what nodes or pods use, now or over the last day."""
+    """Show the CPU and memory usage of nodes or pods."""
     if history or since:
         if containers:
-            raise click.UsageError("the history is of whole pods: leave out --containers")
-        of_nodes = what.startswith("no")
-        everywhere = all_namespaces and not (of_nodes or name)
-        path = "nodes" if of_nodes else "pods" if everywhere else f"namespaces/{cluster.namespace}/pods"
+            raise click.UsageError("--containers cannot be combined with --history or --since")
+        for_nodes = what.startswith("no")
+        everywhere = all_namespaces and not (for_nodes or name)
+        path = "nodes" if for_nodes else "pods" if everywhere else f"namespaces/{cluster.namespace}/pods"
         items = fetch_history(cluster, f"{path}/{quote(name, safe='')}" if name else path, since or "24h", selector)
-        _history(items, sort_by, of_nodes=of_nodes, everywhere=everywhere, header=not no_headers)
+        _print_history(items, sort_by, for_nodes=for_nodes, everywhere=everywhere, header=not no_headers)
         return
     fields = f"metadata.name={name}" if name else None
     query = {"labelSelector": selector, "fieldSelector": fields}
     if what.startswith("no"):
-        _nodes(cluster, query, sort_by, header=not no_headers)
+        _print_nodes(cluster, query, sort_by, header=not no_headers)
     else:
-        _pods(cluster, query, sort_by, everywhere=all_namespaces, containers=containers, header=not no_headers)
+        _print_pods(cluster, query, sort_by, everywhere=all_namespaces, containers=containers, header=not no_headers)
 
 
-def _nodes(cluster: Cluster, query: dict[str, Any], sort_by: str, *, header: bool) -> None:
+def _print_nodes(cluster: Cluster, query: dict[str, Any], sort_by: str, *, header: bool) -> None:
     usages = node_usages(cluster, query)
     if not usages:
-        raise NotFound("no node has reported its usage yet: it takes some seconds after it has joined")
+        raise NotFound("no node has reported its usage yet: this takes a few seconds after a node joins")
     rows = [
         (
-            use,
+            usage,
             [
                 name,
-                format_cpu(use.cpu_millis),
-                format_percent(use.cpu_millis, allocatable.cpu_millis),
-                format_memory(use.memory_bytes),
-                format_percent(use.memory_bytes, allocatable.memory_bytes),
+                format_cpu(usage.cpu_millis),
+                format_percent(usage.cpu_millis, allocatable.cpu_millis),
+                format_memory(usage.memory_bytes),
+                format_percent(usage.memory_bytes, allocatable.memory_bytes),
             ],
         )
-        for name, use, allocatable in usages
+        for name, usage, allocatable in usages
     ]
     output.TextTable(["Name", "CPU", "CPU%", "Memory", "Memory%"], header=header).show(_sorted(rows, sort_by))
 
 
-def _pods(
+def _print_pods(
     cluster: Cluster, query: dict[str, Any], sort_by: str, *, everywhere: bool, containers: bool, header: bool
 ) -> None:
     path = f"{METRICS}/pods" if everywhere else f"{METRICS}/namespaces/{cluster.namespace}/pods"
     pods = cluster.api.get(with_query(path, query)).get("items") or ()
     if not pods:
-        raise NotFound(f"no pods that use anything in {'any namespace' if everywhere else cluster.namespace}")
+        raise NotFound(f"no pod metrics found in {'any namespace' if everywhere else cluster.namespace}")
     rows: list[tuple[ResourceUsage, list[str]]] = []
     for pod in pods:
         metadata, parts = pod["metadata"], [(each["name"], parse_usage(each["usage"])) for each in pod["containers"]]
         head = [metadata["namespace"], metadata["name"]] if everywhere else [metadata["name"]]
         if containers:
             rows += [
-                (use, [*head, name, format_cpu(use.cpu_millis), format_memory(use.memory_bytes)]) for name, use in parts
+                (usage, [*head, name, format_cpu(usage.cpu_millis), format_memory(usage.memory_bytes)])
+                for name, usage in parts
             ]
         else:
-            total = ResourceUsage(sum(use.cpu_millis for _, use in parts), sum(use.memory_bytes for _, use in parts))
+            total = ResourceUsage(
+                sum(usage.cpu_millis for _, usage in parts), sum(usage.memory_bytes for _, usage in parts)
+            )
             rows.append((total, [*head, format_cpu(total.cpu_millis), format_memory(total.memory_bytes)]))
     columns = [*(["Namespace"] if everywhere else []), "Pod", *(["Container"] if containers else []), "CPU", "Memory"]
     output.TextTable(columns, header=header).show(_sorted(rows, sort_by))
 
 
-def _history(items: list[Mapping[str, Any]], sort_by: str, *, of_nodes: bool, everywhere: bool, header: bool) -> None:
+def _print_history(
+    items: list[Mapping[str, Any]], sort_by: str, *, for_nodes: bool, everywhere: bool, header: bool
+) -> None:
     if not items:
-        raise NotFound(f"no {'node' if of_nodes else 'pod'} matches")
+        raise NotFound(f"no matching {'nodes' if for_nodes else 'pods'} found")
     rows = []
     for item in items:
         cells, amounts = [item["namespace"], item["name"]] if everywhere else [item["name"]], []
-        for series in ("cpuCores", "memoryBytes", *(["diskBytes"] if of_nodes else [])):
+        for series in ("cpuCores", "memoryBytes", *(["diskBytes"] if for_nodes else [])):
             values = item.get(series) or ()
             known = [value for value in values if value is not None]
             is_cpu = series == "cpuCores"
@@ -138,8 +143,8 @@ def _history(items: list[Mapping[str, Any]], sort_by: str, *, of_nodes: bool, ev
             amount = format_cpu(amounts[-1]) if is_cpu else format_memory(amounts[-1])
             cells += [sparkline(values), amount] if known else ["unknown", "-"]
         rows.append((ResourceUsage(*amounts[:2]), cells))
-    names = ["Name"] if of_nodes else ["Namespace", "Pod"] if everywhere else ["Pod"]
-    columns = [*names, "CPU", "Mean", "Memory", "Peak", *(["Disk", "Peak"] if of_nodes else [])]
+    names = ["Name"] if for_nodes else ["Namespace", "Pod"] if everywhere else ["Pod"]
+    columns = [*names, "CPU", "Mean", "Memory", "Peak", *(["Disk", "Peak"] if for_nodes else [])]
     output.TextTable(columns, header=header).show(_sorted(rows, sort_by))
     output.print_warnings(sorted({item["unknown"] for item in items if "unknown" in item}))
 
@@ -167,23 +172,26 @@ def parse_usage(amounts: Mapping[str, str]) -> ResourceUsage:
 
 def node_usages(cluster: Cluster, query: Mapping[str, Any]) -> list[tuple[str, ResourceUsage, ResourceUsage]]:
     """Return the name, usage and allocatable resources of each node that has reported its usage."""
-    uses = cluster.api.get(with_query(f"{METRICS}/nodes", dict(query))).get("items") or ()
+    metrics = cluster.api.get(with_query(f"{METRICS}/nodes", dict(query))).get("items") or ()
     nodes = cluster.api.get(with_query(cluster.find("nodes").path(None), dict(query))).get("items") or ()
-    rooms = {
+    capacities = {
         node["metadata"]["name"]: parse_usage((node.get("status") or {}).get("allocatable") or {}) for node in nodes
     }
     return [
-        (each["metadata"]["name"], parse_usage(each["usage"]), rooms.get(each["metadata"]["name"], ResourceUsage(0, 0)))
-        for each in uses
+        (
+            each["metadata"]["name"],
+            parse_usage(each["usage"]),
+            capacities.get(each["metadata"]["name"], ResourceUsage(0, 0)),
+        )
+        for each in metrics
     ]
 
 
 def node_lines(cluster: Cluster, name: str, pods: Iterable[Mapping[str, Any]]) -> list[str]:
-    """Return lines for ``describe`` with the pods' requests and the node's usage, both compared with what is
-    allocatable."""
+    """Return lines for `describe` that compare the pods' requests and the node's usage with its capacity."""
     try:
         usages = node_usages(cluster, {"fieldSelector": f"metadata.name={name}"})
-    except Orchestr8Error:  # an older master does not serve it
+    except Orchestr8Error:  # older masters do not serve metrics
         return []
     requests = [
         parse_usage((container.get("resources") or {}).get("requests") or {})
@@ -193,8 +201,8 @@ def node_lines(cluster: Cluster, name: str, pods: Iterable[Mapping[str, Any]]) -
     ]
     requested = ResourceUsage(sum(each.cpu_millis for each in requests), sum(each.memory_bytes for each in requests))
     lines = []
-    for _, use, allocatable in usages:
-        for title, amount in (("Requested", requested), ("Used now", use)):
+    for _, usage, allocatable in usages:
+        for title, amount in (("Requested", requested), ("Used now", usage)):
             cpu_share = format_percent(*_pair(amount, allocatable, 0))
             cpu = f"cpu {format_cpu(amount.cpu_millis)} of {format_cpu(allocatable.cpu_millis)} ({cpu_share})"
             memory = f"memory {format_memory(amount.memory_bytes)} of {format_memory(allocatable.memory_bytes)}"
@@ -211,7 +219,7 @@ def format_cpu(millis: int) -> str:
 
 
 def format_memory(count: int) -> str:
-    """Return an amount in the largest unit of which there are at least ten."""
+    """Format a byte count in the largest unit that gives a value of at least 10."""
     for unit, factor in _UNITS:
         if count >= 10 * factor:
             return f"{count // factor}{unit}"

@@ -1,7 +1,8 @@
-"""Remove the systemd units, or everything of orchestr8 on this host, for `orchestr8 uninstall`.
+"""The `uninstall` command, which removes the systemd units or all of orchestr8 from this host.
 
-Without --purge a later install continues where this one ended. Pods and images belong to Podman: they are listed, and
-removed with --pods. A node whose pods still run stays in the cluster, because they would be started elsewhere as well.
+Without --purge, a later install continues with the existing state. Pods and images belong to Podman, so they are only
+listed unless --pods is given. A node whose pods are still running stays in the cluster, because those pods would
+otherwise be started elsewhere too.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from orchestr8.config import WorkerSettings
     from orchestr8.worker.removal import PodmanLeftovers
 
-_FOLDERS = (Path("/var/lib/orchestr8"), Path("/etc/orchestr8"), Path("/run/orchestr8"))
+_DIRECTORIES = (Path("/var/lib/orchestr8"), Path("/etc/orchestr8"), Path("/run/orchestr8"))
 _FROM_PACKAGE = Path("/usr/lib/orchestr8")
 _DRAIN_SECONDS = 900.0
 
@@ -31,43 +32,44 @@ _DRAIN_SECONDS = 900.0
 @click.command(
     epilog="""\b
 Examples (as root):
-  orchestr8 uninstall --all             leaves the cluster in order, then removes everything, this program too
-  orchestr8 uninstall                   stops and removes the units; pods, state and settings stay
-  orchestr8 uninstall --purge           and its node, network, state, settings and the user orchestr8, for good
-  orchestr8 uninstall --purge --pods    and what Podman has of it: pods and their images
+  orchestr8 uninstall --all           # Leave the cluster and remove everything, including the binary
+  orchestr8 uninstall                 # Remove the units; keep pods, state and settings
+  orchestr8 uninstall --purge         # Also delete the node, network, state, settings and system user
+  orchestr8 uninstall --purge --pods  # Also delete the pods and their images
 """
 )
-@click.option("--all", "everything", is_flag=True, help="Leave the cluster; then --purge --pods, and the program.")
-@click.option("--force", is_flag=True, help="With --all: move no pods, and leave the list of masters as it is.")
+@click.option("--all", "everything", is_flag=True, help="Leave the cluster, do --purge --pods, and remove the binary.")
+@click.option("--force", is_flag=True, help="With --all, skip the drain and do not update the list of masters.")
 @click.option("--unit-dir", type=click.Path(path_type=Path), default=units.UNIT_DIR, show_default=True)
-@click.option("--purge", is_flag=True, help="Also remove its node, network, state and settings.")
+@click.option("--purge", is_flag=True, help="Also delete the node, network, state and settings.")
 @click.option(
-    "--pods", "with_pods", is_flag=True, help="With --purge: also remove its pods, and the images pulled for them."
+    "--pods", "with_pods", is_flag=True, help="With --purge, also delete the pods and the images pulled for them."
 )
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_pods: bool, yes: bool) -> None:
-    """Remove the systemd units, or everything of orchestr8 on this host."""
+    """Remove the systemd units, or all of orchestr8, from this host."""
     if with_pods and not (purge or everything):
-        raise click.UsageError("--pods goes with --purge")
+        raise click.UsageError("--pods requires --purge")
     if force and not everything:
-        raise click.UsageError("--force goes with --all")
+        raise click.UsageError("--force requires --all")
     if not (purge or everything):
         _remove_units(unit_dir)
-        remaining = [str(folder) for folder in _FOLDERS if folder.exists()] + (
+        remaining = [str(directory) for directory in _DIRECTORIES if directory.exists()] + (
             [f"the user {units.USER}"] if units.has_user() else []
         )
         click.echo(
-            f"left: {', '.join(remaining) or 'nothing'}" + ("; remove them: uninstall --purge" if remaining else "")
+            f"not removed: {', '.join(remaining) or 'nothing'}"
+            + ("; to remove them: uninstall --purge" if remaining else "")
         )
-        click.echo("Pods run on. A later `orchestr8 install` goes on from here.")
+        click.echo("Pods keep running. A later `orchestr8 install` reuses the existing state.")
         return
     needs_root("uninstall")
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         settings = _settings()
-        _refuse_mounted(settings)
+        _require_no_mounts(settings)
         if not yes:
             click.confirm(
-                "This deletes orchestr8's state on this host for good, with the data of claims. Continue?", abort=True
+                "This permanently deletes orchestr8's state on this host, including volume data. Continue?", abort=True
             )
         if everything and not force:
             _leave()
@@ -77,11 +79,11 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
             _remove_program()
     if tree.running_tree() is None:
         if sys.prefix != sys.base_prefix:
-            click.echo(f"left: this program; remove it: rm -r {sys.prefix}")
+            click.echo(f"not removed: this program; to remove it: rm -r {sys.prefix}")
     elif not everything:
-        click.echo("left: this program; remove it: orchestr8 uninstall --all")
+        click.echo("not removed: this program; to remove it: orchestr8 uninstall --all")
     elif _FROM_PACKAGE.exists():
-        click.echo("left: Debian's package; remove it: apt remove orchestr8")
+        click.echo("not removed: Debian's package; to remove it: apt remove orchestr8")
 
 
 def _leave() -> None:
@@ -92,12 +94,12 @@ def _leave() -> None:
         if not leaving.is_whole_cluster(master, worker):
             leaving.leave(master, worker, force=True, seconds=_DRAIN_SECONDS)
     except Orchestr8Error as error:
-        hint = "if its cluster is gone, or shall not be asked: orchestr8 uninstall --all --force"
-        raise Failure(f"this host cannot leave: {error.message}", hint, failure(error).exit_code) from error
+        hint = "if the cluster no longer exists or should not be contacted: orchestr8 uninstall --all --force"
+        raise Failure(f"this host cannot leave its cluster: {error.message}", hint, failure(error).exit_code) from error
 
 
 def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
-    """Remove everything, the worker first: the master that it has to ask may run on this host."""
+    """Remove everything. The worker is removed first, because it needs a master, which may be on this host."""
     from orchestr8.cli import terminal_files
     from orchestr8.cli.host import leaving
     from orchestr8.worker import removal
@@ -111,12 +113,12 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     _remove_units(unit_dir)
     if Path(settings.worker.data_dir).exists():
         leaving.remove_worker_from_kernel(settings)
-    leaving.forget_kubeconfig(_FOLDERS[0] / "master")
+    leaving.forget_kubeconfig(_DIRECTORIES[0] / "master")
     cache = Path.home() / ".cache" / "orchestr8"
-    for folder in filter(
-        Path.exists, (Path(settings.worker.data_dir), Path(settings.worker.run_dir), *_FOLDERS, cache)
+    for directory in filter(
+        Path.exists, (Path(settings.worker.data_dir), Path(settings.worker.run_dir), *_DIRECTORIES, cache)
     ):
-        _remove(folder)
+        _remove(directory)
     if terminal_files.remove():
         click.echo("removed completion and manual pages")
     if units.has_user():
@@ -126,17 +128,17 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
 
 
 def _remove_program() -> None:
-    """Remove every version that came from a file. This program may be one of them: nothing can be imported after it."""
+    """Remove all installed binaries. They may include the running one, so nothing can be imported afterwards."""
     if versions.COMMAND.is_symlink() and versions.COMMAND.readlink().is_relative_to(versions.FOLDER):
         _remove(versions.COMMAND)
-    for folder in filter(Path.exists, (versions.FOLDER, versions.ROOT_CACHE)):
-        _remove(folder)
+    for directory in filter(Path.exists, (versions.FOLDER, versions.ROOT_CACHE)):
+        _remove(directory)
 
 
 def _leave_cluster(settings: WorkerSettings, leftovers: PodmanLeftovers) -> None:
-    """Delete the node from the cluster, unless its pods still run.
+    """Delete the Node, unless its pods are still running.
 
-    Only people know whether these may run elsewhere too.
+    Only the user can decide whether those pods may also be started elsewhere.
     """
     import trio
 
@@ -147,32 +149,34 @@ def _leave_cluster(settings: WorkerSettings, leftovers: PodmanLeftovers) -> None
         return
     hint = f"from another host: orchestr8 delete node {name}"
     if leftovers.pods:
-        click.echo(f"node {name} stays in the cluster, since pods of it run on; when they have ended, {hint}", err=True)
+        click.echo(
+            f"node {name} stays in the cluster because its pods are still running; once they stop, {hint}", err=True
+        )
         return
     try:
         trio.run(removal.leave_cluster, settings)
         click.echo(f"node {name} has left the cluster")
     except Orchestr8Error as error:
-        click.echo(f"no master removed node {name} ({error.message}); if the cluster lives on, {hint}", err=True)
+        click.echo(f"could not remove node {name} ({error.message}); if the cluster still exists, {hint}", err=True)
 
 
 def _settings() -> WorkerSettings:
-    """Return the worker's settings, or the defaults if they are broken, so that they can still be removed."""
+    """Return the worker's settings, or the defaults if they are invalid, so that uninstalling still works."""
     from orchestr8.config import WorkerSettings, load_worker
     from orchestr8.errors import ConfigError
 
     try:
         return load_worker(None)
     except ConfigError as error:
-        click.echo(f"warning: {error.message}; the default folders are used", err=True)
+        click.echo(f"warning: {error.message}; using the default directories", err=True)
         return WorkerSettings()
 
 
-def _refuse_mounted(settings: WorkerSettings) -> None:
+def _require_no_mounts(settings: WorkerSettings) -> None:
     from orchestr8.worker import removal
 
-    if places := removal.mounted_by_others(settings, (*_FOLDERS, Path(settings.worker.data_dir))):
-        raise Failure(f"something is mounted at {places[0]}: its files would be deleted too", f"umount {places[0]}")
+    if mounts := removal.mounted_by_others(settings, (*_DIRECTORIES, Path(settings.worker.data_dir))):
+        raise Failure(f"{mounts[0]} is a mount point, and its files would be deleted too", f"umount {mounts[0]}")
 
 
 def _remove_units(unit_dir: Path) -> None:
@@ -187,14 +191,14 @@ def _print_leftovers(leftovers: PodmanLeftovers) -> None:
         if names
     ]
     if parts:
-        click.echo(f"left to Podman: {' and '.join(parts)}")
+        click.echo(f"left in Podman: {' and '.join(parts)}")
         for name in (*leftovers.pods, *leftovers.images):
             click.echo(f"  {name}")
     if leftovers.pods:
-        click.echo("  the pods have lost network and volumes; remove them:")
+        click.echo("  these pods have lost their network and volumes; to remove them:")
         click.echo("  podman pod rm -f -t 0 $(podman pod ls -q --filter label=io.orchestr8.pod.uid)")
     if leftovers.images:
-        click.echo("  remove images: podman rmi NAME")
+        click.echo("  to remove an image: podman rmi NAME")
 
 
 def _remove(path: Path) -> None:

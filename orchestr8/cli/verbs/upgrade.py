@@ -1,6 +1,6 @@
-"""Upgrade the whole cluster, and go back, for `orchestr8 upgrade`.
+"""The `upgrade` command, which upgrades or rolls back the whole cluster.
 
-The command hands the file to one master and then only watches: the leader does the work (master/upgrade/).
+The command uploads the binary to one master and then only watches. The leader does the work (master/upgrade/).
 """
 
 from __future__ import annotations
@@ -21,67 +21,72 @@ from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, Outcome
 
 PATH = "/orchestr8/v1/upgrade"
 _SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
-_PIECE_BYTES = 2 * 1024 * 1024
+_CHUNK_BYTES = 2 * 1024 * 1024
 _POLL_SECONDS = 1.0
-_SILENT_SECONDS = 600.0
-_REFUSED = 4
+_UNREACHABLE_SECONDS = 600.0
+_CONFLICT = 4
 _Json = dict[str, Any]
 
 
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 upgrade ./orchestr8                     every host; pods are not restarted
-  orchestr8 upgrade https://example.org/orchestr8   only this command fetches it
-  orchestr8 upgrade 0.2.0                           from spec.releases.url of the cluster's settings
-  orchestr8 upgrade ./orchestr8 --dry-run           all checks, and the order of the hosts
-  orchestr8 upgrade ./orchestr8 --pause-after m1    later: --resume, or --rollback
-  orchestr8 upgrade                                 watch the one under way; ^C does not stop it
+  orchestr8 upgrade ./orchestr8                    # Upgrade every host without restarting pods
+  orchestr8 upgrade https://example.org/orchestr8  # Download the binary on this machine first
+  orchestr8 upgrade 0.2.0                          # Download it from spec.releases.url in the settings
+  orchestr8 upgrade ./orchestr8 --dry-run          # Run all checks and show the order of hosts
+  orchestr8 upgrade ./orchestr8 --pause-after m1   # Pause after m1; then --resume or --rollback
+  orchestr8 upgrade                                # Watch the current upgrade; Ctrl-C does not stop it
 """
 )
 @click.argument("source", metavar="[FILE|URL|VERSION]", required=False, type=click.Path())
-@click.option("--dry-run", is_flag=True, help="Check everything and show the plan, but change nothing.")
-@click.option("--pause-after", metavar="HOST", default="", help="Pause when this host has the version.")
-@click.option("--pause", is_flag=True, help="Begin with no further host.")
-@click.option("--resume", is_flag=True, help="Go on after a pause, or after a failure was mended.")
-@click.option("--rollback", is_flag=True, help="Put the version before back on every host.")
+@click.option("--dry-run", is_flag=True, help="Run all checks and show the plan without changing anything.")
+@click.option("--pause-after", metavar="HOST", default="", help="Pause after upgrading this host.")
+@click.option("--pause", is_flag=True, help="Pause before the next host.")
+@click.option("--resume", is_flag=True, help="Continue after a pause or after fixing a failure.")
+@click.option("--rollback", is_flag=True, help="Return every host to the previous version.")
 @click.option(
-    "--workers-at-once", type=click.IntRange(min=1), metavar="N", help="Workers restarted together; default: 3."
+    "--workers-at-once",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Number of workers to restart concurrently; default: 3.",
 )
-@click.option("--timeout", metavar="DURATION", help="For a host to be healthy before it is put back; default: 2m.")
-@click.option("--skip-doctor", is_flag=True, help="Upgrade although `orchestr8 doctor --all` finds failures.")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Print once, do not watch.")
-@click.option("--carry-out", is_flag=True, hidden=True)  # these two are for orchestr8-upgrade.service
+@click.option(
+    "--timeout", metavar="DURATION", help="Roll a host back if it is not healthy within this time; default: 2m."
+)
+@click.option("--skip-doctor", is_flag=True, help="Upgrade even if `orchestr8 doctor --all` finds failures.")
+@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Print the state once.")
+@click.option("--carry-out", is_flag=True, hidden=True)  # these two flags are for orchestr8-upgrade.service
 @click.option("--place-units", is_flag=True, hidden=True)
 @with_cluster_opener
-def upgrade(choose: Callable[[], Cluster], source: str | None, output_format: str | None, **options: Any) -> None:
-    """Upgrade every host of the cluster, or go back."""
+def upgrade(open_cluster: Callable[[], Cluster], source: str | None, output_format: str | None, **options: Any) -> None:
+    """Upgrade or roll back every host in the cluster."""
     if options["carry_out"] or options["place_units"]:
-        _on_this_host(carry_out=options["carry_out"])
+        _run_local_step(carry_out=options["carry_out"])
         return
     verbs = [verb for verb in ("pause", "resume", "rollback") if options[verb]]
     params = _params(options)
     if len(verbs) + (source is not None) > 1:
-        raise click.UsageError("give one of a release, --pause, --resume and --rollback")
+        raise click.UsageError("specify only one of a release, --pause, --resume and --rollback")
     if params and source is None and verbs in ([], ["pause"]):
-        raise click.UsageError("these options go with a release, --resume or --rollback")
-    with reporting_errors(), contextlib.closing(choose()) as cluster:
+        raise click.UsageError("these options require a release, --resume or --rollback")
+    with reporting_errors(), contextlib.closing(open_cluster()) as cluster:
         if source is not None:
-            answer = _start(cluster, source, params, skip_doctor=options["skip_doctor"])
+            response = _start(cluster, source, params, skip_doctor=options["skip_doctor"])
         else:
-            answer = _post(cluster, verbs[0], params) if verbs else _ask(cluster, "GET", PATH)
+            response = _post(cluster, verbs[0], params) if verbs else _request(cluster, "GET", PATH)
         if output_format:
-            output.show_object(answer, output_format)
-        if obstacles := answer.get("obstacles"):
-            raise Failure("nothing was changed:" + "".join(f"\n  {each}" for each in obstacles), exit_code=_REFUSED)
+            output.show_object(response, output_format)
+        if obstacles := response.get("obstacles"):
+            raise Failure("nothing was changed:" + "".join(f"\n  {each}" for each in obstacles), exit_code=_CONFLICT)
         if output_format:
             return
-        if answer["upgrade"] is None:
-            click.echo("This cluster has not been upgraded by this command yet: orchestr8 upgrade FILE")
+        if response["upgrade"] is None:
+            click.echo("No upgrade has been started in this cluster. Start one with `orchestr8 upgrade FILE`.")
         elif options["dry_run"]:
-            _show_plan(answer["upgrade"], answer["leader"])
+            _show_plan(response["upgrade"], response["leader"])
         else:
-            _show_end(_watch(cluster, answer["upgrade"]))
+            _show_result(_watch(cluster, response["upgrade"]))
 
 
 def _params(options: _Json) -> _Json:
@@ -95,13 +100,13 @@ def _params(options: _Json) -> _Json:
 
         params["timeoutSeconds"] = int(duration_seconds(options["timeout"]))
         if not TRIAL_SECONDS_MIN <= params["timeoutSeconds"] <= TRIAL_SECONDS_MAX:
-            raise click.UsageError(f"--timeout: give {TRIAL_SECONDS_MIN}s to {TRIAL_SECONDS_MAX // 60}m")
+            raise click.UsageError(f"--timeout must be between {TRIAL_SECONDS_MIN}s and {TRIAL_SECONDS_MAX // 60}m")
     return {name: value for name, value in params.items() if value}
 
 
-def _on_this_host(*, carry_out: bool) -> None:
+def _run_local_step(*, carry_out: bool) -> None:
     needs_root("upgrade")
-    with reporting_errors(of_api=False):
+    with reporting_errors(api_hints=False):
         if carry_out:
             from orchestr8.release.keys import trusted_keys
             from orchestr8.upgrade.places import Places
@@ -114,65 +119,66 @@ def _on_this_host(*, carry_out: bool) -> None:
             from orchestr8.cli.host import units
 
             units.place_units()
-            with contextlib.suppress(OSError):  # a host works without its man pages
+            with contextlib.suppress(OSError):  # missing man pages must not fail the upgrade
                 terminal_files.place()
 
 
-# -- beginning ---------------------------------------------------------------------------------------------
+# -- starting ----------------------------------------------------------------------------------------------
 
 
-def _ask(cluster: Cluster, method: str, path: str, body: Any = None) -> _Json:
+def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> _Json:
     from orchestr8.cli.http import JSON
 
     content_type = "application/octet-stream" if isinstance(body, bytes) else JSON
     try:
-        answer: _Json = cluster.api.request(method, path, body, content_type=content_type).json()
+        response: _Json = cluster.api.request(method, path, body, content_type=content_type).json()
     except NotFound as error:
         if "could not find the requested resource" not in error.message:
             raise
-        message = f"nothing was changed: the version of {cluster.api.server} has no `orchestr8 upgrade`"
-        raise Failure(message, "`orchestr8 cluster upgrade` does it by ssh", _REFUSED) from error
-    return answer
+        message = f"nothing was changed: {cluster.api.server} runs an older version without `orchestr8 upgrade`"
+        raise Failure(message, "upgrade over SSH with `orchestr8 cluster upgrade`", _CONFLICT) from error
+    return response
 
 
 def _post(cluster: Cluster, verb: str, params: _Json) -> _Json:
-    return _ask(cluster, "POST", f"{PATH}/{verb}", params)
+    return _request(cluster, "POST", f"{PATH}/{verb}", params)
 
 
 def _start(cluster: Cluster, source: str, params: _Json, *, skip_doctor: bool) -> _Json:
     from orchestr8.cli.release_source import release_file
     from orchestr8.release.file import read_manifest
 
-    hosts = _ask(cluster, "GET", f"{PATH}/hosts")
+    hosts = _request(cluster, "GET", f"{PATH}/hosts")
     if hosts["obstacles"]:
         return hosts
     try:
         with release_file(source, lambda: cluster.api.get(_SETTINGS)["spec"].get("releases", {}).get("url")) as path:
             params = {**params, "version": read_manifest(path).version}
-            _send(cluster, path, params["version"])
+            _upload(cluster, path, params["version"])
         plan = _post(cluster, "start", {**params, "dryRun": True})
         if plan["obstacles"]:
             return plan
         if plan["upgrade"]["state"] != "Done" and not skip_doctor:
-            _require_fit_hosts(cluster, _names(plan["upgrade"], "Away"))
+            _require_healthy_hosts(cluster, _names(plan["upgrade"], "Away"))
         return plan if params.get("dryRun") else _post(cluster, "start", params)
     finally:
-        with contextlib.suppress(Orchestr8Error):  # it is refused, and the file stays, if the upgrade has begun
+        # if the upgrade has started, the master rejects this and keeps the file
+        with contextlib.suppress(Orchestr8Error):
             cluster.api.request("DELETE", f"{PATH}/file")
 
 
-def _send(cluster: Cluster, path: Path, version: str) -> None:
+def _upload(cluster: Cluster, path: Path, version: str) -> None:
     with path.open("rb") as source, output.ProgressLine() as progress:
         progress.update(f"sending {version} to {cluster.api.server}")
         while True:
-            offset, piece = source.tell(), source.read(_PIECE_BYTES)
-            _ask(cluster, "PUT", f"{PATH}/file?version={quote(version, safe='')}&offset={offset}", piece)
-            if not piece:
+            offset, chunk = source.tell(), source.read(_CHUNK_BYTES)
+            _request(cluster, "PUT", f"{PATH}/file?version={quote(version, safe='')}&offset={offset}", chunk)
+            if not chunk:
                 return
 
 
-def _require_fit_hosts(cluster: Cluster, away: list[str]) -> None:
-    """Print what doctor finds, and raise Failure for a failure. Hosts that are away get their turn when they return."""
+def _require_healthy_hosts(cluster: Cluster, offline: list[str]) -> None:
+    """Run doctor and raise Failure if a check fails. Offline hosts are skipped and upgraded when they return."""
     import msgspec
 
     from orchestr8.cli.checks import print_problems
@@ -182,14 +188,16 @@ def _require_fit_hosts(cluster: Cluster, away: list[str]) -> None:
     with output.ProgressLine() as progress:
         progress.update("checking all hosts")
         report = msgspec.convert(cluster.api.request("POST", "/orchestr8/v1/doctor").json(), DoctorReport)
-    skipped = {f"{role} {name}" for role in ("master", "node") for name in away}
+    skipped = {f"{role} {name}" for role in ("master", "node") for name in offline}
     problems = [each for each in report.problems if each.hurts not in skipped and not each.reason.startswith("Upgrade")]
     print_problems(shown(problems))
     if any(each.severity == FAILURE for each in problems):
-        raise Failure("nothing was changed: the cluster is not well", "mend it, or add --skip-doctor", CHECK_FAILED)
+        raise Failure(
+            "nothing was changed: the cluster is not healthy", "fix the failures, or add --skip-doctor", CHECK_FAILED
+        )
 
 
-# -- showing -----------------------------------------------------------------------------------------------
+# -- output ------------------------------------------------------------------------------------------------
 
 
 def _names(record: _Json, state: str) -> list[str]:
@@ -209,8 +217,8 @@ def _show_plan(record: _Json, leader: str) -> None:
             step["name"] for step in waiting if step["name"] not in masters
         ],
         "pause after": [record["pauseAfter"]] if record["pauseAfter"] else [],
-        "when they return": _names(record, "Away"),
-        "have the version": _names(record, "Done"),
+        "offline, upgraded when they return": _names(record, "Away"),
+        "already up to date": _names(record, "Done"),
     }
     click.echo(f"{_title(record)} (dry run, nothing was changed)")
     for title, names in parts.items():
@@ -223,39 +231,42 @@ def _is_busy(record: _Json) -> bool:
 
 
 def _watch(cluster: Cluster, record: _Json) -> _Json:
-    """Print each host that is done, and return the record at the end. Masters restart meanwhile, so any may answer."""
+    """Print each host as it finishes, and return the final record. Masters restart, so fail over as needed."""
     if not _is_busy(record):
         return record
     click.echo(_title(record) + ("" if record["rollback"] else f"; backup {record['backup']}"))
-    shown, heard_at = set(_names(record, "Done")), time.monotonic()
+    shown, last_response_at = set(_names(record, "Done")), time.monotonic()
     with output.ProgressLine() as progress:
         while _is_busy(record):
             progress.update(record["line"].partition(": ")[2])
             time.sleep(_POLL_SECONDS)
             try:
-                record, heard_at = cluster.api.get(PATH)["upgrade"], time.monotonic()
+                record, last_response_at = cluster.api.get(PATH)["upgrade"], time.monotonic()
             except (Unavailable, DeadlineExceeded, OutcomeUnknown, TooManyRequests) as error:
-                if time.monotonic() - heard_at > _SILENT_SECONDS:
+                if time.monotonic() - last_response_at > _UNREACHABLE_SECONDS:
                     raise Failure(
-                        error.message, "the upgrade goes on by itself: orchestr8 status", UNREACHABLE
+                        error.message, "the upgrade continues in the background: orchestr8 status", UNREACHABLE
                     ) from error
                 cluster.api.next_server()
             if record is None:
-                raise Failure("the record of the upgrade was deleted, which has ended it", "orchestr8 version")
+                raise Failure("the upgrade was cancelled because its record was deleted", "orchestr8 version")
             for name in _names(record, "Done"):
                 if name not in shown:
                     shown.add(name)
-                    progress.say(f"{name} runs {record['version']}")
+                    progress.print_line(f"{name} runs {record['version']}")
     return record
 
 
-def _show_end(record: _Json) -> None:
-    onwards = "orchestr8 upgrade --resume" + ("" if record["rollback"] else ", or --rollback")
+def _show_result(record: _Json) -> None:
+    next_step = "orchestr8 upgrade --resume" + ("" if record["rollback"] else ", or --rollback")
     if record["state"] == "Stopped":
-        raise Failure(f"the {_title(record)} has stopped: {record['message']}", f"mend it, then {onwards}")
+        raise Failure(f"the {_title(record)} has stopped: {record['message']}", f"fix the cause, then {next_step}")
     if record["state"] == "Paused":
-        click.echo(f"paused; next: {onwards}")
-    elif away := _names(record, "Away"):
-        click.echo(f"done: every host runs {record['version']} but {', '.join(away)}, which gets it when it returns")
+        click.echo(f"paused; next: {next_step}")
+    elif offline := _names(record, "Away"):
+        click.echo(
+            f"done: every host runs {record['version']} except {', '.join(offline)}, which will be upgraded when it "
+            "returns"
+        )
     else:
         click.echo(f"done: every host runs {record['version']}")

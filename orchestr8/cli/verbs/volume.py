@@ -1,4 +1,4 @@
-"""List, back up, restore and move the data of persistent volume claims, for `orchestr8 volume`."""
+"""The `volume` command, which lists, backs up, restores and moves the data of persistent volume claims."""
 
 from __future__ import annotations
 
@@ -18,86 +18,90 @@ from orchestr8.client.failures import from_status
 from orchestr8.errors import Unavailable
 
 _PATH = "/orchestr8/v1/volumes"
-_PIECE_BYTES = 256 * 1024
-_SILENT_SECONDS = 120.0
+_CHUNK_BYTES = 256 * 1024
+_IDLE_TIMEOUT_SECONDS = 120.0
 
 
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 volume list                                  every volume: where, how large, used by whom
-  orchestr8 volume backup data-db-0 -o db.tar            the claim's data as a tar with a checksum
-  orchestr8 scale statefulset/db --replicas=0            stop its pods, then:
-  orchestr8 volume restore data-db-0 db.tar              the data become what the file holds
-  orchestr8 volume move data-db-0 --to w2                the data, and the pods that use them, go to another node
+  orchestr8 volume list                        # Show each volume's node, size and pods
+  orchestr8 volume backup data-db-0 -o db.tar  # Save a claim's data to a tar file
+  orchestr8 scale statefulset/db --replicas=0  # Stop its pods before a restore or move
+  orchestr8 volume restore data-db-0 db.tar    # Replace the data with the file's contents
+  orchestr8 volume move data-db-0 --to w2      # Move the data, and its pods, to another node
 """
 )
 def volume() -> None:
-    """List, back up, restore and move the data of claims."""
+    """List, back up, restore and move persistent volumes."""
 
 
 @volume.command("list")
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
-    """List the volumes of all namespaces, and the free space of each node's disk.
+    """List the volumes in all namespaces and the free disk space on each node.
 
-    USED is measured at this moment. It is "?" if the node does not answer, or if the storage is not its own.
+    USED is measured when you run the command. It is "?" if the node is unreachable or the storage is not local.
     """
-    answer = json.loads(b"".join(cluster.api.stream(_PATH, silent_seconds=_SILENT_SECONDS)))
+    response = json.loads(b"".join(cluster.api.stream(_PATH, silent_seconds=_IDLE_TIMEOUT_SECONDS)))
     if output_format:
-        output.show_object(answer, output_format)
+        output.show_object(response, output_format)
         return
-    rows = [[*_row(entry)] for entry in answer["volumes"]]
+    rows = [[*_row(entry)] for entry in response["volumes"]]
     if rows:
         titles = ["Namespace", "Claim", "Node", "Size", "Used", "Status", "Class", "Policy", "Pods", "Volume"]
         output.TextTable(titles).show(sorted(rows))
     else:
-        click.echo("There are no volumes yet: a claim gets one with its first pod.", err=True)
+        click.echo("No volumes found. A claim gets its volume when its first pod is scheduled.", err=True)
     nodes = [
         [node["node"], _size(node["diskBytes"]), _size(node["promisedBytes"]), _size(_free(node))]
-        for node in answer["nodes"]
+        for node in response["nodes"]
     ]
     if nodes:
         click.echo()
         output.TextTable(["Node", "Disk", "Promised", "Free"]).show(nodes)
-    output.print_warnings(f"node {node['node']}: {node['problem']}" for node in answer["nodes"] if node.get("problem"))
     output.print_warnings(
-        f"node {node['node']} has a folder of {name} ({_size(used)}) that is not, or no longer, a volume of its own"
-        for node in answer["nodes"]
+        f"node {node['node']}: {node['problem']}" for node in response["nodes"] if node.get("problem")
+    )
+    output.print_warnings(
+        f"node {node['node']} has an orphaned volume directory for {name} ({_size(used)})"
+        for node in response["nodes"]
         for name, used in node.get("strays", {}).items()
     )
 
 
 @volume.command()
 @click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
-@click.option("-o", "--output", "where", type=click.Path(path_type=Path), help="File to write; default: CLAIM.tar")
+@click.option("-o", "--output", "where", type=click.Path(path_type=Path), help="File to write; default: CLAIM.tar.")
 @with_cluster
 def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
-    """Write the data of a claim into a tar file with a checksum at its end.
+    """Save a claim's data to a tar file with a checksum.
 
-    Pods may keep running; their files are then copied one after another. If all files must be from the same moment,
-    stop the pods or let the application write a dump.
+    Pods can keep running, but their files are then copied one at a time. For a consistent snapshot, stop the pods or
+    have the application write a dump.
     """
     from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck
 
     path = where or Path(f"{claim}.tar")
     if path.exists():
-        raise Failure(f"{path} exists", "choose another file with -o", 4)
+        raise Failure(f"{path} already exists", "choose another file with -o", 4)
     temporary = path.with_name(f".{path.name}.new")
     check, length_bytes = ArchiveCheck(), 0
     try:
         with temporary.open("wb") as file, output.ProgressLine() as progress:
             temporary.chmod(0o600)
-            for piece in cluster.api.stream(
-                _of(cluster, claim, "backup"), accept="application/octet-stream", silent_seconds=_SILENT_SECONDS
+            for chunk in cluster.api.stream(
+                _claim_path(cluster, claim, "backup"),
+                accept="application/octet-stream",
+                silent_seconds=_IDLE_TIMEOUT_SECONDS,
             ):
-                file.write(piece)
-                check.feed(piece)
-                length_bytes += len(piece)
-                progress.update(f"{_size(length_bytes)} so far")
+                file.write(chunk)
+                check.feed(chunk)
+                length_bytes += len(chunk)
+                progress.update(f"{_size(length_bytes)} received")
         if problem := check.problem():
-            raise Unavailable(f"the data of {claim} arrived incomplete: {problem}")
+            raise Unavailable(f"the backup of {claim} is incomplete: {problem}")
         temporary.rename(path)
     finally:
         temporary.unlink(missing_ok=True)
@@ -110,43 +114,45 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_cluster
 def restore(cluster: Cluster, claim: str, file: Path, yes: bool) -> None:
-    """Replace the data of a claim by a file of `volume backup`. Its pods must be stopped.
+    """Replace a claim's data with a file from `volume backup`.
 
-    All files change at once, when the whole archive has arrived with the right checksum; otherwise nothing does.
+    The claim's pods must be stopped. The restore is atomic: nothing changes until the whole archive has arrived with
+    the correct checksum.
     """
     from orchestr8.cli.websocket import STATUS, STDIN, Channels
     from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck
 
     check = ArchiveCheck()
-    for piece in _pieces(file):
-        check.feed(piece)
+    for chunk in _read_chunks(file):
+        check.feed(chunk)
     if problem := check.problem():
-        raise Failure(f"{file}: {problem}", "give a file that `orchestr8 volume backup` wrote", 4)
+        raise Failure(f"{file}: {problem}", "use a file that was written by `orchestr8 volume backup`", 4)
     if not yes:
         click.confirm(
-            f"This replaces the data of {claim} by those in {file}. The present data are lost. Continue?", abort=True
+            f"This replaces the data of {claim} with the contents of {file}. The current data will be lost. Continue?",
+            abort=True,
         )
-    answers: list[bytes] = []
+    statuses: list[bytes] = []
     size, sent = file.stat().st_size, 0
 
-    with Channels(cluster.api, _of(cluster, claim, "restore")) as channels, output.ProgressLine() as progress:
+    with Channels(cluster.api, _claim_path(cluster, claim, "restore")) as channels, output.ProgressLine() as progress:
 
-        def take() -> None:
-            answers.extend(data for channel, data in channels.received() if channel == STATUS)
+        def receive() -> None:
+            statuses.extend(data for channel, data in channels.received() if channel == STATUS)
 
-        for piece in _pieces(file):
-            if answers:
+        for chunk in _read_chunks(file):
+            if statuses:
                 break
-            channels.send(STDIN, piece, take)
-            sent += len(piece)
+            channels.send(STDIN, chunk, receive)
+            sent += len(chunk)
             progress.update(f"sending {_size(sent)} of {_size(size)}")
-        if not answers:
+        if not statuses:
             channels.close_channel(STDIN)
-        while not answers and channels.open:
-            take()
-    if not answers:
-        raise Unavailable("the master ended its answer: either all of the data was replaced or nothing, so check it")
-    status = json.loads(answers[0])
+        while not statuses and channels.open:
+            receive()
+    if not statuses:
+        raise Unavailable("the master closed the connection: either all data was replaced or none, so check the volume")
+    status = json.loads(statuses[0])
     if status.get("status") != "Success":
         raise from_status(status)
     click.echo(f"restored {claim} from {file}")
@@ -157,38 +163,39 @@ def restore(cluster: Cluster, claim: str, file: Path, yes: bool) -> None:
 @click.option("--to", "node", required=True, metavar="NODE", help="Node to move the data to.")
 @with_cluster
 def move(cluster: Cluster, claim: str, node: str) -> None:
-    """Move the data of a claim to another node, and its pods with it. The pods must be stopped.
+    """Move a claim's data to another node.
 
-    If anything fails before the copy is complete, nothing changes.
+    The claim's pods must be stopped, and they restart on the new node. If anything fails before the copy is complete,
+    nothing changes.
     """
-    result = _moved(cluster, _of(cluster, claim, "move"), node)
+    result = _run_move(cluster, _claim_path(cluster, claim, "move"), node)
     click.echo(f"moved {claim} to {node}, {_size(result['bytes'])}")
 
 
-def _moved(cluster: Cluster, path: str, node: str) -> Any:
+def _run_move(cluster: Cluster, path: str, node: str) -> Any:
     with output.ProgressLine() as progress:
-        pieces = cluster.api.stream(path, silent_seconds=_SILENT_SECONDS, method="POST", body={"node": node})
-        for line in split_lines(pieces):
+        chunks = cluster.api.stream(path, silent_seconds=_IDLE_TIMEOUT_SECONDS, method="POST", body={"node": node})
+        for line in split_lines(chunks):
             message = json.loads(line)
             if "result" in message:
                 return message["result"]
             if "error" in message:
                 raise from_status(message["error"])
             progress.update(f"{_size(message['bytes'])} copied")
-    raise Unavailable(f"{cluster.api.server} ended its answer in the middle: see `orchestr8 volume list`")
+    raise Unavailable(f"{cluster.api.server} closed the connection during the move: see `orchestr8 volume list`")
 
 
-def _of(cluster: Cluster, claim: str, verb: str) -> str:
+def _claim_path(cluster: Cluster, claim: str, verb: str) -> str:
     kind, _, name = claim.rpartition("/")
     if kind not in ("", "pvc", "persistentvolumeclaim", "persistentvolumeclaims"):
-        raise Failure(f"{kind} is no claim", "name a claim: see `orchestr8 get pvc`", 4)
+        raise Failure(f"{kind} is not a PersistentVolumeClaim", "list the claims with `orchestr8 get pvc`", 4)
     return f"{_PATH}/{quote(cluster.namespace)}/{quote(name)}/{verb}"
 
 
-def _pieces(file: Path) -> Iterator[bytes]:
+def _read_chunks(file: Path) -> Iterator[bytes]:
     with file.open("rb") as source:
-        while piece := source.read(_PIECE_BYTES):
-            yield piece
+        while chunk := source.read(_CHUNK_BYTES):
+            yield chunk
 
 
 def _row(entry: dict[str, Any]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Wait until objects exist, are gone or meet a condition, for `orchestr8 wait`."""
+"""The `wait` command."""
 
 from __future__ import annotations
 
@@ -40,13 +40,17 @@ Examples:
     "conditions",
     multiple=True,
     required=True,
-    metavar="WHAT",
-    help="create, delete, condition=NAME[=VALUE] or jsonpath='{PATH}'[=VALUE]; several are waited for in turn.",
+    metavar="CONDITION",
+    help="create, delete, condition=NAME[=VALUE] or jsonpath='{PATH}'[=VALUE]; repeat it to wait for each in turn.",
 )
-@click.option("--timeout", default="30s", show_default=True, metavar="TIME", help="0: check once; -1: a week.")
 @click.option(
-    "-o", "--output", "output_format", type=OutputFormatType(), help="Print the objects instead of a line for each."
+    "--timeout",
+    default="30s",
+    show_default=True,
+    metavar="TIME",
+    help="How long to wait; 0 checks once, -1 waits a week.",
 )
+@click.option("-o", "--output", "output_format", type=OutputFormatType(), help="Print the objects in this format.")
 @with_selection_options
 @with_cluster
 def wait(
@@ -58,13 +62,13 @@ def wait(
     selection: SelectionOptions,
 ) -> None:
     """Wait until objects meet a condition."""
-    checks = [(text, _check(text)) for text in conditions]
+    checks = [(text, _parse_condition(text)) for text in conditions]
     limit = _LONGEST_SECONDS if timeout.startswith("-") else duration_seconds(timeout)
     deadline = time.monotonic() + limit
     sender = ChangeSender(output_format, "none")
     items = selection.items(cluster, what)
     if not items and conditions != ("delete",):
-        raise NotFound("nothing matches: there is nothing to wait for")
+        raise NotFound("no matching resources found")
     overdue = []
     with output.ProgressLine() as progress:
         for text, check in checks:
@@ -88,12 +92,12 @@ def wait(
     if overdue:
         raise Failure(
             f"timed out waiting for {' and '.join(conditions)} of {', '.join(overdue)}",
-            f"see why: orchestr8 describe {overdue[0]}",
+            f"for details: orchestr8 describe {overdue[0]}",
             TIMED_OUT,
         )
 
 
-def _check(text: str) -> Check:
+def _parse_condition(text: str) -> Check:
     """Return the check for one value of --for. Raises BadRequest."""
     check_type, _, rest = text.partition("=")
     if text.lower() == "create":
@@ -106,14 +110,14 @@ def _check(text: str) -> Check:
     if check_type == "jsonpath":
         parts = _BY_PATH.fullmatch(rest.strip("'\""))
         if parts is None:
-            raise BadRequest(f"--for={text}: write jsonpath='{{.status.phase}}'=Running")
+            raise BadRequest(f"--for={text}: expected a form like jsonpath='{{.status.phase}}'=Running")
         path, value = parse_path(parts[1]), parts[2]
         return lambda document: _has_value(path.find(document), value)
-    raise BadRequest(f"--for={text} is none of create, delete, condition=NAME[=VALUE], jsonpath='{{PATH}}'[=VALUE]")
+    raise BadRequest(f"--for={text}: expected create, delete, condition=NAME[=VALUE] or jsonpath='{{PATH}}'[=VALUE]")
 
 
 def _has_condition(document: Document, name: str, value: str) -> bool:
-    """Return whether the condition has this value and is about the present version of the object."""
+    """Return whether the condition has this value and refers to the object's current generation."""
     status = document.get("status") or {}
     for each in status.get("conditions") or ():
         if each.get("type", "").lower() == name.lower():
@@ -124,10 +128,10 @@ def _has_condition(document: Document, name: str, value: str) -> bool:
 
 
 def _has_value(values: list[Any], value: str | None) -> bool:
-    """Return whether a path leads to this value. Raises BadRequest for a path to more than one plain value."""
+    """Return whether the JSONPath result equals ``value``. Raises BadRequest unless it is a single scalar."""
     if value is None or not values:
         return bool(values)
     if len(values) > 1 or isinstance(values[0], dict | list):
-        raise BadRequest("the path yields more than one plain value")
+        raise BadRequest("the JSONPath must select a single scalar value")
     text = str(values[0]).lower() if isinstance(values[0], bool) else str(values[0])
     return text == value.strip("'\"")

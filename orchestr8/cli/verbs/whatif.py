@@ -1,4 +1,4 @@
-"""Ask a master what would happen, for `orchestr8 whatif`. It works that out on a copy of the state."""
+"""The `whatif` command. A master runs the simulation on a copy of the cluster state."""
 
 from __future__ import annotations
 
@@ -21,24 +21,25 @@ from orchestr8.terminal_text import sanitized
 
 Document = dict[str, Any]
 _nodes = click.argument("nodes", nargs=-1, required=True, metavar="NODE...", shell_complete=complete_names("nodes"))
-_format = click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Print the answer.")
+_format = click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 
 
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 whatif drain w1             where each pod would go, and which budgets block
-  orchestr8 whatif lose w1,w2           which Services would be without endpoints
-  orchestr8 whatif add 20 web           do 20 more replicas fit, and what would make them fit?
-  orchestr8 whatif apply -f web.yaml    what its roll-out would do
+  orchestr8 whatif drain w1           # Where would each pod go, and which budgets would block it?
+  orchestr8 whatif lose w1,w2         # Which Services would lose all endpoints?
+  orchestr8 whatif add 20 web         # Would 20 more replicas fit?
+  orchestr8 whatif apply -f web.yaml  # What would the rollout do?
 
-It ends with 11 if something would not run, not be reachable or not be done.
+The exit code is 11 if a pod would not run, a Service would be unreachable or the change would not complete.
 """
 )
 def whatif() -> None:
-    """Show what the scheduler and the controllers would do, and change nothing.
+    """Simulate a drain, host failure, scale-up or apply.
 
-    Every pod that finds a node is taken to become ready.
+    This shows what the scheduler and the controllers would do, without changing anything. It assumes that every
+    scheduled pod becomes ready.
     """
 
 
@@ -47,8 +48,8 @@ def whatif() -> None:
 @_format
 @with_cluster
 def drain(cluster: Cluster, nodes: tuple[str, ...], output_format: str | None) -> None:
-    """Suppose that nodes are drained."""
-    _ask(cluster, {"action": "drain", "nodes": _names(nodes)}, output_format)
+    """Simulate draining nodes."""
+    _simulate(cluster, {"action": "drain", "nodes": _names(nodes)}, output_format)
 
 
 @whatif.command()
@@ -56,8 +57,8 @@ def drain(cluster: Cluster, nodes: tuple[str, ...], output_format: str | None) -
 @_format
 @with_cluster
 def lose(cluster: Cluster, nodes: tuple[str, ...], output_format: str | None) -> None:
-    """Suppose that the hosts of nodes or masters fail at the same moment."""
-    _ask(cluster, {"action": "lose", "nodes": _names(nodes)}, output_format)
+    """Simulate the simultaneous failure of nodes or masters."""
+    _simulate(cluster, {"action": "lose", "nodes": _names(nodes)}, output_format)
 
 
 @whatif.command()
@@ -66,10 +67,10 @@ def lose(cluster: Cluster, nodes: tuple[str, ...], output_format: str | None) ->
 @_format
 @with_cluster
 def add(cluster: Cluster, replicas: int, workload: str, output_format: str | None) -> None:
-    """Suppose that a Deployment, StatefulSet or ReplicaSet gets more replicas."""
+    """Simulate adding replicas to a Deployment, StatefulSet or ReplicaSet."""
     kind, _, name = workload.rpartition("/")
-    question = {"action": "add", "replicas": replicas, "namespace": cluster.namespace, "name": name}
-    _ask(cluster, question | {"kind": cluster.find(kind).kind if kind else ""}, output_format)
+    request = {"action": "add", "replicas": replicas, "namespace": cluster.namespace, "name": name}
+    _simulate(cluster, request | {"kind": cluster.find(kind).kind if kind else ""}, output_format)
 
 
 @whatif.command()
@@ -77,19 +78,19 @@ def add(cluster: Cluster, replicas: int, workload: str, output_format: str | Non
 @_format
 @with_cluster
 def apply(cluster: Cluster, sources: tuple[str, ...], recursive: bool, output_format: str | None) -> None:
-    """Suppose that the objects in files are applied."""
+    """Simulate applying manifest files."""
     objects = [_as_applied(cluster, each) for each in manifests.read(sources, recursive=recursive)]
-    _ask(cluster, {"action": "apply", "namespace": cluster.namespace, "objects": objects}, output_format)
+    _simulate(cluster, {"action": "apply", "namespace": cluster.namespace, "objects": objects}, output_format)
 
 
 def _as_applied(cluster: Cluster, manifest: Manifest) -> Document:
-    """Return an existing object as `apply` would leave it, and a new one as the file has it."""
+    """Return the object as `apply` would leave it. A new object is returned as written."""
     if cluster.by_kind(manifest.api_version, manifest.kind) is None:  # an earlier object may define the kind
         return manifest.document
     placed = files.place(cluster, manifest)
     try:
         applied = apply_manifest(cluster.api, placed, dry_run=True) if manifest.name else None
-    except Orchestr8Error:  # an earlier object may mend that; else the answer has the refusal
+    except Orchestr8Error:  # an earlier object may fix this; otherwise the simulation reports the error
         return placed.document
     return placed.document if applied is None or applied.verb == "created" else output.without_managers(applied.value)
 
@@ -98,8 +99,8 @@ def _names(words: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(name.removeprefix("node/") for word in words for name in word.split(",") if name))
 
 
-def _ask(cluster: Cluster, question: Document, output_format: str | None) -> None:
-    outcome = cluster.api.request("POST", WHATIF, question).json()
+def _simulate(cluster: Cluster, request: Document, output_format: str | None) -> None:
+    outcome = cluster.api.request("POST", WHATIF, request).json()
     if output_format:
         output.show_object(outcome, output_format)
     else:
@@ -111,30 +112,34 @@ def _ask(cluster: Cluster, question: Document, output_format: str | None) -> Non
 def _show(outcome: Document) -> None:
     for each in outcome["objects"]:
         reason = f": {each['reason']}" if each["reason"] else ""
-        _say(f"{each['kind'].lower()}/{each['name']} would be {each['result']}{reason}")
+        _print(f"{each['kind'].lower()}/{each['name']} would be {each['result']}{reason}")
     pods = outcome["pods"]
-    rows = Counter((_name(each), each["fate"], each["fromNode"] or "-", _where(each)) for each in pods)
+    rows = Counter((_name(each), each["fate"], each["fromNode"] or "-", _destination(each)) for each in pods)
     if rows:
         table = output.TextTable(("pod", "fate", "from", "to"))
         table.show([(f"{name} ({n})" if n > 1 else name, *rest) for (name, *rest), n in rows.items()])
         click.echo()
     reasons = Counter((each["owner"], each["reason"], *each["remedies"]) for each in pods if each["reason"])
     for (owner, reason, *remedies), count in reasons.items():
-        _say(f"{owner} ({output.format_count(count, 'pod')}): {reason}")
+        _print(f"{owner} ({output.format_count(count, 'pod')}): {reason}")
         if remedies:
-            _say(f"  would fit if: {' | '.join(remedies)}")
+            _print(f"  would fit if: {' | '.join(remedies)}")
     for each in outcome["refusals"]:
-        _say(f"{each['kind'].lower()} {_name(each)} could not create its pods: {each['reason']}")
+        _print(f"{each['kind'].lower()} {_name(each)} could not create its pods: {each['reason']}")
     for each in outcome["services"]:
-        _say(f"service {_name(each)} would be without endpoints" + " until new pods are ready" * bool(each["after"]))
+        _print(f"service {_name(each)} would have no endpoints" + " until new pods are ready" * bool(each["after"]))
     for each in outcome["budgets"]:
-        _say(f"budget {_name(each)} would {'block' if each['blocks'] else 'slow'} the drain: {each['reason']}")
+        _print(f"budget {_name(each)} would {'block' if each['blocks'] else 'slow'} the drain: {each['reason']}")
     for note in outcome["notes"]:
-        _say(f"{note}.")
-    _say(outcome["summary"] + (", of what you may read" if outcome["partial"] else "") + ". Nothing was changed.")
+        _print(f"{note}.")
+    _print(
+        outcome["summary"]
+        + (", counting only the objects that you can read" if outcome["partial"] else "")
+        + ". Nothing was changed."
+    )
 
 
-def _where(pod: Document) -> str:
+def _destination(pod: Document) -> str:
     return str(pod["node"] or ("nowhere" if pod["fate"] == "waits" else "-"))
 
 
@@ -142,5 +147,5 @@ def _name(item: Document) -> str:
     return f"{item['namespace']}/{item['name']}"
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     click.echo(sanitized(text))

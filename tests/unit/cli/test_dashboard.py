@@ -41,10 +41,10 @@ def test_an_older_master_is_named(cli):
 def test_up_prints_a_link_to_a_terminal_and_the_command_to_a_log(cli, monkeypatch, capsys):
     monkeypatch.setenv("HOME", str(cli.home))
     added = MergedKubeconfig(cli.kubeconfig, "orchestr8", current_context="orchestr8")
-    daemons._at_ready(added, [])
+    daemons._on_ready(added, [])
     assert "  orchestr8 dashboard\n" in capsys.readouterr().err
     with terminal(monkeypatch) as got:
-        daemons._at_ready(added, [])
+        daemons._on_ready(added, [])
         for thread in threading.enumerate():
             if "print_with_link" in thread.name:
                 thread.join()

@@ -41,7 +41,7 @@ def _answering(answer):
 
 def _ours(answer):
     with _answering(answer) as (port, tls, _), contextlib.closing(HttpsConnection("127.0.0.1", port, tls, 60)) as asked:
-        asked.ask("GET", "/", (), None)
+        asked.send_request("GET", "/", (), None)
         return asked.status, asked.headers.get("warning"), b"".join(asked.body())
 
 
@@ -97,7 +97,7 @@ def test_a_request_is_understood_and_has_names_in_utf_8(body, length):
         _answering(_EMPTY) as (port, tls, events),
         contextlib.closing(HttpsConnection("127.0.0.1", port, tls, 60)) as to,
     ):
-        to.ask("POST", "/a?b=c", [("Impersonate-User", "Łucja")], body)
+        to.send_request("POST", "/a?b=c", [("Impersonate-User", "Łucja")], body)
     head, *data = events.result()
     assert (head.method, head.target, b"".join(each.data for each in data)) == (b"POST", b"/a?b=c", body or b"")
     wanted = {b"host": b"127.0.0.1:%d" % port, b"impersonate-user": "Łucja".encode(), b"content-length": length}
@@ -111,5 +111,5 @@ def test_text_that_would_change_the_request_is_refused_before_a_byte_leaves(path
         contextlib.closing(HttpsConnection("127.0.0.1", port, tls, 60)) as asked,
         pytest.raises(BadRequest),
     ):
-        asked.ask("GET", path, [("Impersonate-User", user)], None)
+        asked.send_request("GET", path, [("Impersonate-User", user)], None)
     assert events.result() == []

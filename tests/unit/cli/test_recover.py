@@ -71,7 +71,7 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    monkeypatch.setattr(verb, "_KNOCK_SECONDS", 0.05)
+    monkeypatch.setattr(verb, "_PROBE_SECONDS", 0.05)
     return Host(tmp_path)
 
 

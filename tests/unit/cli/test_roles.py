@@ -25,7 +25,7 @@ from orchestr8.release import tree
 def test_only_the_file_starts_a_role_unasked(monkeypatch, asked, from_file, systemd, own_places, starts):
     monkeypatch.setattr(tree, "running_tree", lambda: Path("/tree") if from_file else None)
     monkeypatch.setattr(units, "systemd_runs", lambda: systemd)
-    assert installation.will_start(asked, has_own_places=own_places) is starts
+    assert installation.will_start(asked, has_custom_paths=own_places) is starts
 
 
 @pytest.mark.parametrize(
@@ -41,14 +41,14 @@ def test_only_the_file_starts_a_role_unasked(monkeypatch, asked, from_file, syst
 )
 def test_a_start_is_awaited_while_the_unit_is_activating_unless_it_keeps_crashing(states, outcome):
     start, keys = starting.UnitStart(), ("ActiveState", "SubState", "Result", "NRestarts", "Job")
-    judged = [start.judge(dict(zip(keys, state.split(), strict=False))) for state in states]
+    judged = [start.classify(dict(zip(keys, state.split(), strict=False))) for state in states]
     assert judged == ["starting"] * (len(states) - 1) + [outcome]
 
 
 def test_a_start_without_systemd_is_refused(monkeypatch):
     monkeypatch.setattr(units, "systemd_runs", lambda: False)
     with pytest.raises(Failure, match="systemd does not run"):
-        installation.will_start(True, has_own_places=False)
+        installation.will_start(True, has_custom_paths=False)
 
 
 @pytest.mark.parametrize(

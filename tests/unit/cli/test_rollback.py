@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION
-from orchestr8.cli.verbs import rollback
+from orchestr8.cli import revision_picker
 from tests.unit.cli.kubectl_comparison import both, left_by
 from tests.unit.master.apiserver import samples
 
@@ -62,7 +62,7 @@ async def test_without_a_revision_nothing_changes_until_somebody_picks_one(tmp_p
         assert [line.split()[0] for line in script.stdout.splitlines()] == ["REVISION", "3", "2", "1"]
         assert "+  - image: web:1" in (await two.cli("rollback", "deploy/web", "--to-revision=1", "--dry-run")).stdout
         assert "there are: 1, 2, 3" in (await two.cli("rollback", "deploy/web", "--to-revision=9")).stderr
-        monkeypatch.setattr(rollback, "_has_terminal", lambda: True)
+        monkeypatch.setattr(revision_picker, "_has_terminal", lambda: True)
         assert (await two.cli("rollback", "deploy/web", stdin="1\nn\n")).exit_code != 0
         assert left_by(two.ours) == before
         asked = await two.cli("rollback", "deploy/web", stdin="3\n\n\n")  # the present one is not on offer

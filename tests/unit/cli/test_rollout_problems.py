@@ -33,8 +33,8 @@ def stuck(api):
 
 
 def test_what_does_not_pass_ends_the_wait_with_its_reason(cli, api, stuck, monkeypatch):
-    monkeypatch.setattr(rollouts, "_LOOK_SECONDS", 0.0)
-    monkeypatch.setattr(rollouts, "_SURE_SECONDS", 0.0)
+    monkeypatch.setattr(rollouts, "_CHECK_SECONDS", 0.0)
+    monkeypatch.setattr(rollouts, "_PERSISTENT_SECONDS", 0.0)
     api.canned[("GET", WHY)] = (200, {"problem": PROBLEM})
     result = cli("rollout status web")
     assert result.exit_code == 1

@@ -1,0 +1,77 @@
+"""The revision list, prompt and diff of `orchestr8 rollout undo`."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+from urllib.parse import quote
+
+import click
+
+from orchestr8.api.workloads.revision_list import Revision
+from orchestr8.cli import output
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.rollouts import revisions_of
+from orchestr8.errors import Forbidden, NotFound
+
+Row = dict[str, Any]
+
+
+def fetch_revisions(cluster: Cluster, item: ResourceRef) -> list[Row]:
+    try:
+        path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
+        return list(cluster.api.get(path)["revisions"])
+    except (NotFound, Forbidden):
+        # Older masters lack this endpoint. If the workload or a permission is missing, these requests report it.
+        revisions = sorted(revisions_of(cluster, cluster.get(item)).values(), key=lambda each: -each.number)
+    output.print_warnings(["this master runs an older version that does not record authors or health"])
+    return [
+        {"number": each.number, "isCurrent": each.is_current, "images": each.images, "changeCause": each.change_cause}
+        for each in revisions
+    ]
+
+
+def print_revisions(rows: list[Row]) -> None:
+    output.TextTable(["Revision", "Healthy", "Images", "Author", "Age", "Change-Cause"]).show(
+        [
+            f"{row['number']} (current)" if row["isCurrent"] else row["number"],
+            _format_health(row),
+            ",".join(row["images"]),
+            row.get("author") or "unknown",
+            output.age_of(row["since"]) if row.get("since") else "unknown",
+            row["changeCause"],
+        ]
+        for row in rows
+    )
+
+
+def _format_health(row: Row) -> str:
+    if seconds := row.get("healthySeconds"):
+        return ("over " if row["isOlder"] else "") + output.format_age(seconds)
+    return "unknown" if seconds is None or row["isOlder"] else "never"
+
+
+def prompt_for_revision(item: ResourceRef, rows: list[Row]) -> int:
+    """Prompt for a revision. Fail without a terminal, so that a script does not assume that it rolled back."""
+    offered = [str(row["number"]) for row in rows if not row["isCurrent"]]
+    if not offered:
+        raise NotFound(f"{item.text} has no earlier revision")
+    if not _has_terminal():
+        command = f"orchestr8 rollout undo {item.text} -n {item.namespace} --to-revision {offered[0]}"
+        raise Failure("nothing was changed because no revision was specified", command, exit_code=2)
+    return int(click.prompt("\nRevision", type=click.Choice(offered), default=offered[0], show_choices=False))
+
+
+def _has_terminal() -> bool:
+    return sys.stdin.isatty()
+
+
+def print_template_diff(workload: dict[str, Any], revision: Revision) -> None:
+    """Print the diff between the current pod template and that of a revision."""
+    from orchestr8.api import yaml_values
+
+    current, target = (yaml_values.dump(each) for each in (workload["spec"]["template"], revision.template))
+    output.print_difference(current, target, "current", f"revision {revision.number}")
+    if current == target:
+        click.echo("This revision has the same template as the current one.")
