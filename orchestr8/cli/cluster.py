@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from orchestr8.cli.failures import CHECK_FAILED, Failure, failure, failure_of_file
+from orchestr8.cli.failures import CHECK_FAILED, Failure, failure, file_failure
 from orchestr8.cli.http import ApiClient, StaleAnswer
 from orchestr8.cli.options import CLUSTER_OPTIONS, option_value, with_cluster_options
 from orchestr8.client import access, resources
@@ -263,7 +263,7 @@ def print_page_address(cluster: Cluster) -> None:
         context = click.get_current_context()
         applied = [(each.resource, each.namespace, each.name) for each in cluster.applied]
         address = pages.address_of(context, cluster.api.server, cluster.namespace, cluster.find, applied)
-        if address and pages.is_for_people(context):
+        if address and pages.is_human_readable(context):
             click.echo(f"\nIn the dashboard: {address}")
 
 
@@ -326,7 +326,7 @@ class reporting_errors:
         if isinstance(error, Orchestr8Error):
             raise failure(error, api_hints=self._of_api) from error
         if isinstance(error, OSError) and error.filename is not None:
-            raise failure_of_file(error) from error
+            raise file_failure(error) from error
 
 
 def duration_seconds(text: str) -> float:

@@ -20,7 +20,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.failures import FAILED, NOT_FOUND, TIMED_OUT, Failure
 from orchestr8.cli.rollouts import PodProblemFinder, rollout_progress
 from orchestr8.cli.verbs.apply import apply_manifest
-from orchestr8.cli.verbs.delete import wait_gone
+from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.cli.verbs.rollout import wait_rolled_out
 from orchestr8.client.manifests import Manifest
 from orchestr8.client.resources import Resource
@@ -99,7 +99,7 @@ class ProjectObjects:
                         self.cluster.api.request("DELETE", self.cluster.path(item), options)
                     deleted.append((item, uid))
                 click.echo(f"{item.text} deleted" + (" (dry run)" if dry_run else ""))
-            wait_gone(self.cluster, deleted, deadline)
+            wait_for_deletion(self.cluster, deleted, deadline)
 
     def bind_node(self, requested: str | None) -> str:
         """Return the node that has the bind mount sources, or "" if there is none.
@@ -130,7 +130,7 @@ class ProjectObjects:
         return names[0] if names else ""
 
 
-class Up:
+class ComposeUp:
     """One run of `compose up`, which applies each service once its dependencies are met."""
 
     def __init__(

@@ -162,7 +162,9 @@ class PodRemoval:
                     if not each.is_accepted and time.monotonic() >= each.retry_at:
                         self._request_removal(resource, each, progress)
                 remaining = (
-                    [] if self.dry_run else [each for each in remaining if not self._is_gone(resource, each, progress)]
+                    []
+                    if self.dry_run
+                    else [each for each in remaining if not self._is_deleted(resource, each, progress)]
                 )
                 if not remaining:
                     return
@@ -180,7 +182,7 @@ class PodRemoval:
                 time.sleep(_POLL_SECONDS)
 
     @property
-    def _gone_errors(self) -> tuple[type[Exception], ...]:
+    def _deleted_errors(self) -> tuple[type[Exception], ...]:
         return (NotFound, Forbidden) if self.rules.by_node else (NotFound,)
 
     def _request_removal(self, resource: Resource, eviction: _Eviction, progress: output.ProgressLine) -> None:
@@ -198,7 +200,7 @@ class PodRemoval:
                 self.cluster.api.request("POST", resource.path(namespace, name, "eviction"), body)
             else:
                 self.cluster.api.request("DELETE", resource.path(namespace, name), options)
-        except self._gone_errors:
+        except self._deleted_errors:
             pass
         except TooManyRequests as error:
             eviction.retry_at = time.monotonic() + _RETRY_SECONDS
@@ -209,12 +211,12 @@ class PodRemoval:
             return
         eviction.is_accepted, eviction.blocked_by = True, ""
 
-    def _is_gone(self, resource: Resource, eviction: _Eviction, progress: output.ProgressLine) -> bool:
+    def _is_deleted(self, resource: Resource, eviction: _Eviction, progress: output.ProgressLine) -> bool:
         """Return whether the pod was deleted, replaced by one of the same name, or skipped as overdue."""
         metadata = eviction.pod["metadata"]
         try:
             current = self.cluster.api.get(resource.path(metadata["namespace"], metadata["name"]))
-        except self._gone_errors:
+        except self._deleted_errors:
             current = None
         if current is not None and current["metadata"].get("uid") == metadata.get("uid"):
             eviction.pod = current
@@ -246,7 +248,9 @@ def _name(pod: Pod) -> str:
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
 
 
-def empty_for_good(cluster: Cluster, node: str, timeout_seconds: float, *, force: bool, by_node: bool = False) -> None:
+def drain_for_removal(
+    cluster: Cluster, node: str, timeout_seconds: float, *, force: bool, by_node: bool = False
+) -> None:
     """Cordon and drain a node that is leaving. Raises Failure before any change if pods or data would be lost."""
     rules = DrainRules(
         force, ignore_daemonsets=True, delete_emptydir_data=force, data_option="--force", by_node=by_node

@@ -102,7 +102,7 @@ def _list_hint(error: Orchestr8Error) -> str:
     return f"list the existing objects: orchestr8 get {kind} -A" if is_kind else ""
 
 
-def failure_of_file(error: OSError) -> Failure:
+def file_failure(error: OSError) -> Failure:
     """Convert an error on a local file or directory to a Failure."""
     message = f"{error.filename}: {error.strerror}"
     if not isinstance(error, PermissionError):
@@ -115,7 +115,7 @@ def root_hint() -> str:
     return f"run it as root: {advice.repeat_with_sudo()}" if os.geteuid() else ""
 
 
-def needs_root(verb: str) -> None:
+def require_root(verb: str) -> None:
     """Raise Failure unless the user is root."""
     if os.geteuid():
         raise Failure(
@@ -125,7 +125,7 @@ def needs_root(verb: str) -> None:
         )
 
 
-def must_be_writable(*directories: Path) -> None:
+def require_writable(*directories: Path) -> None:
     """Raise PermissionError for any directory that the user can neither write to nor create."""
     for directory in directories:
         existing = next(path for path in (directory, *directory.parents) if path.exists())

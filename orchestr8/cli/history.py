@@ -64,7 +64,7 @@ def newest_entries(
             return entries[::-1], page
 
 
-def print_completeness(page: Document) -> None:
+def warn_if_incomplete(page: Document) -> None:
     """Warn if the history is incomplete."""
     if page["isFetching"]:
         output.print_warnings(["this master missed some changes and is still fetching them from the others"])

@@ -26,7 +26,7 @@ _POLL_SECONDS = 0.5
 Document = dict[str, Any]
 
 
-def ask_host(cluster: Cluster, node: str, action: str, **params: str) -> None:
+def request_host_action(cluster: Cluster, node: str, action: str, **params: str) -> None:
     """Request a host action, such as a reboot, from the node's worker."""
     cluster.api.request("POST", f"/orchestr8/v1/nodes/{quote(node, safe='')}/{action}", params)
 
@@ -80,7 +80,7 @@ def reboot_and_wait(cluster: Cluster, item: ResourceRef, timeout_seconds: float)
     _annotate(cluster, item, boot_id)
     click.echo(f"{item.text} is rebooting and will be uncordoned when it is Ready")
     try:
-        ask_host(cluster, item.name, "reboot", boot_id=boot_id)
+        request_host_action(cluster, item.name, "reboot", boot_id=boot_id)
     except OutcomeUnknown:
         pass  # the host may have gone down before responding
     except Orchestr8Error as error:
@@ -94,12 +94,12 @@ def reboot_and_wait(cluster: Cluster, item: ResourceRef, timeout_seconds: float)
             return f"{item.name} has not rebooted yet"
         if REBOOTS_FROM in (node["metadata"].get("annotations") or {}):
             return f"{item.name} has rebooted but is not Ready"
-        return "" if master is None else awaited_of_master(cluster, master["name"], must_vote=False)
+        return "" if master is None else master_wait_reason(cluster, master["name"], must_vote=False)
 
     wait_while(pending, timeout_seconds, "the node will be uncordoned when it is Ready: orchestr8 status")
 
 
-def awaited_of_master(cluster: Cluster, name: str, *, must_vote: bool) -> str:
+def master_wait_reason(cluster: Cluster, name: str, *, must_vote: bool) -> str:
     """Describe why the master is not ready yet, or return ""."""
     master = next((each for each in list_masters(cluster) if each["name"] == name), None)
     if master is None or not master["connected"]:

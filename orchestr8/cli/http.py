@@ -24,7 +24,7 @@ from orchestr8.rpc import tls_errors
 T = TypeVar("T")
 
 CONNECT_SECONDS = 5.0
-ANSWER_SECONDS = 60.0
+RESPONSE_SECONDS = 60.0
 
 JSON = "application/json"
 STRATEGIC = "application/strategic-merge-patch+json"
@@ -178,7 +178,7 @@ class ApiClient:
             try:
                 connection.send_request(method, path, headers, data)
                 self.masters_mark = connection.header("orchestr8-masters")
-                if self._on_stale is not None and (stale_answer := _stale(connection)) is not None:
+                if self._on_stale is not None and (stale_answer := _parse_stale_headers(connection)) is not None:
                     self._on_stale(stale_answer)
                 return connection
             except OSError as error:
@@ -232,7 +232,7 @@ class ApiClient:
                 self.failed_over = True
                 self.next_server()
                 continue
-            connection.socket.settimeout(ANSWER_SECONDS)
+            connection.socket.settimeout(RESPONSE_SECONDS)
             self._connection = connection
             return connection
         raise Unavailable("no master is reachable: " + "; ".join(problems))
@@ -246,7 +246,7 @@ class ApiClient:
             return None
 
 
-def _stale(connection: HttpsConnection) -> StaleAnswer | None:
+def _parse_stale_headers(connection: HttpsConnection) -> StaleAnswer | None:
     """Return the staleness headers of a response, or None if it was not a stale read."""
     seconds = connection.header("orchestr8-stale-seconds")
     if not seconds:

@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 import click
 
 from orchestr8 import __version__
-from orchestr8.cli.options import normalized_words, with_cluster_options
+from orchestr8.cli.options import normalize_arguments, with_cluster_options
 from orchestr8.terminal_text import guard_terminals
 
 _INTERRUPTED = 130
@@ -130,7 +130,7 @@ class LazyGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if (verb := " ".join(args[:2])) in _KUBECTL_ONLY and not ctx.resilient_parsing:
             raise click.UsageError(_unknown_command_message(verb), ctx)
-        return super().parse_args(ctx, list(normalized_words(self, args)))
+        return super().parse_args(ctx, list(normalize_arguments(self, args)))
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(VERBS)

@@ -73,7 +73,7 @@ def option_value(name: str) -> Any:
     return fallback
 
 
-def normalized_words(command: click.Command, args: Sequence[str]) -> Iterator[str]:
+def normalize_arguments(command: click.Command, args: Sequence[str]) -> Iterator[str]:
     """Rewrite the arguments of a command or group in the notation that click accepts."""
     options = {name: each for each in command.params for name in (*each.opts, *each.secondary_opts)}
     words = iter(args)
@@ -85,7 +85,7 @@ def normalized_words(command: click.Command, args: Sequence[str]) -> Iterator[st
             yield word
             if isinstance(command, click.Group):
                 subcommand = command.get_command(click.Context(command), word)
-                yield from normalized_words(subcommand, [*words]) if subcommand is not None else words
+                yield from normalize_arguments(subcommand, [*words]) if subcommand is not None else words
         else:
             name, equals, value = word.partition("=")
             option = options.get(name)

@@ -62,7 +62,7 @@ _LISTS = {
     "Node": "nodes",
     "Event": "timeline",
 }
-_BY_THEIR_OBJECTS = ("apply", "compose", "create", "delete")
+_USES_CHANGED_OBJECTS = ("apply", "compose", "create", "delete")
 _BY_NAMESPACE = ("workloads", "pod", "network", "storage", "logs", "timeline")
 
 FindResource = Callable[[str], Resource]
@@ -75,7 +75,7 @@ def address_of(context: click.Context, server: str, namespace: str, find: FindRe
     page = _PAGES.get(" ".join(verbs), _PAGES.get(verbs[0]))
     if page is None or (verbs == ["export"] and context.params["file"] == "-"):
         return ""
-    if applied and verbs[0] in _BY_THEIR_OBJECTS:
+    if applied and verbs[0] in _USES_CHANGED_OBJECTS:
         applied = [(resource, scope if resource.namespaced else "", name) for resource, scope, name in applied]
         parts, namespace = _page_for_deleted(applied) if verbs == ["delete"] else _page_for_objects(applied)
     elif verbs[0] in ("create", "delete"):  # a token was created, or nothing matched
@@ -83,7 +83,7 @@ def address_of(context: click.Context, server: str, namespace: str, find: FindRe
     elif verbs == ["diff"] and context.params["sources"]:
         parts = ("whatif",)
     else:
-        parts = _parts(page, _words(context), namespace, find)
+        parts = _page_path(page, _words(context), namespace, find)
     if not parts:
         return ""
     if verbs in (["whatif", "drain"], ["whatif", "lose"]):
@@ -95,7 +95,7 @@ def address_of(context: click.Context, server: str, namespace: str, find: FindRe
     return page_address(server, *parts) + (f"?namespace={quote(namespace)}" if is_namespaced and namespace else "")
 
 
-def is_for_people(context: click.Context) -> bool:
+def is_human_readable(context: click.Context) -> bool:
     """Return whether the output is meant for humans: not a machine-readable format, and not a dry run."""
     chosen = context.params.get("output_format")
     is_dry = context.params.get("dry_run") not in (None, False, "none")
@@ -131,7 +131,7 @@ def _list_page(resource: Resource) -> tuple[str, ...]:
     return "objects", f"{resource.plural}.{resource.group}" if resource.group else resource.plural
 
 
-def _parts(page: _Page, words: list[str], namespace: str, find: FindResource) -> tuple[str, ...]:
+def _page_path(page: _Page, words: list[str], namespace: str, find: FindResource) -> tuple[str, ...]:
     resource, name = _parse_target(words, page.kind, find) if page.takes_object or not page.name else (None, "")
     if resource is not None and name:
         scope = namespace if resource.namespaced else NO_NAMESPACE

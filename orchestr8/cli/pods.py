@@ -14,7 +14,7 @@ from orchestr8.errors import BadRequest, DeadlineExceeded, NotFound
 
 Pod = dict[str, Any]
 _POLL_SECONDS = 0.3
-_PLAIN = ("Service", "ReplicationController")  # kinds whose selector is a plain map of labels
+_PLAIN_SELECTOR_KINDS = ("Service", "ReplicationController")  # kinds whose selector is a plain map of labels
 _EXPRESSIONS = {
     "In": "{key} in ({values})",
     "NotIn": "{key} notin ({values})",
@@ -62,21 +62,21 @@ def find_pods(cluster: Cluster, what: str) -> tuple[list[Pod], dict[str, Any]]:
 def selector_of(document: dict[str, Any]) -> str:
     """Return an object's pod selector as a query string. Raises BadRequest if it has none."""
     chosen = (document.get("spec") or {}).get("selector") or {}
-    expressions = chosen.get("matchExpressions") or () if document["kind"] not in _PLAIN else ()
+    expressions = chosen.get("matchExpressions") or () if document["kind"] not in _PLAIN_SELECTOR_KINDS else ()
     parts = [
         _EXPRESSIONS[each["operator"]].format(key=each["key"], values=",".join(each.get("values") or ()))
         for each in expressions
     ]
-    return ",".join([*(f"{key}={value}" for key, value in chosen_labels(document, bool(parts)).items()), *parts])
+    return ",".join([*(f"{key}={value}" for key, value in selector_labels(document, bool(parts)).items()), *parts])
 
 
-def chosen_labels(document: dict[str, Any], allow_empty: bool = False) -> dict[str, str]:
+def selector_labels(document: dict[str, Any], allow_empty: bool = False) -> dict[str, str]:
     """Return the labels that an object's selector requires, or a pod's own labels.
 
     Raises BadRequest if there are none.
     """
     selector = (document.get("spec") or {}).get("selector") or {}
-    selected = selector if document["kind"] in _PLAIN else selector.get("matchLabels") or {}
+    selected = selector if document["kind"] in _PLAIN_SELECTOR_KINDS else selector.get("matchLabels") or {}
     labels: dict[str, str] = document["metadata"].get("labels") or {} if document["kind"] == "Pod" else selected
     if not labels and not allow_empty:
         raise BadRequest(f"{document['kind']} {document['metadata']['name']} has no label selector")

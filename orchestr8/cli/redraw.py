@@ -28,7 +28,7 @@ class _Recording(io.StringIO):
         return self._for_terminal
 
 
-def redraw_for_ever(show: Callable[[], None]) -> NoReturn:
+def redraw_forever(show: Callable[[], None]) -> NoReturn:
     """Call ``show`` every second until it raises or the user interrupts. Its stderr is captured too."""
     on_terminal, shown = sys.stdout.isatty(), ""
     while True:

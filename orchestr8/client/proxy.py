@@ -118,7 +118,7 @@ def _socks_log_in(sock: socket.socket, url: SplitResult) -> None:
     if method == _SOCKS_PASSWORD:
         sock.sendall(bytes([_SOCKS_LOGIN_VERSION]) + b"".join(map(_socks_field, _credentials(url))))
         if _receive(sock, 2)[1]:
-            raise OSError(f"it refused the login; {_CHECK_LOGIN}")
+            raise OSError(f"it rejected the login; {_CHECK_LOGIN}")
 
 
 def _socks_field(value: bytes) -> bytes:

@@ -26,11 +26,11 @@ from orchestr8.worker import lifecycle
 _DROP_IN = "15-up.toml"
 _STOP_SECONDS = 300
 # `master init` or the units choose these settings themselves.
-_NOT_KEPT = ("name", "address", "joined_address", "data_dir", "masters", "podman_socket")
+_EXCLUDED_SETTINGS = ("name", "address", "joined_address", "data_dir", "masters", "podman_socket")
 _Sections = dict[str, dict[str, Any]]
 
 
-def is_cluster_of_up(settings: config.MasterSettings, data_dir: Path) -> bool:
+def was_created_by_up(settings: config.MasterSettings, data_dir: Path) -> bool:
     """Return whether the master in ``data_dir`` belongs to `orchestr8 up`. ``settings`` come from its files."""
     if (data_dir / config.UP_FILE).exists():
         return True
@@ -58,7 +58,7 @@ def changed_settings(saved: _Sections, current: _Sections) -> _Sections:
     for section in saved.keys() - {"members", "log"}:
         for key, value in saved[section].items():
             present = current.get(section, {}).get(key)
-            if key not in _NOT_KEPT and value != (list(present) if isinstance(present, tuple) else present):
+            if key not in _EXCLUDED_SETTINGS and value != (list(present) if isinstance(present, tuple) else present):
                 changed.setdefault(section, {})[key] = value
     return dict(sorted(changed.items()))
 

@@ -53,7 +53,7 @@ def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
     settings = config.load_master(file) if file.exists() else config.load_master() if is_default else None
     settings = settings or config.MasterSettings()
     is_from_join = command == unfinished.JOIN or (file.with_suffix(".d") / "10-join.toml").exists()
-    is_from_up = not is_from_join and adoption.is_cluster_of_up(settings, data_dir)
+    is_from_up = not is_from_join and adoption.was_created_by_up(settings, data_dir)
     name_file = data_dir / "raft" / IDENTITY
     name = settings.master.name if settings.members else ""
     if name_file.exists():

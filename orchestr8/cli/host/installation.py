@@ -10,13 +10,13 @@ import click
 
 from orchestr8.cli import checks, terminal_files
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import Failure, needs_root
+from orchestr8.cli.failures import Failure, require_root
 from orchestr8.cli.host import packages, units
 from orchestr8.release import file, keys, tree, versions
 from orchestr8.upgrade.systemd import unit_of
 
 
-def place_program() -> None:
+def install_binary() -> None:
     """Install the running binary as the host's current version. Do nothing in a virtual environment."""
     source = tree.running_file()
     if source is None:
@@ -32,13 +32,13 @@ def place_program() -> None:
         click.echo(f"installed orchestr8 {version} as {installed.command}")
 
 
-def place_files() -> None:
+def install_support_files() -> None:
     """Install this version's shell completion, man pages and systemd units."""
     with reporting_errors(api_hints=False):
         terminal_files.place()
     click.echo("wrote completion for bash, zsh and fish, and manual pages")
     if units.has_systemd():
-        for path in units.place_units():
+        for path in units.install_units():
             click.echo(f"wrote {path}")
 
 
@@ -48,25 +48,25 @@ def will_start(requested: bool | None, *, has_custom_paths: bool) -> bool:
     By default it does not when run from a virtual environment or with custom directories, because such setups start the
     role in their own way.
     """
-    if requested and not units.systemd_runs():
+    if requested and not units.is_systemd_running():
         raise Failure("systemd is not running on this host", "omit --start, and run: orchestr8 master (or worker)")
     if requested is not None:
         return requested
-    return tree.running_tree() is not None and units.systemd_runs() and not has_custom_paths
+    return tree.running_tree() is not None and units.is_systemd_running() and not has_custom_paths
 
 
 def prepare_for(roles: Collection[str], verb: str, name: str, data_dir: Path | None = None) -> None:
     """Install whatever the roles need. Raises Failure if the host cannot run one of them."""
-    needs_root(verb)
-    units.refuse_unreachable_program()
+    require_root(verb)
+    units.require_readable_installation()
     packages.install_missing(roles)
     checks.require_fit_host(roles, name=name, data_dir=data_dir)
     if units.active_roles():  # only an upgrade may change the version of a running role
         return
-    place_program()
+    install_binary()
     # With a virtual environment, the existing units may have been written by the administrator.
     if tree.running_tree() is not None or not all((units.UNIT_DIR / unit_of(role)).exists() for role in roles):
-        place_files()
+        install_support_files()
 
 
 def prepare_for_up(name: str, data_dir: Path | None) -> None:
@@ -74,7 +74,7 @@ def prepare_for_up(name: str, data_dir: Path | None) -> None:
     if tree.running_tree() is not None and not os.path.lexists(versions.COMMAND):
         prepare_for(units.ROLES, "up", name, data_dir)
     elif _was_interrupted():
-        place_files()
+        install_support_files()
 
 
 def _was_interrupted() -> bool:

@@ -16,7 +16,7 @@ from orchestr8 import config
 from orchestr8.api.status import document_is_ready
 from orchestr8.cli import hosts, output
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.evictions import empty_for_good
+from orchestr8.cli.evictions import drain_for_removal
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, sudo_user, units
 from orchestr8.cli.local_master import local_master_settings
@@ -122,7 +122,7 @@ def _drain(cluster: Cluster, settings: WorkerSettings, force: bool, seconds: flo
         return
     if not (document_is_ready(node) and lifecycle.running_pid(Path(settings.worker.run_dir))):
         return
-    empty_for_good(cluster, name, seconds, force=force, by_node=True)
+    drain_for_removal(cluster, name, seconds, force=force, by_node=True)
 
 
 def stop_worker(settings: WorkerSettings, *, with_pods: bool) -> None:
@@ -150,7 +150,7 @@ def _leave_as_master(cluster: Cluster, settings: MasterSettings, *, is_member: b
     click.echo(f"master {name} has left the cluster")
     units.disable("master")
     with exclusive_state(directory):
-        forget_kubeconfig(directory)
+        remove_admin_context(directory)
         remove_tree(directory)
     _remove_settings("master")
 
@@ -167,7 +167,7 @@ def _remove_settings(role: str) -> None:
         click.echo(f"not removed: [members] in {file}; delete it before this host joins as a master again")
 
 
-def forget_kubeconfig(master_dir: Path) -> None:
+def remove_admin_context(master_dir: Path) -> None:
     """Remove the administrator's kubeconfig context for the cluster in this state directory."""
     try:
         authority = files.load_authority(master_dir / "pki")

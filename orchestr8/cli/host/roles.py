@@ -31,7 +31,7 @@ def start_master(settings: MasterSettings, *, must_vote: bool = True, restart: b
 
         def pending() -> str:
             response.update(cluster.api.get(hosts.MASTERS_PATH))
-            return awaited_of_new_master(name, response, must_vote=must_vote)
+            return new_master_wait_reason(name, response, must_vote=must_vote)
 
         _wait_until_ready("master", pending)
     if response["quorum"]:
@@ -44,7 +44,7 @@ def start_master(settings: MasterSettings, *, must_vote: bool = True, restart: b
         )
 
 
-def awaited_of_new_master(name: str, response: Mapping[str, Any], *, must_vote: bool) -> str:
+def new_master_wait_reason(name: str, response: Mapping[str, Any], *, must_vote: bool) -> str:
     """Describe what a newly started master is waiting for, given its list of masters, or return ""."""
     role = next((each["role"] for each in response["masters"] if each["name"] == name), "learner")
     if role == "learner":

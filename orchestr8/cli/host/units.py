@@ -15,7 +15,7 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli.failures import Failure, failure_of_file, root_hint
+from orchestr8.cli.failures import Failure, file_failure, root_hint
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.release import tree, versions
 from orchestr8.upgrade.systemd import unit_of
@@ -33,13 +33,13 @@ def has_systemd() -> bool:
     return shutil.which("systemctl") is not None
 
 
-def systemd_runs() -> bool:
+def is_systemd_running() -> bool:
     return SYSTEMD_DIR.is_dir()
 
 
 def active_roles() -> list[str]:
     """Return the roles that systemd is running on this host."""
-    if not systemd_runs():
+    if not is_systemd_running():
         return []
     command = ["systemctl", "is-active", *map(unit_of, ROLES)]
     states = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
@@ -59,16 +59,16 @@ def main_pid(role: str) -> int:
 
 def disable(role: str) -> None:
     """Stop and disable the role's unit, if it exists. Raises Failure."""
-    if systemd_runs() and (UNIT_DIR / unit_of(role)).exists():
+    if is_systemd_running() and (UNIT_DIR / unit_of(role)).exists():
         call("systemctl", "disable", "--now", unit_of(role))
 
 
-def place_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
+def install_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
     """Write the units and return the files that changed. Raises Failure."""
     program, source = _program(), _source()
     if unit_dir == UNIT_DIR:
         _ensure_user()
-    command, changed = " ".join(map(in_unit, program)), []
+    command, changed = " ".join(map(quote_for_unit, program)), []
     for name in _unit_files():
         text = (source / name).read_text().replace(f"ExecStart={versions.COMMAND} ", f"ExecStart={command} ")
         if _write(unit_dir / name, text):
@@ -82,12 +82,12 @@ def remove_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
     present = [unit_dir / name for name in _unit_files() if (unit_dir / name).exists()]
     # Stop a path unit before the service that it would start, and the worker before its master.
     for path in sorted(present, key=lambda path: (path.suffix != ".path", path.name != unit_of("worker"))):
-        if unit_dir == UNIT_DIR and path.parent == unit_dir and systemd_runs():
+        if unit_dir == UNIT_DIR and path.parent == unit_dir and is_systemd_running():
             call("systemctl", "disable", "--now", path.name)
         try:
             path.unlink()
         except OSError as error:
-            raise failure_of_file(error) from error
+            raise file_failure(error) from error
         if path.parent != unit_dir:
             with contextlib.suppress(OSError):  # the directory contains other files
                 path.parent.rmdir()
@@ -96,7 +96,7 @@ def remove_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
     return present
 
 
-def refuse_unreachable_program() -> None:
+def require_readable_installation() -> None:
     """Raise Failure if the master cannot read this installation, as its own user and without home directories."""
     if tree.running_tree() is not None:  # the binary is copied to a readable location
         return
@@ -111,7 +111,7 @@ def refuse_unreachable_program() -> None:
             )
 
 
-def in_unit(word: str) -> str:
+def quote_for_unit(word: str) -> str:
     """Quote one argument for a unit's command line. Source: systemd.service(5), COMMAND LINES."""
     if re.fullmatch(r"[\w@/.:+-]+", word):
         return word
@@ -171,12 +171,12 @@ def _write(path: Path, text: str) -> bool:
         new.chmod(0o644)
         new.replace(path)
     except OSError as error:
-        raise failure_of_file(error) from error
+        raise file_failure(error) from error
     return True
 
 
 def _reload(unit_dir: Path) -> None:
-    if unit_dir == UNIT_DIR and systemd_runs():
+    if unit_dir == UNIT_DIR and is_systemd_running():
         call("systemctl", "daemon-reload")
 
 

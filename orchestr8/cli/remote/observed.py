@@ -68,7 +68,7 @@ class JoinedRole:
 
 
 @dataclass(frozen=True, slots=True)
-class SeenHost:
+class ObservedHost:
     """An inspected host. ``file_version`` is "" unless orchestr8 was installed from the binary.
 
     ``reached_at`` and ``reached_from`` are the server and client addresses of the SSH connection, or "" without one.
@@ -98,7 +98,7 @@ class SeenHost:
 
 
 @dataclass(frozen=True, slots=True)
-class SeenMember:
+class ObservedMember:
     """A master or node. ``address`` has no port, and ``is_up`` means connected or Ready."""
 
     address: str
@@ -112,14 +112,14 @@ class ClusterState:
 
     leader: str
     join_address: str
-    masters: dict[str, SeenMember]
-    nodes: dict[str, SeenMember]
+    masters: dict[str, ObservedMember]
+    nodes: dict[str, ObservedMember]
 
-    def members(self, role: str) -> dict[str, SeenMember]:
+    def members(self, role: str) -> dict[str, ObservedMember]:
         return self.masters if role == "master" else self.nodes
 
 
-def parse_host(wanted: WantedHost, printed: str) -> SeenHost:
+def parse_host(wanted: WantedHost, printed: str) -> ObservedHost:
     """Parse the output of HOST_SCRIPT, ignoring other lines such as a login banner."""
     facts = dict(line.split("=", 1) for line in printed.splitlines() if "=" in line)
     host_name = facts.get("host_name", "").partition(".")[0].lower()
@@ -134,7 +134,7 @@ def parse_host(wanted: WantedHost, printed: str) -> SeenHost:
         for role in ("master", "worker")
         if f"{role}.ca" in facts
     }
-    return SeenHost(
+    return ObservedHost(
         wanted,
         host_name,
         architecture=facts.get("architecture", ""),
@@ -156,7 +156,7 @@ def parse_cluster(master_list: str, node_list: str) -> ClusterState:
     versions = {each["name"]: each.get("version") or "" for each in response["masters"]}
     versions[response["answeredBy"]] = response["version"]
     masters = {
-        each["name"]: SeenMember(
+        each["name"]: ObservedMember(
             each["address"].rpartition(":")[0].strip("[]"), versions[each["name"]], each["connected"]
         )
         for each in response["masters"]
@@ -166,7 +166,7 @@ def parse_cluster(master_list: str, node_list: str) -> ClusterState:
         status = node.get("status") or {}
         addresses = (each["address"] for each in status.get("addresses") or () if each["type"] == "InternalIP")
         version = (status.get("nodeInfo") or {}).get("kubeletVersion", "").removeprefix("v")
-        nodes[node["metadata"]["name"]] = SeenMember(next(addresses, ""), version, document_is_ready(node))
+        nodes[node["metadata"]["name"]] = ObservedMember(next(addresses, ""), version, document_is_ready(node))
     join_master = response["leader"] or response["answeredBy"]
     join_address = next((each["address"] for each in response["masters"] if each["name"] == join_master), "")
     return ClusterState(response["leader"] or "", join_address, masters, nodes)

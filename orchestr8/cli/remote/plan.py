@@ -13,7 +13,7 @@ from typing import Literal
 
 from orchestr8.cli.host import unfinished
 from orchestr8.cli.remote.cluster_file import WantedHost, parse_login
-from orchestr8.cli.remote.observed import ClusterState, SeenHost
+from orchestr8.cli.remote.observed import ClusterState, ObservedHost
 from orchestr8.config import HOST_NAME
 from orchestr8.errors import Conflict
 from orchestr8.release.manifest import ReleaseManifest, version_order
@@ -52,7 +52,7 @@ class SshStep:
     """One step on one host. ``address`` is where other hosts reach it, or "" to let the host choose."""
 
     action: Action
-    host: SeenHost
+    host: ObservedHost
     role: str = ""
     address: str = ""
 
@@ -60,13 +60,13 @@ class SshStep:
         return f"{self.host}: " + _DESCRIPTIONS[self.action].format(role=self.role, name=self.host.name_as(self.role))
 
 
-def without_doubles(hosts: Sequence[SeenHost]) -> list[SeenHost]:
+def without_duplicates(hosts: Sequence[ObservedHost]) -> list[ObservedHost]:
     """Drop hosts that were inspected only to find the cluster and duplicate one of the desired hosts."""
     wanted = [(host.host_name, host.addresses) for host in hosts if host.wanted.roles]
     return [host for host in hosts if host.wanted.roles or (host.host_name, host.addresses) not in wanted]
 
 
-def masters_among(hosts: Sequence[SeenHost]) -> list[SeenHost]:
+def masters_among(hosts: Sequence[ObservedHost]) -> list[ObservedHost]:
     """Return the current masters, running ones first. Raises Conflict if the hosts are in different clusters."""
     joined = [(host, role) for name in ("master", "worker") for host in hosts if (role := host.roles.get(name))]
     _raise_conflicts(
@@ -83,7 +83,7 @@ def masters_among(hosts: Sequence[SeenHost]) -> list[SeenHost]:
 
 
 def plan_growth(
-    hosts: Sequence[SeenHost], cluster: ClusterState | None, program: ReleaseManifest | None
+    hosts: Sequence[ObservedHost], cluster: ClusterState | None, program: ReleaseManifest | None
 ) -> list[SshStep]:
     """Return the steps that give the hosts their roles. ``cluster`` is None if no master is reachable.
 
@@ -109,7 +109,7 @@ def plan_growth(
         if not missing or missing[0][1] != "master":
             raise Conflict("none of these hosts is a master: specify one with --masters")
         first = missing[0][0]
-        steps = [SshStep("init", first, "master", _first_address(first, hosts)), *_joins(missing[1:])]
+        steps = [SshStep("init", first, "master", _first_address(first, hosts)), *_join_steps(missing[1:])]
     elif not masters:
         raise Conflict(
             f"{next(host for host in hosts if host.roles)} belongs to a cluster, but none of these hosts is one of "
@@ -126,7 +126,7 @@ def plan_growth(
         lost = [host for host, role in missing if role == "worker" and host.name_as(role) in cluster.nodes]
         stopped = [step for step in stopped if (step.host, step.role) not in interrupted]
         resumed = [SshStep("join", host, role) for host, role in interrupted]
-        steps = [*stopped, *resumed, *(SshStep("delete node", host, "worker") for host in lost), *_joins(missing)]
+        steps = [*stopped, *resumed, *(SshStep("delete node", host, "worker") for host in lost), *_join_steps(missing)]
     need_binary = [host for host in hosts if any(step.host is host for step in steps) and _needs_program(host, program)]
     if need_binary:
         _raise_conflicts(_binary_problems(need_binary, program))
@@ -136,7 +136,7 @@ def plan_growth(
     return [*(SshStep("install", host) for host in need_binary), *steps]
 
 
-def plan_upgrade(hosts: Sequence[SeenHost], cluster: ClusterState, program: ReleaseManifest) -> list[SshStep]:
+def plan_upgrade(hosts: Sequence[ObservedHost], cluster: ClusterState, program: ReleaseManifest) -> list[SshStep]:
     """Return the steps that upgrade the hosts: first the masters, with the leader last, and then the workers."""
     masters = masters_among(hosts)
     members = [host for host in hosts if host.roles]
@@ -175,7 +175,7 @@ def plan_upgrade(hosts: Sequence[SeenHost], cluster: ClusterState, program: Rele
     return [SshStep("back up", masters[0]), *(SshStep("replace", host) for host in outdated)]
 
 
-def plan_destruction(hosts: Sequence[SeenHost]) -> list[SshStep]:
+def plan_destruction(hosts: Sequence[ObservedHost]) -> list[SshStep]:
     """Return the steps that remove orchestr8 from the hosts, masters last."""
     masters_among(hosts)
     _raise_conflicts(
@@ -189,7 +189,7 @@ def plan_destruction(hosts: Sequence[SeenHost]) -> list[SshStep]:
     return sorted(steps, key=lambda step: step.role)
 
 
-def unlisted(hosts: Sequence[SeenHost], cluster: ClusterState) -> list[str]:
+def unlisted(hosts: Sequence[ObservedHost], cluster: ClusterState) -> list[str]:
     """Return the cluster's masters and nodes that are not among the desired hosts."""
     return [
         f"{word} {name}"
@@ -199,7 +199,7 @@ def unlisted(hosts: Sequence[SeenHost], cluster: ClusterState) -> list[str]:
     ]
 
 
-def other_hosts(master: SeenHost, cluster: ClusterState) -> list[WantedHost]:
+def other_hosts(master: ObservedHost, cluster: ClusterState) -> list[WantedHost]:
     """Return logins for the cluster's other hosts, using their addresses and this master's SSH user."""
     own = {master.name_as(role) for role in master.roles}
     masters = {name: each.address for name, each in cluster.masters.items()}
@@ -210,7 +210,7 @@ def other_hosts(master: SeenHost, cluster: ClusterState) -> list[WantedHost]:
     return [WantedHost(login) for login in dict.fromkeys(logins)]
 
 
-def refuse_strangers(hosts: Sequence[SeenHost]) -> None:
+def require_members(hosts: Sequence[ObservedHost]) -> None:
     """Raise Conflict if a host that was found through a member's address is not a member."""
     _raise_conflicts(
         f"{host} is not the host that the cluster has at that address: specify the hosts with --masters and --workers"
@@ -224,19 +224,19 @@ def _raise_conflicts(problems: Iterable[str]) -> None:
         raise Conflict("\n".join(found))
 
 
-def _is_running(host: SeenHost, role: str) -> bool:
+def _is_running(host: ObservedHost, role: str) -> bool:
     return role in host.roles and host.roles[role].is_running
 
 
-def _lacks(host: SeenHost, role: str) -> bool:
+def _lacks(host: ObservedHost, role: str) -> bool:
     return role in host.wanted.roles and role not in host.roles
 
 
-def _joins(missing: Sequence[tuple[SeenHost, str]]) -> list[SshStep]:
+def _join_steps(missing: Sequence[tuple[ObservedHost, str]]) -> list[SshStep]:
     return [SshStep("join", host, role, host.wanted.address) for host, role in missing]
 
 
-def _resume_first_master(masters: Sequence[SeenHost], hosts: Sequence[SeenHost]) -> list[SshStep]:
+def _resume_first_master(masters: Sequence[ObservedHost], hosts: Sequence[ObservedHost]) -> list[SshStep]:
     """Return the step that completes a first master left by `up` or an interrupted `master init`, if any."""
     for host in masters:
         if host.has_run_up:
@@ -246,22 +246,22 @@ def _resume_first_master(masters: Sequence[SeenHost], hosts: Sequence[SeenHost])
     return []
 
 
-def _needs_program(host: SeenHost, program: ReleaseManifest | None) -> bool:
+def _needs_program(host: ObservedHost, program: ReleaseManifest | None) -> bool:
     """Return whether to install the binary. A member keeps its version until an upgrade, unless it is adopted."""
     if not (host.has_program and host.has_units):
         return True
     return (not host.roles or host.has_run_up) and program is not None and host.file_version != program.version
 
 
-def _first_address(first: SeenHost, hosts: Sequence[SeenHost]) -> str:
+def _first_address(first: ObservedHost, hosts: Sequence[ObservedHost]) -> str:
     """Return the first master's address, as seen in the SSH connections to it or from it."""
     seen = [first.reached_at, *(host.reached_from for host in hosts)]
     usable = (each for each in seen if each in first.addresses and not ipaddress.ip_address(each).is_link_local)
     return first.wanted.address or next(usable, "")
 
 
-def _host_problems(hosts: Sequence[SeenHost]) -> Iterator[str]:
-    named: dict[tuple[str, str], SeenHost] = {}
+def _host_problems(hosts: Sequence[ObservedHost]) -> Iterator[str]:
+    named: dict[tuple[str, str], ObservedHost] = {}
     for host in hosts:
         if not host.has_systemd:
             yield f"systemd is not running on {host}: set it up manually with `orchestr8 join`"
@@ -278,13 +278,13 @@ def _host_problems(hosts: Sequence[SeenHost]) -> Iterator[str]:
                 yield f"{other} and {host} are both named {name}: rename one in {section}"
 
 
-def _removed_master_problems(masters: Sequence[SeenHost], cluster: ClusterState) -> Iterator[str]:
+def _removed_master_problems(masters: Sequence[ObservedHost], cluster: ClusterState) -> Iterator[str]:
     for host in masters:
         if "master" in host.wanted.roles and host.name_as("master") not in cluster.masters:
             yield f"{host} was removed as a master; before adding it again, run on that host: orchestr8 leave"
 
 
-def _name_conflicts(missing: Sequence[tuple[SeenHost, str]], cluster: ClusterState) -> Iterator[str]:
+def _name_conflicts(missing: Sequence[tuple[ObservedHost, str]], cluster: ClusterState) -> Iterator[str]:
     """Yield an error for each name in use at another address. At the same address, the host is rejoining."""
     for host, role in missing:
         name = host.name_as(role)
@@ -296,7 +296,7 @@ def _name_conflicts(missing: Sequence[tuple[SeenHost, str]], cluster: ClusterSta
             )
 
 
-def _binary_problems(hosts: Sequence[SeenHost], program: ReleaseManifest | None) -> Iterator[str]:
+def _binary_problems(hosts: Sequence[ObservedHost], program: ReleaseManifest | None) -> Iterator[str]:
     for host in hosts:
         if program is None:
             yield "this orchestr8 is not a release binary, which the hosts need: specify one with --program"
@@ -316,12 +316,12 @@ def _version_mismatches(cluster: ClusterState | None, program: ReleaseManifest) 
         )
 
 
-def _running_versions(host: SeenHost, cluster: ClusterState) -> set[str]:
+def _running_versions(host: ObservedHost, cluster: ClusterState) -> set[str]:
     known = (cluster.members(role).get(host.name_as(role)) for role in host.roles)
     return {each.version for each in known if each is not None and each.version}
 
 
-def _upgrade_path_problems(host: SeenHost, versions: set[str], program: ReleaseManifest) -> Iterator[str]:
+def _upgrade_path_problems(host: ObservedHost, versions: set[str], program: ReleaseManifest) -> Iterator[str]:
     for version in sorted(versions):
         if version_order(version) < version_order(program.upgrades_from):
             yield (

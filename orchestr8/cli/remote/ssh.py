@@ -67,7 +67,7 @@ class Ssh:
             *(["-i", settings.key] if settings.key else []),
             *("-T", "-oConnectTimeout=20", "-oServerAliveInterval=15", "-oServerAliveCountMax=8"),
             *("-oControlMaster=auto", f"-oControlPath={directory}/%C", "-oControlPersist=300"),
-            *([] if may_ask() else ["-oBatchMode=yes"]),
+            *([] if can_prompt() else ["-oBatchMode=yes"]),
         ]
         self._used: set[Login] = set()
         self._passwords: dict[Login, str] = {}
@@ -76,7 +76,7 @@ class Ssh:
     def capture(self, login: Login, script: str, *arguments: str, stdin: bytes = b"") -> str:
         """Run a script and return its output."""
         result = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
-        if result.returncode == _NO_SUDO and _NEEDS_PASSWORD.search(_error_text(result)) and may_ask():
+        if result.returncode == _NO_SUDO and _NEEDS_PASSWORD.search(_error_text(result)) and can_prompt():
             self._prompt_for_password(login)
             result = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
         printed = result.stdout.decode(errors="replace")
@@ -163,7 +163,7 @@ def opened(settings: SshSection) -> Iterator[Ssh]:
             ssh.close()
 
 
-def may_ask() -> bool:
+def can_prompt() -> bool:
     """Return whether there is a terminal at which ssh can prompt for a host key or password."""
     return sys.stdin is not None and sys.stdin.isatty()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import itertools
 import time
 from collections.abc import Callable, Sequence
@@ -15,9 +16,9 @@ import click
 from orchestr8.cli.failures import DENIED, TIMED_OUT, Failure
 from orchestr8.cli.remote import observed
 from orchestr8.cli.remote.cluster_file import WantedHost
-from orchestr8.cli.remote.observed import ClusterState, SeenHost
-from orchestr8.cli.remote.plan import SshStep, masters_among, without_doubles
-from orchestr8.cli.remote.ssh import Ssh, is_this_host, may_ask
+from orchestr8.cli.remote.observed import ClusterState, ObservedHost
+from orchestr8.cli.remote.plan import SshStep, masters_among, without_duplicates
+from orchestr8.cli.remote.ssh import Ssh, can_prompt, is_this_host
 from orchestr8.release.file import read_manifest
 from orchestr8.terminal_text import sanitized
 
@@ -64,16 +65,16 @@ class Hosts:
     """The hosts of one command. ``program`` is the binary to install on them. The methods raise Failure."""
 
     def __init__(self, ssh: Ssh, program: Path | None) -> None:
-        self.all: list[SeenHost] = []
+        self.all: list[ObservedHost] = []
         self._ssh = ssh
         self._program = program
-        self._master: SeenHost | None = None
+        self._master: ObservedHost | None = None
         self._kubeconfig = ""
 
     def inspect_hosts(self, wanted: Sequence[WantedHost]) -> None:
         """Inspect these hosts and add them. Raises Conflict if they belong to different clusters."""
 
-        def inspect(host: WantedHost) -> SeenHost:
+        def inspect(host: WantedHost) -> ObservedHost:
             printed = self._ssh.capture(host.login, observed.HOST_SCRIPT)
             if "host_name=" not in printed:
                 response = sanitized(printed.strip()[-_SHOWN_CHARACTERS:]) or "no output"
@@ -81,8 +82,9 @@ class Hosts:
                 raise Failure(f"{host.login}: this login cannot run commands: {response}", hint, DENIED)
             return observed.parse_host(host, printed)
 
-        seen = _run_all(inspect, wanted, concurrency=1 if may_ask() else _CONCURRENCY)  # ssh prompts must not overlap
-        self.all = without_doubles([*(host for host in self.all if host.wanted not in wanted), *seen])
+        # ssh prompts must not overlap
+        seen = _run_all(inspect, wanted, concurrency=1 if can_prompt() else _CONCURRENCY)
+        self.all = without_duplicates([*(host for host in self.all if host.wanted not in wanted), *seen])
         self._master = next((host for host in masters_among(self.all) if host.has_program), None)
 
     def kubeconfig(self) -> str:
@@ -106,11 +108,8 @@ class Hosts:
             join_address = self._cluster().join_address if action == "join" else ""
             # Handle this host last, because the step may remove the running program.
             for _, group in itertools.groupby(sorted(same, key=_removes_this_host), _removes_this_host):
-                _run_all(
-                    lambda step, at=join_address: self._execute_step(step, at),
-                    list(group),
-                    1 if is_sequential else _CONCURRENCY,
-                )  # type: ignore[misc]
+                execute_step = functools.partial(self._execute_step, join_address=join_address)
+                _run_all(execute_step, list(group), 1 if is_sequential else _CONCURRENCY)
 
     def _execute_step(self, step: SshStep, join_address: str) -> None:
         click.echo(str(step))
@@ -143,11 +142,11 @@ class Hosts:
                 everything = ["--all", "--force"] if host.file_version else ["--purge", "--pods"]
                 run(login, _ORCHESTR8, "uninstall", "--yes", *everything)
 
-    def _install(self, host: SeenHost, roles: Sequence[str]) -> None:
+    def _install(self, host: ObservedHost, roles: Sequence[str]) -> None:
         options = [f"--role={role}" for role in roles]
         self._ssh.run(host.wanted.login, _RUN_FILE, "install", *options, stdin=self._binary())
 
-    def _replace(self, host: SeenHost) -> None:
+    def _replace(self, host: ObservedHost) -> None:
         """Install the binary and restart the host's roles. Roll back if they do not become healthy."""
         login, version = host.wanted.login, read_manifest(self._binary()).version
         self._ssh.run(login, _BACK_UP)
@@ -165,7 +164,7 @@ class Hosts:
         self._ssh.run(login, f"rm {_BACKUP_PATH}")
         click.echo(f"{host}: runs {version}")
 
-    def _wait_until_healthy(self, host: SeenHost, version: str) -> None:
+    def _wait_until_healthy(self, host: ObservedHost, version: str) -> None:
         if "master" in host.roles:  # masters of the first release do not report each other's versions
             self._master, self._kubeconfig = host, ""
         deadline = time.monotonic() + _HEALTHY_SECONDS

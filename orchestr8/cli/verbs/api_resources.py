@@ -148,7 +148,7 @@ class Schemas:
         for name, field in sorted(self._fields(schema).items()):
             kind = self.type_of(field)
             yield f"{pad}{name}\t<{kind}>" + (" -required-" if name in required else "")
-            if values := enumerated(field):
+            if values := enum_values(field):
                 yield f"{pad}enum: {', '.join(values)}"
             if not recursive:
                 yield from _wrapped(field.get("description") or "<no description>", indent + 2)
@@ -169,7 +169,7 @@ class Schemas:
             yield from self._unwrap(self._components.get(str(schema["$ref"]).rpartition("/")[2], {}))
 
 
-def enumerated(schema: Schema) -> list[str]:
+def enum_values(schema: Schema) -> list[str]:
     """Return the allowed values of a field, or [] if it is not an enum."""
     return [str(value) if value != "" else '""' for value in schema.get("enum") or ()]
 
@@ -213,7 +213,7 @@ def explain(cluster: Cluster, what: str, recursive: bool, api_version: str | Non
     click.echo(f"KIND:       {resource.kind}\nVERSION:    {resource.version}\n")
     if path:
         click.echo(f"FIELD: {path[-1]} <{schemas.type_of(schema)}>")
-        if values := enumerated(schema):
+        if values := enum_values(schema):
             click.echo("ENUM:" + "".join(f"\n    {value}" for value in values) + "\n")
         else:
             click.echo("\n")

@@ -13,7 +13,7 @@ from orchestr8.cli.history import Document, local_time, newest_entries, resource
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 
-_SINCE_SECONDS_MAX = 10 * 365 * 86_400
+_MAX_SINCE_SECONDS = 10 * 365 * 86_400
 
 
 @click.command(
@@ -54,7 +54,7 @@ def audit(
             raise BadRequest("specify one kind or one object")
         query |= {"resource": resource_name(item), "name": item.name or query["name"]}
     if since:
-        seconds = min(duration_seconds(since), _SINCE_SECONDS_MAX)
+        seconds = min(duration_seconds(since), _MAX_SINCE_SECONDS)
         query["since"] = (dt.datetime.now(dt.UTC) - dt.timedelta(seconds=seconds)).isoformat()
     entries, page = newest_entries(
         cluster, "audit", None, limit, user=by, namespace=cluster.explicit_namespace, **query

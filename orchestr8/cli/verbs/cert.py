@@ -48,7 +48,7 @@ cert = click.Group("cert", certificate.commands, help="Alias of `orchestr8 certi
 @with_cluster
 def approve(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender) -> None:
     """Approve certificate signing requests."""
-    _decide(cluster, names, sender, "Approved", "Denied")
+    _set_approval(cluster, names, sender, "Approved", "Denied")
 
 
 @certificate.command()
@@ -57,10 +57,10 @@ def approve(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender) -> N
 @with_cluster
 def deny(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender) -> None:
     """Deny certificate signing requests."""
-    _decide(cluster, names, sender, "Denied", "Approved")
+    _set_approval(cluster, names, sender, "Denied", "Approved")
 
 
-def _decide(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender, decision: str, opposite: str) -> None:
+def _set_approval(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender, decision: str, opposite: str) -> None:
     for name in names:
         item = ResourceRef(cluster.find(_CSR_KIND), name.rpartition("/")[2])
         request = cluster.get(item)
@@ -77,10 +77,10 @@ def _decide(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender, deci
 
 
 @certificate.command()
-@click.option("-o", "--output", "form", type=click.Choice(("json",)), help="Output format.")
+@click.option("-o", "--output", "output_format", type=click.Choice(("json",)), help="Output format.")
 @with_cluster
 def status(cluster: Cluster, output_format: str | None) -> None:
-    """Show certificates, revocations and the progress of a CA rotation."""
+    """Show certificates, revocations and CA rotation progress."""
     report = _request(cluster, "GET")
     if output_format:
         click.echo(json.dumps(report, indent=2))

@@ -236,7 +236,10 @@ Examples:
 @_via_option
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def destroy(request: _Request, via: str | None, yes: bool) -> None:
-    """Remove orchestr8 from all hosts, including pods, volume data and backups."""
+    """Remove orchestr8 from all hosts.
+
+    This also deletes their pods, volume data and backups.
+    """
     hosts = Hosts(request.ssh, None)
     _find_hosts(request, hosts, via)
     steps = plan.plan_destruction(hosts.all)
@@ -262,7 +265,7 @@ def _find_hosts(request: _Request, hosts: Hosts, via: str | None) -> None:
     if not state.leader:
         raise Failure("cannot list the nodes without a quorum", "specify the hosts with --masters and --workers", 4)
     hosts.inspect_hosts(plan.other_hosts(hosts.all[0], state))
-    plan.refuse_strangers(hosts.all)
+    plan.require_members(hosts.all)
 
 
 def _no_master_error() -> Failure:

@@ -12,9 +12,9 @@ import click
 from orchestr8.api.status import document_is_ready
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
-from orchestr8.cli.compose_project import CLAIM, KINDS, ProjectObjects, Up, service_of
+from orchestr8.cli.compose_project import CLAIM, KINDS, ComposeUp, ProjectObjects, service_of
 from orchestr8.cli.options import option_value, with_cluster_options
-from orchestr8.cli.verbs.logs import AT_ONCE, print_all
+from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.compose import convert as converter
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.objects import Object, label_value, object_name
@@ -124,13 +124,13 @@ def compose(**_: Any) -> None:
 @_with_project_options("-f")
 @with_cluster
 def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str | None, **options: Any) -> None:
-    """Create or update the services and wait until they are running."""
+    """Create or update the services and wait for them to start."""
     wait_seconds = duration_seconds(timeout)
     project = load(_options(), services)
     objects = _project_objects(cluster, project.name)
     conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
     output.print_warnings(conversion.warnings)
-    Up(objects, project, conversion, wait_seconds).run(
+    ComposeUp(objects, project, conversion, wait_seconds).run(
         remove_orphans=options["remove_orphans"], dry_run=options["dry_run"]
     )
     if not options["dry_run"]:
@@ -162,8 +162,8 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
         raise NotFound(
             f"the project has no pods in namespace {cluster.namespace}: start it with `orchestr8 compose up`"
         )
-    if options["follow"] and len(pods) > AT_ONCE:
-        raise BadRequest(f"cannot follow {len(pods)} pods (the limit is {AT_ONCE}): specify some services")
+    if options["follow"] and len(pods) > MAX_LOG_STREAMS:
+        raise BadRequest(f"cannot follow {len(pods)} pods (the limit is {MAX_LOG_STREAMS}): specify some services")
     query = {
         "follow": options["follow"],
         "tailLines": options["tail"],
@@ -171,8 +171,8 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
         "timestamps": options["timestamps"],
     }
     sources = [(pod["metadata"]["name"], pod["spec"]["containers"][0]["name"]) for pod in pods]
-    for start in range(0, len(sources), AT_ONCE):
-        print_all(cluster, sources[start : start + AT_ONCE], query)
+    for start in range(0, len(sources), MAX_LOG_STREAMS):
+        print_all(cluster, sources[start : start + MAX_LOG_STREAMS], query)
 
 
 @compose.command(epilog="Example: orchestr8 compose down -v")
@@ -208,9 +208,9 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
 @_with_project_options("-f")
 @with_cluster_options()
 def convert(services: tuple[str, ...], bind_node: str | None, output_format: str, **_: Any) -> None:
-    """Print the project as Kubernetes manifests, including Secrets.
+    """Print the project as Kubernetes manifests.
 
-    This command does not need a cluster.
+    The output includes Secrets. This command does not need a cluster.
     """
     with reporting_errors():
         project = load(_options(), services)

@@ -21,7 +21,7 @@ from orchestr8.cli.cluster import (
 )
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.new_objects import create_object
-from orchestr8.cli.verbs.delete import wait_gone
+from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.client import manifests
 from orchestr8.client.manifests import Manifest
 from orchestr8.errors import BadRequest, Orchestr8Error
@@ -161,7 +161,7 @@ def replace(
             document = with_last_applied(document)
         if force:
             cluster.api.request("DELETE", placed.path)
-            wait_gone(cluster, [(placed.item, live["metadata"]["uid"])], deadline)
+            wait_for_deletion(cluster, [(placed.item, live["metadata"]["uid"])], deadline)
             create_object(cluster, sender, document, "replaced", fieldValidation="Strict")
             continue
         version = document["metadata"].get("resourceVersion") or live["metadata"]["resourceVersion"]

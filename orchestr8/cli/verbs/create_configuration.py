@@ -125,7 +125,7 @@ def docker_registry(
     docker_email: str,
     from_file: tuple[str, ...],
 ) -> Document:
-    """Create a Secret with registry credentials, for use in imagePullSecrets."""
+    """Create a Secret for use in imagePullSecrets."""
     if from_file:
         values = dict(_read_values(from_file))
         if len(values) != 1:

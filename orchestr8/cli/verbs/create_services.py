@@ -50,7 +50,7 @@ def cluster_ip(cluster: Cluster, name: str, tcp: tuple[str, ...], clusterip: str
 @_tcp
 @click.option("--node-port", type=int, metavar="PORT", help="Port to open on every node; default: any free port.")
 def node_port(cluster: Cluster, name: str, tcp: tuple[str, ...], node_port: int | None) -> Document:
-    """Create a Service that is also exposed on a port of every node."""
+    """Create a Service that is exposed on a port of every node."""
     document = _service(name, "NodePort", tcp)
     for port in document["spec"]["ports"]:
         port |= {"nodePort": node_port} if node_port else {}

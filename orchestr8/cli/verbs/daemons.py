@@ -22,7 +22,7 @@ import click
 
 from orchestr8.cli import advice
 from orchestr8.cli.cluster import Cluster, reporting_errors
-from orchestr8.cli.failures import TIMED_OUT, Failure, needs_root
+from orchestr8.cli.failures import TIMED_OUT, Failure, require_root
 from orchestr8.cli.local_master import (
     kubeconfig_document,
     kubeconfig_hints,
@@ -85,7 +85,7 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
 
     The master and the worker run in one process.
     """
-    needs_root("up")
+    require_root("up")
     with reporting_errors(api_hints=False):
         from orchestr8 import config
         from orchestr8.cli.host import sudo_user
@@ -225,7 +225,7 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
     """
     if ctx.invoked_subcommand is not None:
         return
-    needs_root("worker")
+    require_root("worker")
     with reporting_errors(api_hints=False):
         from orchestr8 import config
 

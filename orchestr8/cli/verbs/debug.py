@@ -151,12 +151,12 @@ def _add_container(
     if kind in ("node", "nodes", "no"):
         if target or copy_to:
             raise BadRequest("--target and --copy-to cannot be used with a node")
-        return _create(cluster, on_node(object_name, container, f"node-debugger-{object_name}-{suffix}"))
+        return _create(cluster, node_debug_pod(object_name, container, f"node-debugger-{object_name}-{suffix}"))
     if kind not in ("", "pod", "pods", "po"):
         raise BadRequest("the target must be POD or node/NAME")
     if copy_to:
         original = cluster.get(ResourceRef(cluster.find("pods"), object_name))
-        return _create(cluster, copy_of(original, container, copy_to, share=share))
+        return _create(cluster, debug_copy(original, container, copy_to, share=share))
     if target:
         container["targetContainerName"] = target
     path = cluster.path(ResourceRef(cluster.find("pods"), object_name), "ephemeralcontainers")
@@ -165,7 +165,7 @@ def _add_container(
     return updated
 
 
-def on_node(node: str, container: dict[str, Any], name: str) -> Pod:
+def node_debug_pod(node: str, container: dict[str, Any], name: str) -> Pod:
     """Return a pod that shares the node's namespaces and mounts its file system."""
     mounted = {**container, "volumeMounts": [{"name": "host-root", "mountPath": "/host"}]}
     return {
@@ -185,7 +185,7 @@ def on_node(node: str, container: dict[str, Any], name: str) -> Pod:
     }
 
 
-def copy_of(pod: Pod, container: dict[str, Any], name: str, *, share: bool) -> Pod:
+def debug_copy(pod: Pod, container: dict[str, Any], name: str, *, share: bool) -> Pod:
     """Return a copy of a pod with the container added.
 
     The copy has no labels, so it receives no traffic. It also has no probes and is scheduled afresh.

@@ -78,7 +78,7 @@ def delete(
     if not targets and not ignore_not_found:
         click.echo("No resources found.", err=True)
     if wait and not sender.is_dry:
-        wait_gone(cluster, deleted, deadline)
+        wait_for_deletion(cluster, deleted, deadline)
 
 
 def _delete_options(cascade: str, grace_period: int | None, now: bool, force: bool) -> dict[str, Any]:
@@ -100,7 +100,7 @@ def _uid(response: dict[str, Any]) -> str:
     return str(uid or "")
 
 
-def wait_gone(cluster: Cluster, deleted: list[tuple[ResourceRef, str]], deadline: float) -> None:
+def wait_for_deletion(cluster: Cluster, deleted: list[tuple[ResourceRef, str]], deadline: float) -> None:
     with output.ProgressLine() as progress:
         for item, uid in deleted:
             while not _is_deleted(cluster, item, uid):

@@ -98,7 +98,7 @@ def text(document: Object, events: list[Object] | None, now: dt.datetime) -> Ite
         if isinstance(visible, dict):
             yield from _fields(visible, 2, free_keys=section in _FREE_KEYS)
         else:
-            yield from (f"  {line}" for line in _plain(visible))
+            yield from (f"  {line}" for line in _scalar_lines(visible))
     yield from _conditions(document, now)
     if events is not None:
         yield from _event_lines(events, now)
@@ -198,7 +198,7 @@ def _item(value: Any, indent: int) -> Iterator[str]:
         yield from lines[1:]
 
 
-def _plain(value: Any) -> list[str]:
+def _scalar_lines(value: Any) -> list[str]:
     return [str(each) for each in value] if isinstance(value, list) else [str(value)]
 
 

@@ -92,7 +92,7 @@ def _check_all_hosts(open_cluster: Callable[[], Cluster]) -> DoctorReport:
                 cluster.api.close()
                 cluster.api.next_server()
             except (Unavailable, OutcomeUnknown) as error:
-                problem = _unreachable(error)
+                problem = _unreachable_problem(error)
                 break
     known, masters = ([], {}) if problem.severity == FAILURE else _fetch_status(open_cluster)
     known = [problem, *known]
@@ -108,7 +108,7 @@ def _fetch_status(open_cluster: Callable[[], Cluster]) -> tuple[list[Problem], d
         with contextlib.closing(open_cluster()) as cluster:
             status = cluster.api.get("/orchestr8/v1/status")
     except Unavailable as error:
-        return [_unreachable(error)], {}
+        return [_unreachable_problem(error)], {}
     except _NO_CLUSTER as error:
         click.echo(sanitized(f"Skipping cluster-wide problems: {getattr(error, 'message', error)}"), err=True)
         return [], {}
@@ -119,7 +119,7 @@ def _fetch_status(open_cluster: Callable[[], Cluster]) -> tuple[list[Problem], d
     return [Problem(reason="Warning", cause=text, hurts=CLUSTER, remedy="orchestr8 status") for text in texts], masters
 
 
-def _unreachable(error: Orchestr8Error) -> Problem:
+def _unreachable_problem(error: Orchestr8Error) -> Problem:
     cause = f"the cluster is unreachable, so no other host was checked: {error.message}"
     remedy = "orchestr8 doctor  # on each master"
     return Problem(reason=_NO_MASTER, cause=cause, hurts=CLUSTER, remedy=remedy, severity=FAILURE)

@@ -62,7 +62,7 @@ def exec_(
         click.echo("standard input is not a terminal: continuing without -t", err=True)
         tty = False
     path = exec_path(cluster.path(ResourceRef(cluster.find("pods"), name), "exec"), command, container, with_stdin, tty)
-    raise SystemExit(join_terminal(Channels(cluster.api, path), with_stdin, tty))
+    raise SystemExit(attach_terminal(Channels(cluster.api, path), with_stdin, tty))
 
 
 def exec_path(
@@ -73,7 +73,7 @@ def exec_path(
     return with_query(path, query) + "".join(f"&{with_query('', {'command': word})[1:]}" for word in command)
 
 
-def join_terminal(channels: Channels, with_stdin: bool, tty: bool) -> int:
+def attach_terminal(channels: Channels, with_stdin: bool, tty: bool) -> int:
     """Connect the terminal to a remote command and return its exit code. Closes ``channels``.
 
     If the command has a TTY, it receives every keystroke.
@@ -197,4 +197,4 @@ def attach_to(cluster: Cluster, pod: Pod, name: str | None, *, with_stdin: bool,
     }
     if tty:
         click.echo("If you don't see a command prompt, try pressing enter.", err=True)
-    return join_terminal(Channels(cluster.api, with_query(path, query)), with_stdin, tty)
+    return attach_terminal(Channels(cluster.api, with_query(path, query)), with_stdin, tty)

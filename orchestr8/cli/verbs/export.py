@@ -63,7 +63,7 @@ def export(cluster: Cluster, file: str, no_secrets: bool, for_kubernetes: bool) 
     manifests.sort(key=_sort_key)
     kinds = [portable.built_in_kind(each) for each in manifests]
     secrets, claims = kinds.count("Secret"), kinds.count("PersistentVolumeClaim")
-    chunks = (text.encode() for text in _texts(manifests, has_secrets=secrets > 0))
+    chunks = (text.encode() for text in _render_export(manifests, has_secrets=secrets > 0))
     if file == "-":
         _print(chunks, is_private=secrets > 0)
     else:
@@ -125,7 +125,7 @@ def _sort_key(manifest: Document) -> tuple[int, str, str, str, str]:
     return portable.apply_order(manifest), *names
 
 
-def _texts(manifests: list[Document], *, has_secrets: bool) -> Iterator[str]:
+def _render_export(manifests: list[Document], *, has_secrets: bool) -> Iterator[str]:
     yield f"{FIRST_LINE} of {dt.datetime.now(dt.UTC):%Y-%m-%d %H:%M} UTC\n"
     if has_secrets:
         yield "# THIS FILE CONTAINS UNENCRYPTED SECRETS.\n"

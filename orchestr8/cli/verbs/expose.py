@@ -10,7 +10,7 @@ from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.new_objects import create_object, number_or_name, with_overrides
 from orchestr8.cli.options import parse_map
-from orchestr8.cli.pods import chosen_labels, pod_spec_of
+from orchestr8.cli.pods import pod_spec_of, selector_labels
 from orchestr8.cli.selection import SelectionOptions, with_file_selection
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
@@ -87,7 +87,7 @@ def service_for(
 ) -> Document:
     """Return the Service for an object. Raises BadRequest if it selects no pods or declares no ports."""
     metadata = document["metadata"]
-    spec: Document = {"selector": parse_map(selector) or chosen_labels(document)}
+    spec: Document = {"selector": parse_map(selector) or selector_labels(document)}
     if ports := _ports(document, number, (protocol or "").upper()):
         spec["ports"] = [
             {**port, "targetPort": number_or_name(target_port) if target_port else port["port"]} for port in ports

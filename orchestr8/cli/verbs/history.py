@@ -10,7 +10,7 @@ import click
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, F, ResourceRef, with_cluster
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.history import Document, local_time, newest_entries, one_object, print_completeness, request_history
+from orchestr8.cli.history import Document, local_time, newest_entries, one_object, request_history, warn_if_incomplete
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 from orchestr8.terminal_text import sanitized
@@ -109,7 +109,7 @@ def _fetch_entries(
     namespace = "" if all_namespaces else cluster.namespace
     query = {"only": only, "namespace": namespace, "resourceVersion": "0" if stale else ""}
     entries, page = newest_entries(cluster, f"history/{route}", item, limit, **query)
-    print_completeness(page)
+    warn_if_incomplete(page)
     if page["next"] is not None:
         click.echo(f"Showing the newest {limit} entries; use --limit for more.", err=True)
     if output_format is not None:

@@ -99,7 +99,10 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
 @click.argument("names", nargs=-1, required=True, metavar="NAME...")
 @with_cluster
 def remove(cluster: Cluster, names: tuple[str, ...]) -> None:
-    """Remove a loaded image from every node once no container uses it."""
+    """Remove a loaded image from every node.
+
+    A node keeps the image until no container uses it.
+    """
     items = cluster.api.get(_OBJECTS)["items"]
     for name in names:
         matching_names = {name}

@@ -14,7 +14,7 @@ import click
 
 from orchestr8.cli import advice
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import Failure, must_be_writable, needs_root
+from orchestr8.cli.failures import Failure, require_root, require_writable
 from orchestr8.cli.files import read_text
 from orchestr8.cli.local_master import kubeconfig_option, kubeconfig_path
 from orchestr8.cli.verbs.join import (
@@ -113,9 +113,9 @@ def init(
         file = config or configuration.CONFIG_DIR / "master.toml"
         # Use the settings of an existing file, or else the defaults.
         existing = configuration.load_master(file) if file.exists() else configuration.MasterSettings()
-        folder = data_dir or Path(existing.master.data_dir)
+        directory = data_dir or Path(existing.master.data_dir)
         if restore is not None:
-            must_be_writable(file.parent, folder)
+            require_writable(file.parent, directory)
             if members:
                 raise click.UsageError(
                     "--member cannot be combined with --restore, which takes the members from the backup"
@@ -123,7 +123,7 @@ def init(
             if start or also_worker:
                 raise click.UsageError("--restore cannot be combined with --start or --worker")
             host, key_text = name or host_name(), recovery_key_file or recovery_key
-            done = restore_cluster(restore, host, address, folder, file, key_text=key_text, force=force)
+            done = restore_cluster(restore, host, address, directory, file, key_text=key_text, force=force)
             write_own_kubeconfig(configuration.load_master(file), kubeconfig_path(kubeconfig))
             print_restored(done, host, file)
             return
@@ -131,13 +131,13 @@ def init(
             raise click.UsageError("--worker needs a quorum: omit --member; other masters can join without it")
         starts = wants_start(start, both_roles=also_worker, has_custom_paths=bool(data_dir or config))
         if starts:
-            needs_root("master init")
-        must_be_writable(file.parent, folder)
+            require_root("master init")
+        require_writable(file.parent, directory)
         if address is None and not starts:
             raise click.UsageError(_ADDRESS_REQUIRED)
         others = _parse_members(members)
-        earlier = first_master.find_earlier_setup(file, folder)
-        _require_resumable(earlier, folder, starts=starts, also_worker=also_worker)
+        earlier = first_master.find_earlier_setup(file, directory)
+        _require_resumable(earlier, directory, starts=starts, also_worker=also_worker)
         host = first_master.choose_name(earlier, name, others)
         also_worker = also_worker or (starts and earlier.has_worker)
         if starts:
@@ -151,11 +151,11 @@ def init(
             click.echo(f"resuming the setup of master {host}")
         text = _master_toml(host, own, {host: host_port(own, existing.master.rpc_port), **others}, data_dir)
         _check_settings(file, text)
-        unfinished.begin(folder, unfinished.INIT_WITH_WORKER if also_worker else unfinished.INIT)
+        unfinished.begin(directory, unfinished.INIT_WITH_WORKER if also_worker else unfinished.INIT)
         if earlier.is_from_up:
             _write_adopted_worker_settings(host, host_port(own, existing.master.rpc_port), address)
         settings, is_changed = _write_settings(file, text)
-        _create_keys(folder, has_ca=earlier.has_ca, settings=settings, kubeconfig=kubeconfig_path(kubeconfig))
+        _create_keys(directory, has_ca=earlier.has_ca, settings=settings, kubeconfig=kubeconfig_path(kubeconfig))
         for member in others:
             click.echo(
                 f"\nOn {member} (valid once, for one hour, while this master is running):\n  "
@@ -170,7 +170,7 @@ def init(
             foreground = advice.as_root(f"{advice.program()} master")
             click.echo(f"\nRun it:         {start_advice('master')}    (or: {foreground})")
             click.echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
-        unfinished.finish(folder)
+        unfinished.finish(directory)
 
 
 def _require_resumable(earlier: EarlierSetup, directory: Path, *, starts: bool, also_worker: bool) -> None:
@@ -183,25 +183,25 @@ def _require_resumable(earlier: EarlierSetup, directory: Path, *, starts: bool, 
     if earlier.is_from_up:
         command = advice.as_root(advice.program())
         hint = f"run it: {command} up; to add hosts meanwhile: orchestr8 token create"
-        if earlier.uses_default_paths and units.systemd_runs():
+        if earlier.uses_default_paths and units.is_systemd_running():
             hint = f"to adopt this cluster of `orchestr8 up`: {command} master init --worker"
     elif "master" in units.active_roles():
         hint = "it is running: orchestr8 status; to add hosts: orchestr8 token create"
     raise Failure(f"this master is already set up: {directory}/pki contains a CA", hint, 4)
 
 
-def _create_keys(folder: Path, *, has_ca: bool, settings: MasterSettings, kubeconfig: Path) -> None:
+def _create_keys(directory: Path, *, has_ca: bool, settings: MasterSettings, kubeconfig: Path) -> None:
     """Create the CA, the recovery key and the kubeconfig. Existing keys are kept."""
     from orchestr8.backup import recovery_keys
     from orchestr8.pki import ca, files
 
     if not has_ca:
-        files.save_authority(folder / "pki", ca.create(dt.datetime.now(dt.UTC)))
-        click.echo(f"created the cluster CA in {folder}/pki")
-    keys = recovery_keys.load(folder / "pki")
+        files.save_authority(directory / "pki", ca.create(dt.datetime.now(dt.UTC)))
+        click.echo(f"created the cluster CA in {directory}/pki")
+    keys = recovery_keys.load(directory / "pki")
     if not keys:
         keys = (recovery_keys.new(random.SystemRandom()),)
-        recovery_keys.save(folder / "pki", keys)
+        recovery_keys.save(directory / "pki", keys)
     write_own_kubeconfig(settings, kubeconfig)
     click.echo(
         "\nRecovery key (shown once). Store it outside the cluster; you need it to restore a backup if all "
@@ -284,8 +284,8 @@ def _master_toml(name: str, address: str, members: dict[str, str], data_dir: Pat
 def _check_settings(file: Path, text: str) -> None:
     from orchestr8 import config
 
-    with tempfile.TemporaryDirectory() as folder:
-        trial = Path(folder) / file.name
+    with tempfile.TemporaryDirectory() as directory:
+        trial = Path(directory) / file.name
         trial.write_text(text, encoding="utf-8")
         config.load_master(trial)
 
@@ -309,7 +309,7 @@ def restore_cluster(
     file: Path,
     name: str,
     address: str | None,
-    folder: Path,
+    directory: Path,
     config_file: Path,
     *,
     key_text: str | None,
@@ -321,20 +321,20 @@ def restore_cluster(
     from orchestr8.backup import new_cluster
     from orchestr8.master.state_lock import exclusive_state
 
-    if not force and new_cluster.holds_data(folder):
-        raise Failure(f"{folder} already contains a master's data", "add --force to move it aside and continue", 4)
-    keys = _recovery_keys(key_text, folder)
+    if not force and new_cluster.holds_data(directory):
+        raise Failure(f"{directory} already contains a master's data", "add --force to move it aside and continue", 4)
+    keys = _recovery_keys(key_text, directory)
     at = host_port(address, 7443) if address is not None else None
     now, chance = dt.datetime.now(dt.UTC), random.SystemRandom()
 
     async def restore() -> NewCluster:
         return await new_cluster.restore_into_new_cluster(
-            file, keys, folder, name, at, force=force, now=now, chance=chance
+            file, keys, directory, name, at, force=force, now=now, chance=chance
         )
 
-    with exclusive_state(folder):  # a running master would keep writing to the directories that are moved aside
+    with exclusive_state(directory):  # a running master would keep writing to the directories that are moved aside
         done = trio.run(restore)
-    _write_restored_settings(config_file, name, done, folder)
+    _write_restored_settings(config_file, name, done, directory)
     return done
 
 
@@ -362,16 +362,16 @@ def print_restored(done: NewCluster, name: str, config_file: Path) -> None:
     click.echo("  systemctl restart orchestr8-worker    (its pods keep running)")
 
 
-def _recovery_keys(text: str | None, folder: Path) -> tuple[RecoveryKey, ...]:
+def _recovery_keys(text: str | None, directory: Path) -> tuple[RecoveryKey, ...]:
     from orchestr8.backup import recovery_keys
 
-    local_keys = recovery_keys.load(folder / "pki")
+    local_keys = recovery_keys.load(directory / "pki")
     if text is None and not local_keys:
         text = click.prompt("Recovery key", hide_input=True, err=True)
     return ((recovery_keys.parse(text),) if text is not None else ()) + local_keys
 
 
-def _write_restored_settings(config_file: Path, name: str, done: NewCluster, folder: Path) -> None:
+def _write_restored_settings(config_file: Path, name: str, done: NewCluster, directory: Path) -> None:
     """Write the settings of the restored master.
 
     If a settings file exists, write a drop-in, which preserves the other settings and overrides the drop-in from
@@ -384,7 +384,7 @@ def _write_restored_settings(config_file: Path, name: str, done: NewCluster, fol
     targets += [] if config_file.exists() else [config_file]
     lines = ["# Written by `orchestr8 master init --restore`.", "[master]", f"name = {json.dumps(name)}"]
     lines += [f"address = {json.dumps(done.members[name].rpartition(':')[0].strip('[]'))}"]
-    lines += [f"data_dir = {json.dumps(str(folder))}", "", "[members]"]
+    lines += [f"data_dir = {json.dumps(str(directory))}", "", "[members]"]
     lines += [f"{json.dumps(other)} = {json.dumps(at)}" for other, at in done.members.items()]
     lines += ["", "[network]"]
     lines += [f"{key} = {json.dumps(value)}" for key, value in done.verified.contents.network.items()]

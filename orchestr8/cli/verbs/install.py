@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from orchestr8.cli import advice, checks, output
-from orchestr8.cli.failures import Failure, needs_root
+from orchestr8.cli.failures import Failure, require_root
 from orchestr8.cli.host import installation, packages, units
 from orchestr8.upgrade.systemd import unit_of
 
@@ -38,11 +38,11 @@ Examples (as root):
 def install(roles: tuple[str, ...], unit_dir: Path) -> None:
     """Install orchestr8, its dependencies and its systemd units."""
     if unit_dir != units.UNIT_DIR:
-        for path in units.place_units(unit_dir):
+        for path in units.install_units(unit_dir):
             click.echo(f"wrote {path}")
         return
-    needs_root("install")
-    units.refuse_unreachable_program()
+    require_root("install")
+    units.require_readable_installation()
     packages.install_missing(roles or units.ROLES)
     try:
         checks.require_fit_host(roles or units.ROLES)
@@ -50,8 +50,8 @@ def install(roles: tuple[str, ...], unit_dir: Path) -> None:
         if roles:
             raise
         output.print_warnings([f"{failure.message}: {failure.hint} for the role that this host will have"])
-    installation.place_program()
-    installation.place_files()
+    installation.install_binary()
+    installation.install_support_files()
     click.echo(_next_steps())
 
 
@@ -60,6 +60,6 @@ def _next_steps() -> str:
         restart = advice.as_root(f"systemctl restart {' '.join(map(unit_of, active))}")
         return f"Next, restart to use this version:  {restart}"
     program = advice.as_root(advice.program())
-    if not units.systemd_runs():
+    if not units.is_systemd_running():
         return f"systemd is not running on this host. Next:  {program} up"
     return f"Next, unless this host will join an existing cluster:  {program} master init --worker"

@@ -16,7 +16,7 @@ import click
 
 from orchestr8.cli import advice, output
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import UNREACHABLE, Failure, must_be_writable, needs_root
+from orchestr8.cli.failures import UNREACHABLE, Failure, require_root, require_writable
 from orchestr8.cli.files import read_text
 from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
 from orchestr8.client.access import default_kubeconfig
@@ -104,9 +104,9 @@ def join(
     directory = (data_dir or config.STATE_DIR / role) / "pki"
     drop_in = (config_dir or config.CONFIG_DIR) / f"{role}.d" / DROP_IN
     if starts:
-        needs_root("join")
+        require_root("join")
     with reporting_errors(api_hints=False):
-        must_be_writable(directory, drop_in.parent)  # check everything before the token is consumed
+        require_writable(directory, drop_in.parent)  # check everything before the token is consumed
         identity = None if force else files.load_identity(directory)
         if identity is not None and unfinished.command_in(directory.parent) != unfinished.JOIN:
             raise _already_joined_error(role, directory)
@@ -152,7 +152,7 @@ def _already_joined_error(role: str, directory: Path) -> Failure:
 
     hint = f"to start it: {start_advice(role)}; to abandon its pods and join another cluster, add --force"
     master_dir = directory.parent.parent / "master"
-    if master_dir.parent == config.STATE_DIR and adoption.is_cluster_of_up(config.load_master(), master_dir):
+    if master_dir.parent == config.STATE_DIR and adoption.was_created_by_up(config.load_master(), master_dir):
         adopt = advice.as_root(f"{advice.program()} master init --worker")
         hint = f"it has a cluster from `orchestr8 up`; to let other hosts join that cluster instead: {adopt}"
     return Failure(f"this host has already joined a cluster ({directory})", hint, 4)

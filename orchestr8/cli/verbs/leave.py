@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from orchestr8.cli.cluster import duration_seconds, reporting_errors
-from orchestr8.cli.failures import needs_root
+from orchestr8.cli.failures import require_root
 
 
 @click.command(
@@ -25,7 +25,7 @@ def leave(force: bool, timeout: str) -> None:
     Volume data stays on the host's disk.
     """
     seconds = duration_seconds(timeout)
-    needs_root("leave")
+    require_root("leave")
     with reporting_errors(api_hints=False):
         from orchestr8.cli.host import leaving
 

@@ -22,7 +22,7 @@ from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, OlderMasters, Orchestr8Error
 from orchestr8.terminal_text import program_output
 
-AT_ONCE = 20
+MAX_LOG_STREAMS = 20
 _POLL_SECONDS = 0.3
 
 
@@ -72,7 +72,9 @@ Examples:
 @click.option(
     "--prefix", is_flag=True, help="Prefix each line with its pod and container; always on for several containers."
 )
-@click.option("--max-log-requests", "most", type=click.IntRange(min=1), default=AT_ONCE, metavar="N", hidden=True)
+@click.option(
+    "--max-log-requests", "most", type=click.IntRange(min=1), default=MAX_LOG_STREAMS, metavar="N", hidden=True
+)
 @with_pod_timeout_option
 @with_cluster
 @with_stale_option

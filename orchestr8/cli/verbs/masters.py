@@ -33,7 +33,7 @@ Examples:
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
-    """List the masters with their roles and replication lag."""
+    """List the masters, their roles and their lag."""
     response = cluster.api.get(MASTERS_PATH)
     if output_format:
         output.show_object(response, output_format)
@@ -135,7 +135,7 @@ You rarely need this: a master that restarts with a new master.address announces
 @click.argument("address", metavar="HOST[:PORT]")
 @with_cluster
 def move(cluster: Cluster, name: str, address: str) -> None:
-    """Change the address at which other hosts reach a master."""
+    """Change a master's address."""
     where = with_port(address, RPC_PORT)
     _print_result(
         _post(cluster, f"{_quoted_name(name)}/move", {"address": where}), f"master {name} now has the address {where}"
@@ -165,7 +165,7 @@ def print_masters(masters: Any) -> None:
     """Print the table of masters, for `master list` and `status`."""
     output.TextTable(["Master", "Address", "Role", "Behind", "Heard", "Seen", "Version"]).show(
         [
-            *(each["name"], each["address"], each["role"], _behind(each), _last_contact(each)),
+            *(each["name"], each["address"], each["role"], _format_lag(each), _last_contact(each)),
             "yes" if each["connected"] else "no",
             each.get("version") or "-",
         ]
@@ -173,7 +173,7 @@ def print_masters(masters: Any) -> None:
     )
 
 
-def _behind(master: Mapping[str, Any]) -> str:
+def _format_lag(master: Mapping[str, Any]) -> str:
     lag = master.get("lagEntries")
     return "?" if lag is None else {0: "0", 1: "1 entry"}.get(lag, f"{lag} entries")
 

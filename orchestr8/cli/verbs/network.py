@@ -114,7 +114,7 @@ def _node_summary(node: dict[str, Any]) -> dict[str, Any]:
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def reach(cluster: Cluster, what: str, output_format: str | None) -> None:
-    """Show which traffic to and from a pod the NetworkPolicies allow."""
+    """Show which traffic the NetworkPolicies allow for a pod."""
     name = find_pod(cluster, what)[0]["metadata"]["name"]
     response = cluster.api.get(f"/orchestr8/v1/reach/{quote(cluster.namespace)}/{quote(name)}")
     if output_format:

@@ -17,7 +17,7 @@ from orchestr8.api.status import document_is_ready
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli import hosts, output
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.evictions import empty_for_good
+from orchestr8.cli.evictions import drain_for_removal
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.http import MERGE
 from orchestr8.cli.verbs.cert import revoke_name
@@ -65,12 +65,12 @@ def promote(cluster: Cluster, name: str, timeout: str) -> None:
         join_token, _ = token.create_token(cluster, "master", uses=1, ttl=None, name=name)
         address = token.rpc_address(cluster)
         try:
-            hosts.ask_host(cluster, name, "start-master", address=address, token=join_token.text())
+            hosts.request_host_action(cluster, name, "start-master", address=address, token=join_token.text())
         except Conflict as error:
             hint = "to do it manually, run the output of this command on the host: orchestr8 token create --role master"
             raise Failure(f"cannot promote node {name}: {error.message}", hint, 4) from error
     hint = f"on its host: journalctl -u orchestr8-master; if it is a learner: orchestr8 master promote {name}"
-    hosts.wait_while(lambda: hosts.awaited_of_master(cluster, name, must_vote=True), seconds, hint)
+    hosts.wait_while(lambda: hosts.master_wait_reason(cluster, name, must_vote=True), seconds, hint)
     click.echo(f"master {name} is a voter")
     output.print_warnings(cluster.api.get(hosts.MASTERS_PATH).get("warnings") or ())
 
@@ -154,7 +154,7 @@ def _drain(cluster: Cluster, document: hosts.Document, force: bool, timeout_seco
                 f"node {item.name} is not Ready and may still be running pods: power it off, then add --force"
             )
         return
-    empty_for_good(cluster, item.name, timeout_seconds, force=force)
+    drain_for_removal(cluster, item.name, timeout_seconds, force=force)
 
 
 def _claims_on(cluster: Cluster, document: hosts.Document) -> Iterator[str]:
@@ -184,7 +184,7 @@ def _remove_master(cluster: Cluster, master: hosts.Document, ready_node: hosts.D
 
     def pending() -> str:
         # retried, because the worker may be reconnecting to another master
-        hosts.ask_host(cluster, ready_node["metadata"]["name"], "stop-master")
+        hosts.request_host_action(cluster, ready_node["metadata"]["name"], "stop-master")
         return ""
 
     manual_steps = "on its host: systemctl disable --now orchestr8-master; rm -r /var/lib/orchestr8/master"
@@ -209,7 +209,7 @@ def _remove_worker(cluster: Cluster, document: hosts.Document, timeout_seconds: 
     if document_is_ready(document):
         try:
             with contextlib.suppress(OutcomeUnknown):  # the worker may stop before it responds
-                hosts.ask_host(cluster, item.name, "stop-worker")
+                hosts.request_host_action(cluster, item.name, "stop-worker")
         except Conflict as error:
             still_running = f"the worker on {item.name} is still running ({error.message})"
         else:

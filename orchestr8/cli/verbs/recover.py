@@ -54,7 +54,7 @@ list the other survivors as lost.
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory of this master.")
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")
 def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, config: Path | None) -> None:
-    """Recover the cluster from this host after permanently losing the quorum."""
+    """Recover from a permanent loss of the quorum."""
     from orchestr8.master.state_lock import exclusive_state
     from orchestr8.pki import authorities
     from orchestr8.raft.files.journal import last_written
@@ -73,7 +73,7 @@ def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, con
                 raise ConfigError(f"{directory}/raft contains no log: this host has no copy of the cluster state")
             copy = _read_local_copy(directory, settings)
             others = sorted(copy.members.members.keys() - {copy.me})
-            click.echo("\n".join(statement(copy, written_at, dt.datetime.now(dt.UTC))))
+            click.echo("\n".join(describe_recovery(copy, written_at, dt.datetime.now(dt.UTC))))
             lost_names = _names(lost) if lost is not None else others if yes else _prompt_for_names(others)
             check_lost(copy, lost_names)
             if not force:
@@ -81,13 +81,13 @@ def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, con
             backup = _back_up(settings, own, copy)
             members = _become_only_voter(directory, settings, copy, lost_names)
     click.echo(f"backup of the previous state: {backup}")
-    click.echo("\n".join(what_next(copy.me, members, lost_names)))
+    click.echo("\n".join(recovery_next_steps(copy.me, members, lost_names)))
 
 
 # -- messages (pure) ---------------------------------------------------------------------------------------------
 
 
-def statement(copy: SurvivingCopy, written_at: dt.datetime, now: dt.datetime) -> list[str]:
+def describe_recovery(copy: SurvivingCopy, written_at: dt.datetime, now: dt.datetime) -> list[str]:
     """Return lines that describe the local copy, what may be lost and what will happen."""
     others = sorted(copy.members.members.keys() - {copy.me})
     named = " and ".join(others) or "other masters"
@@ -104,7 +104,7 @@ def statement(copy: SurvivingCopy, written_at: dt.datetime, now: dt.datetime) ->
     ]
 
 
-def what_next(me: str, members: Members, lost: Iterable[str]) -> list[str]:
+def recovery_next_steps(me: str, members: Members, lost: Iterable[str]) -> list[str]:
     invited = [name for name in members.members if name != me]
     lines = [f"{me} is now the only voter, in epoch {members.epoch}", "", "Run it:  systemctl start orchestr8-master"]
     if invited:

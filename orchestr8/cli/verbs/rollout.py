@@ -78,8 +78,6 @@ Examples:
   orchestr8 rollout undo deploy/web --interactive              # Choose from a list, newest healthy first
   orchestr8 rollout undo deploy/web --to-revision 3 --dry-run  # Show what would change
   orchestr8 rollout undo deploy/web --to-revision 3 --wait     # Roll back and wait for the rollout
-
-To restore other fields, other kinds or a deleted object, use `orchestr8 revert`.
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND/NAME | NAME", shell_complete=complete_names())
@@ -101,7 +99,10 @@ To restore other fields, other kinds or a deleted object, use `orchestr8 revert`
 @with_selection_options
 @with_cluster
 def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, **options: Any) -> None:
-    """Roll a workload's pod template back to an earlier revision."""
+    """Roll a workload's pod template back to an earlier revision.
+
+    To restore other fields, other kinds or a deleted object, use `orchestr8 revert`.
+    """
     undo_rollouts(cluster, what, selection, **options)
 
 

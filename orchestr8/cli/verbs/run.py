@@ -12,7 +12,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_c
 from orchestr8.cli.http import JSON_PATCH, MERGE, STRATEGIC
 from orchestr8.cli.new_objects import create_object, with_overrides
 from orchestr8.cli.options import parse_map, parse_pairs
-from orchestr8.cli.pages import is_for_people
+from orchestr8.cli.pages import is_human_readable
 from orchestr8.cli.pods import wait_exit_code, wait_started
 from orchestr8.cli.verbs.dashboard import link_line
 from orchestr8.cli.verbs.exec import attach_to
@@ -111,7 +111,7 @@ def run(
             del service["metadata"]["labels"]
         create_object(cluster, sender, service)
     if not should_attach:
-        if sys.stdout.isatty() and not quiet and is_for_people(click.get_current_context()):
+        if sys.stdout.isatty() and not quiet and is_human_readable(click.get_current_context()):
             click.echo(f"\n{link_line(cluster, *object_page('Pod', cluster.namespace, pod['metadata']['name']))}")
         return
     item = ResourceRef(cluster.find("pods"), pod["metadata"]["name"])

@@ -32,7 +32,10 @@ def secrets() -> None:
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until no master needs the old key.")
 @with_cluster
 def rotate_key(cluster: Cluster, timeout: str, wait: bool) -> None:
-    """Create a new key on every host, re-encrypt its files and delete the old key."""
+    """Rotate the encryption key on every host.
+
+    Each host creates a new key, re-encrypts its files and deletes the old key.
+    """
     wait_seconds = duration_seconds(timeout)
     encryption = _encryption(cluster)
     reached = encryption["masters"].values()

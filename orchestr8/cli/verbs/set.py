@@ -166,7 +166,7 @@ def resources(
     selection: SelectionOptions,
     sender: ChangeSender,
 ) -> None:
-    """Set the resource requests and limits of containers."""
+    """Set container resource requests and limits."""
     options = {"requests": parse_map(requests), "limits": parse_map(limits)}
     new_resources = {field: amounts for field, amounts in options.items() if amounts}
     if not new_resources:

@@ -15,13 +15,15 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener, with_stale_option
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure
 from orchestr8.cli.output import format_count
-from orchestr8.cli.redraw import redraw_for_ever
+from orchestr8.cli.redraw import redraw_forever
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.masters import print_masters
 from orchestr8.cli.verbs.top import format_cpu, format_memory, format_percent
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.terminal_text import styled
+
+_NO_VERSION = "not told"  # a key in the output of `version -o json`, so it must not change
 
 
 @click.command(
@@ -42,7 +44,7 @@ def status(cluster: Cluster, output_format: str | None, check: bool, watch: bool
     if watch and (check or output_format):
         raise click.UsageError("--watch cannot be combined with --check or -o")
     if watch:
-        redraw_for_ever(lambda: _refresh(cluster))
+        redraw_forever(lambda: _refresh(cluster))
     with output.ProgressLine() as progress:
         progress.update(f"contacting {cluster.api.server}")
         try:
@@ -201,7 +203,7 @@ def version(open_cluster: Callable[[], Cluster], only_client: bool, output_forma
             with contextlib.closing(open_cluster()) as cluster:
                 versions["server"] = str(cluster.api.get("/version").get("gitVersion"))
                 with contextlib.suppress(Forbidden, NotFound):
-                    builds = _builds(cluster.api.get("/orchestr8/v1/status"))
+                    builds = _hosts_by_version(cluster.api.get("/orchestr8/v1/status"))
         except Orchestr8Error as error:
             problem = error.message
     if output_format:
@@ -210,16 +212,16 @@ def version(open_cluster: Callable[[], Cluster], only_client: bool, output_forma
         for name, text in versions.items():
             click.echo(f"{name}: {text}")
         for build, hosts in builds.items():
-            click.echo(f"{', '.join(hosts)}: {build}")
+            click.echo(f"{', '.join(hosts)}: {'unknown' if build == _NO_VERSION else build}")
     if problem:
         click.echo(f"server: unreachable ({problem})", err=True)
 
 
-def _builds(status: dict[str, Any]) -> dict[str, list[str]]:
+def _hosts_by_version(status: dict[str, Any]) -> dict[str, list[str]]:
     """Return the names of the masters and nodes by version. There are two versions during an upgrade."""
     builds: dict[str, list[str]] = {}
     for each in (*status.get("masters", ()), *status.get("nodes", ())):
-        hosts = builds.setdefault(str(each.get("version") or "unknown").removeprefix("v"), [])
+        hosts = builds.setdefault(str(each.get("version") or _NO_VERSION).removeprefix("v"), [])
         if each["name"] not in hosts:
             hosts.append(each["name"])
     return builds

@@ -108,7 +108,7 @@ def rpc_address(cluster: Cluster) -> str:
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory of this master.")
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")
 def for_member(member: str, data_dir: Path | None, config: Path | None) -> None:
-    """Create a token for a master that is listed in [members].
+    """Create a token for a master listed in [members].
 
     Run this on the first master. It does not need a quorum.
     """

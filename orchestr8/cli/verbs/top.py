@@ -203,14 +203,16 @@ def node_lines(cluster: Cluster, name: str, pods: Iterable[Mapping[str, Any]]) -
     lines = []
     for _, usage, allocatable in usages:
         for title, amount in (("Requested", requested), ("Used now", usage)):
-            cpu_share = format_percent(*_pair(amount, allocatable, 0))
+            cpu_share = format_percent(*_amount_and_capacity(amount, allocatable, 0))
             cpu = f"cpu {format_cpu(amount.cpu_millis)} of {format_cpu(allocatable.cpu_millis)} ({cpu_share})"
             memory = f"memory {format_memory(amount.memory_bytes)} of {format_memory(allocatable.memory_bytes)}"
-            lines.append(f"{title + ':':<12}{cpu}, {memory} ({format_percent(*_pair(amount, allocatable, 1))})")
+            lines.append(
+                f"{title + ':':<12}{cpu}, {memory} ({format_percent(*_amount_and_capacity(amount, allocatable, 1))})"
+            )
     return lines
 
 
-def _pair(amount: ResourceUsage, allocatable: ResourceUsage, index: int) -> tuple[int, int]:
+def _amount_and_capacity(amount: ResourceUsage, allocatable: ResourceUsage, index: int) -> tuple[int, int]:
     return amount[index], allocatable[index]
 
 

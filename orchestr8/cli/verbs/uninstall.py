@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import Failure, failure, needs_root
+from orchestr8.cli.failures import Failure, failure, require_root
 from orchestr8.cli.host import units
 from orchestr8.cli.output import format_count
 from orchestr8.errors import Orchestr8Error
@@ -63,7 +63,7 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
         )
         click.echo("Pods keep running. A later `orchestr8 install` reuses the existing state.")
         return
-    needs_root("uninstall")
+    require_root("uninstall")
     with reporting_errors(api_hints=False):
         settings = _settings()
         _require_no_mounts(settings)
@@ -113,7 +113,7 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     _remove_units(unit_dir)
     if Path(settings.worker.data_dir).exists():
         leaving.remove_worker_from_kernel(settings)
-    leaving.forget_kubeconfig(_DIRECTORIES[0] / "master")
+    leaving.remove_admin_context(_DIRECTORIES[0] / "master")
     cache = Path.home() / ".cache" / "orchestr8"
     for directory in filter(
         Path.exists, (Path(settings.worker.data_dir), Path(settings.worker.run_dir), *_DIRECTORIES, cache)

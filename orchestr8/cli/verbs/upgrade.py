@@ -16,7 +16,7 @@ import click
 
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster_opener
-from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure, needs_root
+from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure, require_root
 from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, OutcomeUnknown, TooManyRequests, Unavailable
 
 PATH = "/orchestr8/v1/upgrade"
@@ -105,7 +105,7 @@ def _params(options: _Json) -> _Json:
 
 
 def _run_local_step(*, carry_out: bool) -> None:
-    needs_root("upgrade")
+    require_root("upgrade")
     with reporting_errors(api_hints=False):
         if carry_out:
             from orchestr8.release.keys import trusted_keys
@@ -118,7 +118,7 @@ def _run_local_step(*, carry_out: bool) -> None:
             from orchestr8.cli import terminal_files
             from orchestr8.cli.host import units
 
-            units.place_units()
+            units.install_units()
             with contextlib.suppress(OSError):  # missing man pages must not fail the upgrade
                 terminal_files.place()
 

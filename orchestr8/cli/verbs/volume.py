@@ -40,7 +40,7 @@ def volume() -> None:
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
-    """List the volumes in all namespaces and the free disk space on each node.
+    """List all volumes and the free disk space on each node.
 
     USED is measured when you run the command. It is "?" if the node is unreachable or the storage is not local.
     """
@@ -55,7 +55,7 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
     else:
         click.echo("No volumes found. A claim gets its volume when its first pod is scheduled.", err=True)
     nodes = [
-        [node["node"], _size(node["diskBytes"]), _size(node["promisedBytes"]), _size(_free(node))]
+        [node["node"], _size(node["diskBytes"]), _size(node["promisedBytes"]), _size(_free_bytes(node))]
         for node in response["nodes"]
     ]
     if nodes:
@@ -212,7 +212,7 @@ def _row(entry: dict[str, Any]) -> Iterator[str]:
     yield entry["volume"]
 
 
-def _free(node: dict[str, Any]) -> int:
+def _free_bytes(node: dict[str, Any]) -> int:
     return max(int(node["diskBytes"]) - int(node["promisedBytes"]), 0)
 
 

@@ -21,7 +21,7 @@ from orchestr8.errors import BadRequest, NotFound
 Document = dict[str, Any]
 Check = Callable[[Document | None], bool]  # the argument is None if the object does not exist
 _POLL_SECONDS = 0.2
-_LONGEST_SECONDS = 7 * 86_400.0
+_MAX_WAIT_SECONDS = 7 * 86_400.0
 _BY_PATH = re.compile(r"(\{.*\})(?:=(.*))?", re.DOTALL)
 
 
@@ -63,7 +63,7 @@ def wait(
 ) -> None:
     """Wait until objects meet a condition."""
     checks = [(text, _parse_condition(text)) for text in conditions]
-    limit = _LONGEST_SECONDS if timeout.startswith("-") else duration_seconds(timeout)
+    limit = _MAX_WAIT_SECONDS if timeout.startswith("-") else duration_seconds(timeout)
     deadline = time.monotonic() + limit
     sender = ChangeSender(output_format, "none")
     items = selection.items(cluster, what)

@@ -67,7 +67,7 @@ def lose(cluster: Cluster, nodes: tuple[str, ...], output_format: str | None) ->
 @_format
 @with_cluster
 def add(cluster: Cluster, replicas: int, workload: str, output_format: str | None) -> None:
-    """Simulate adding replicas to a Deployment, StatefulSet or ReplicaSet."""
+    """Simulate adding replicas to a workload."""
     kind, _, name = workload.rpartition("/")
     request = {"action": "add", "replicas": replicas, "namespace": cluster.namespace, "name": name}
     _simulate(cluster, request | {"kind": cluster.find(kind).kind if kind else ""}, output_format)

@@ -38,7 +38,7 @@ async def test_an_administrators_certificate_can_be_revoked_alone_and_for_good(t
         async def new(name: str, file: str) -> Any:
             result = await run("kubeconfig", "--admin", name, "--config", config, "-o", str(tmp_path / file))
             assert result.exit_code == 0, result.output
-            assert f"orchestr8 cert revoke {name}" in result.stderr
+            assert f"orchestr8 certificate revoke {name}" in result.stderr
             return yaml.safe_load((tmp_path / file).read_text())
 
         async def may(file: str) -> bool:

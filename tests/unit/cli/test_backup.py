@@ -44,7 +44,7 @@ def test_list_shows_all_masters_and_those_that_do_not_answer(cli, api):
 def test_create_says_what_was_made(cli, api):
     made = {"name": NAME, "bytes": 5000, "header": HEADER}
     api.canned[("POST", PATH)] = (200, lines({"step": {"doing": "x"}}, {}, {"result": made}))
-    assert f"{NAME} made, 5 KiB; on m1" in cli.ok("backup create --reason upgrade")
+    assert f"{NAME} created on m1 (5 KiB)" in cli.ok("backup create --reason upgrade")
     assert asked(api, "POST", PATH) == [{"reason": "upgrade"}]
 
 
@@ -69,7 +69,7 @@ def test_a_newer_backup_that_cannot_be_had_is_told_before_the_question(cli, api)
     api.canned[("GET", "/orchestr8/v1/masters")] = (200, {"masters": [{"name": "m2", "address": "127.0.0.2:7443"}]})
     warnings = cli("backup restore latest", stdin="n\n").output.partition("This replaces")[0]
     assert "m3 does not answer: it may have a newer backup" in warnings
-    assert f"{entry(25)['name']} is on m2, which cannot be reached from here: m1 is asked" in warnings
+    assert f"{entry(25)['name']} is on m2, which is unreachable from here: trying m1" in warnings
 
 
 def test_a_refusal_ends_with_its_exit_code_and_says_that_nothing_was_changed(cli, api):
@@ -105,7 +105,7 @@ def test_a_file_is_sent_in_pieces_and_restored(cli, api, tmp_path: Path, monkeyp
         return answer(method, target, body, *rest)
 
     monkeypatch.setattr(api, "answer", receive)
-    monkeypatch.setattr("orchestr8.cli.verbs.backup._PIECE_BYTES", 1000)
+    monkeypatch.setattr("orchestr8.cli.verbs.backup._CHUNK_BYTES", 1000)
     result = cli(f"backup restore {file} --yes")
     assert result.exit_code == 0, result.output
     assert b"".join(pieces) == file.read_bytes() and len(pieces) == 3
@@ -114,7 +114,7 @@ def test_a_file_is_sent_in_pieces_and_restored(cli, api, tmp_path: Path, monkeyp
 def test_a_file_is_verified_here_without_the_cluster(cli, api, tmp_path: Path):
     file, key = build.backup(tmp_path), tmp_path / "key"
     key.write_text(KEY.text(), encoding="utf-16")
-    assert "is good: 4 objects at revision 4" in cli.ok(f"backup verify {file} --recovery-key-file {key}")
+    assert "is valid: 4 objects at revision 4" in cli.ok(f"backup verify {file} --recovery-key-file {key}")
     file.write_bytes(file.read_bytes()[:-1])
     assert cli(f"backup verify {file} --recovery-key-file {key}").exit_code == 1
     assert not asked(api, "POST", f"{PATH}/latest/verify")
@@ -162,5 +162,5 @@ def test_a_file_that_cannot_be_restored_is_named_before_anything_is_sent_or_aske
             result = cli(f"backup {verb} {file}")
             assert result.exit_code == 1 and f"error: {file.name}" in result.stderr and why in result.stderr
     for wrong in (tmp_path, tmp_path / "none.o8b"):
-        assert f"{wrong} is no file on this host" in cli(f"backup restore {wrong}").stderr
+        assert f"{wrong} is not a local file" in cli(f"backup restore {wrong}").stderr
     assert api.requests == []

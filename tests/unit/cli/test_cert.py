@@ -33,7 +33,7 @@ def answered(api):
 def test_status_shows_every_kind_and_what_is_left_to_do(cli):
     lines = [" ".join(line.split()) for line in cli.ok("cert status").splitlines()]
     assert lines[1].startswith("ca one") and "2100-01-01" in lines[1] and lines[1].endswith("signs for servers")
-    assert lines[2].endswith("away") and lines[3].endswith("needs a new kubeconfig")
+    assert lines[2].endswith("offline") and lines[3].endswith("needs a new kubeconfig")
     assert lines[4].endswith("all issued until 1970-01-01 00:00:00 UTC")
     assert {"jo", "shop/operator", f"Rotation: {ROTATION['line']}"} < set(lines)
 
@@ -54,7 +54,7 @@ def test_a_kubeconfig_that_ends_meanwhile_is_no_failure(cli, api, monkeypatch):
 
     monkeypatch.setattr(api, "answer", refusing_after_the_request)
     said = cli.ok("cert rotate-ca --finish")
-    assert "this kubeconfig has ended with it" in said and "\n  jo\n" in said
+    assert "this kubeconfig is no longer valid" in said and "\n  jo\n" in said
 
 
 @pytest.mark.parametrize("words", ["--finish --overlap 1h", "--overlap soon", "--timeout soon"])

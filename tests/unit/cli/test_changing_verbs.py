@@ -28,7 +28,7 @@ async def test_labels_and_annotations(tmp_path: Path) -> None:
         assert await two("label", "pod", "a", "tier=front") == "pod/a labeled\n"
         assert await two("label", "pod/a", "tier=front") == "pod/a not labeled\n"
         assert await two("label", "pod/a", "tier=back", fails=True) == ""
-        assert "to replace them add --overwrite" in (await two.cli("label", "pod/a", "tier=back")).stderr
+        assert "add --overwrite to replace them" in (await two.cli("label", "pod/a", "tier=back")).stderr
         assert await two("label", "--overwrite", "pod/a", "tier=back", "app-") == "pod/a modified\n"
         assert await two("label", "pod/a", "tier-", "nope-") == 'label "nope" not found.\npod/a unlabeled\n'
         assert await two("label", "pods", "--all", "x=1", "--dry-run=server")

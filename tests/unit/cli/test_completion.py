@@ -44,7 +44,7 @@ def environment(cli, api, monkeypatch):
 @pytest.mark.parametrize(
     ("typed", "offered"),
     [
-        ("rol", {"rollback", "rollout"}),
+        ("rol", {"rollout"}),
         ("rollout hi", {"history"}),
         ("get --show-l", {"--show-labels"}),
         ("get deploy", {"deployments"}),

@@ -120,7 +120,7 @@ async def test_only_what_is_the_projects_is_removed_and_volumes_only_if_asked() 
         strangers = {"ConfigMap/mine", "Deployment/other", "Service/other", "NetworkPolicy/other"}
         data = {"PersistentVolumeClaim/data"}
         assert shop.names() == strangers | data | {"Deployment/web", "Service/web", "NetworkPolicy/web"}
-        assert "no service 'wbe', only web" in (await shop("down wbe", code=3)).stderr
+        assert "no service 'wbe'; available services: web" in (await shop("down wbe", code=3)).stderr
         assert "volumes kept: data" in (await shop("down")).stdout and shop.names() == strangers | data
         Path("compose.yaml").unlink()
         await shop("-p shop down -v")
@@ -130,7 +130,7 @@ async def test_only_what_is_the_projects_is_removed_and_volumes_only_if_asked() 
 @pytest.mark.parametrize(
     ("text", "code", "message"),
     [
-        (PROJECT.replace("data", "mine"), 4, "has a PersistentVolumeClaim mine that is not of project shop"),
+        (PROJECT.replace("data", "mine"), 4, "mine in namespace shop does not belong to project shop"),
         (PROJECT.replace("{data: }", "{data: {external: true}}"), 3, "the PersistentVolumeClaim data does not exist"),
         (one_service("secrets: [a_b]", "secrets: {a_b: {external: true}}"), 3, "generic a-b -n shop --from-file=a_b="),
         (PROJECT.replace("ports:", "dns_search: 'a b', ports:"), 9, "compose.yaml: Deployment web: "),
@@ -152,7 +152,9 @@ async def test_a_project_that_cannot_run_changes_nothing(text: str, code: int, m
 async def test_a_service_waits_for_its_dependencies_and_a_failed_job_is_run_again() -> None:
     async with running() as shop:
         shop.failing.add("setup:1")
-        assert "web was not started or updated, it depends on setup: job setup has" in (await shop("up", 1)).stderr
+        assert (
+            "web was not started or updated because it depends on setup: job setup has" in (await shop("up", 1)).stderr
+        )
         assert "Deployment/web" not in shop.names()
         shop.failing.clear()
         await shop("up")
@@ -189,7 +191,7 @@ def test_convert_needs_no_cluster_and_says_what_apply_will_not_do() -> None:
     (namespace, *objects), warnings = convert()
     assert (namespace["kind"], namespace["metadata"]["name"]) == ("Namespace", "shop")
     assert {each["metadata"]["namespace"] for each in objects} == {"shop"}
-    assert "services.web.depends_on: `apply` starts all at once" in warnings
+    assert "services.web.depends_on: `apply` ignores the start order" in warnings
     assert [each["metadata"]["namespace"] for each in convert("-n", "other")[0]] == ["other"] * len(objects)
 
 

@@ -29,13 +29,13 @@ def test_the_link_opens_on_an_object_at_an_address_that_other_hosts_reach(cli):
     write_kubeconfig(cli.kubeconfig, [server, "https://127.0.0.2:6443"])
     link = cli.ok("dashboard deploy/web -n shop")
     assert link == "https://127.0.0.2:6443/ui/#/workloads/shop/deployment/web?login=CODE\n"
-    assert "name one object" in cli("dashboard pods").stderr
+    assert "specify at most one object" in cli("dashboard pods").stderr
     assert "login=" not in cli.ok("run web --image=nginx")
 
 
 def test_an_older_master_is_named(cli):
     cli.api.link = (404, api_server.status(404, "NotFound", "the server could not find the requested resource"))
-    assert "has no dashboard yet: orchestr8 upgrade" in cli("dashboard").stderr
+    assert "without the dashboard: orchestr8 upgrade" in cli("dashboard").stderr
 
 
 def test_up_prints_a_link_to_a_terminal_and_the_command_to_a_log(cli, monkeypatch, capsys):

@@ -35,7 +35,7 @@ def on_a_worker(monkeypatch):
 @pytest.mark.parametrize(
     ("problems", "exit_code", "cell", "last"),
     [
-        ((), 0, "seen", "Found no problem."),
+        ((), 0, "seen", "Found no problems."),
         ((SLOW,), 1, "WARN seen", "Found one warning."),
         ((SLOW, OFF), 11, "FAIL seen", "Found one failure and one warning."),
     ],
@@ -78,7 +78,7 @@ def test_without_any_master_this_host_is_still_checked(cli, line):
     write_kubeconfig(cli.kubeconfig, [f"https://127.0.0.1:{ports.free_port()}"])
     result = cli(line)
     assert result.exit_code == 11
-    assert "failure: the cluster does not answer" in result.stdout and "seen" in result.stdout
+    assert "failure: the cluster is unreachable" in result.stdout and "seen" in result.stdout
 
 
 def test_a_host_in_no_cluster_is_checked_alone(cli):

@@ -99,5 +99,5 @@ async def test_a_drain_says_which_budget_a_pod_waits_for(tmp_path: Path) -> None
         result = await two.cli("drain", "w1", "--timeout=1s")
         assert result.exit_code == 7
         why = "The disruption budget b needs 1 healthy pods and has 1 currently"
-        assert f"pod default/web has to wait: {why}\n" in result.stderr
-        assert f"error: still there: default/web ({why})\n" in result.stderr
+        assert f"cannot evict pod default/web yet: {why}\n" in result.stderr
+        assert f"error: timed out waiting for default/web ({why})\n" in result.stderr

@@ -11,7 +11,7 @@ def test_a_namespace_that_contradicts_the_file_is_refused(cli, api, verb):
     cli.ok("apply -f -", MAP)
     result = cli(f"{verb} -n t1 -f -", MAP)
     assert result.exit_code == 9
-    assert "standard input:1: the namespace of the object, 'default', does not match -n t1" in result.stderr
+    assert "standard input:1: the object's namespace 'default' does not match -n t1" in result.stderr
     assert list(api.objects) == [PATH]
 
 

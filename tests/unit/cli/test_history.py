@@ -61,7 +61,7 @@ async def test_a_change_and_a_deletion_are_found_compared_and_reverted(api, cli)
 
     await cli("delete deploy/web")
     assert [row[3:] for row in cells(await cli("history -A --deleted"))[1:]] == [["Deleted", "deployment/web"]]
-    assert (await cli("revert deploy/web --yes")).endswith("deployment/web brought back\n")
+    assert (await cli("revert deploy/web --yes")).endswith("deployment/web restored\n")
     assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
 
@@ -83,8 +83,8 @@ async def test_mistakes_get_words(api, cli):
     await cli("scale deploy/web --replicas 3")
     await api.grant("vera", "view", "default")
     assert "you may not update deployments.apps here" in await cli("revert deploy/web --yes --as vera", code=1)
-    assert "name one object" in await cli("history pods", code=1)
+    assert "specify exactly one object" in await cli("history pods", code=1)
     assert "no revision 99" in await cli("diff deploy/web --revision 99", code=3)
-    assert "either files" in await cli("diff", code=2)
-    assert await cli("history pod/none") == "Nothing about pod/none in the last 7 days.\n"
+    assert "either -f FILE" in await cli("diff", code=2)
+    assert await cli("history pod/none") == "No entries for pod/none in the last 7 days.\n"
     assert "runs an older version" in await cli("audit", code=3)

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from cryptography import x509
 
 from orchestr8 import config
-from orchestr8.cli.host.units import in_unit
+from orchestr8.cli.host.units import quote_for_unit
 from orchestr8.cli.main import main
 from orchestr8.clock import Clock
 from orchestr8.errors import Unavailable
@@ -95,7 +95,7 @@ def test_a_master_that_was_set_up_is_not_set_up_again(first, tmp_path):
     before = (tmp_path / "m1" / "pki" / "ca.key").read_bytes()
     result = run("master", "init", "--address", "127.0.0.1", "--data-dir", tmp_path / "m1", "--config", file)
     assert result.exit_code == 4
-    assert "was set up before" in result.stderr
+    assert "is already set up" in result.stderr
     assert (tmp_path / "m1" / "pki" / "ca.key").read_bytes() == before
 
 
@@ -193,7 +193,7 @@ def test_a_token_for_a_master_that_is_not_listed_is_refused(first):
     file, _ = first
     result = run("token", "for-member", "m9", "--config", file)
     assert result.exit_code == 1
-    assert "there are: m2" in result.stderr
+    assert "other masters: m2" in result.stderr
 
 
 class NoQuorum:
@@ -257,7 +257,7 @@ def test_a_second_master_joins_with_the_printed_line_and_can_be_configured_from_
     identity = files.load_identity(tmp_path / "m2" / "pki")
     assert certificates.read(identity.certificate_pem).name == "system:master:m2"
     assert again.exit_code == 4
-    assert "has joined already" in again.stderr
+    assert "has already joined" in again.stderr
     assert replayed.exit_code != 0
     assert not (tmp_path / "m3").exists()
 
@@ -292,8 +292,8 @@ def test_install_places_units_that_call_this_program_and_uninstall_removes_them(
 
 
 def test_a_program_in_any_folder_is_one_word_of_its_unit():
-    assert in_unit("/opt/orchestr8/bin/orchestr8") == "/opt/orchestr8/bin/orchestr8"
-    assert in_unit('/opt/my "100%" $x\nExecStop=a') == r'"/opt/my \"100%%\" $$x\nExecStop=a"'
+    assert quote_for_unit("/opt/orchestr8/bin/orchestr8") == "/opt/orchestr8/bin/orchestr8"
+    assert quote_for_unit('/opt/my "100%" $x\nExecStop=a') == r'"/opt/my \"100%%\" $$x\nExecStop=a"'
 
 
 def test_a_daemon_with_a_wrong_setting_ends_with_the_nearest_name(tmp_path):
@@ -319,4 +319,4 @@ def test_a_worker_that_has_not_joined_says_how_to(tmp_path):
 def test_a_setting_without_an_equals_sign_is_a_usage_error(tmp_path):
     result = run("worker", "--set", "worker.max_pods")
     assert result.exit_code == 2
-    assert "write SECTION.KEY=VALUE" in result.stderr
+    assert "expected SECTION.KEY=VALUE" in result.stderr

@@ -145,10 +145,10 @@ async def test_a_host_is_promoted_and_demoted_and_keeps_its_pods(tmp_path):
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}}
         await hosts.api.made("POST", "/api/v1/namespaces", namespace)
         for _ in range(2):
-            assert (await hosts.cli("node promote w1")).stdout == "master w1 votes\n"
+            assert (await hosts.cli("node promote w1")).stdout == "master w1 is a voter\n"
         assert (await hosts.cli("node demote w1")).stdout == "master w1 removed\n"
-        assert (await hosts.cli("node demote w1")).stdout == "node w1 is no master\n"
-        assert "runs no worker" in (await hosts.cli("node demote m1")).stderr
+        assert (await hosts.cli("node demote w1")).stdout == "node w1 is not a master\n"
+        assert "has no worker" in (await hosts.cli("node demote m1")).stderr
         assert hosts.asked == [("start-master", "w1"), ("remove master", "w1"), ("stop-master", "w1")]
         assert len(hosts.api.store.view().pods_on("w1")) == 1
 

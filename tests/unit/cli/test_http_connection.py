@@ -87,7 +87,7 @@ def test_an_answer_is_read_as_by_python(answer):
 def test_what_python_refuses_is_an_error_of_the_connection(answer):
     with pytest.raises(http.client.HTTPException):
         _pythons(answer)
-    with pytest.raises(OSError, match=r"HTTP|answer|closed"):
+    with pytest.raises(OSError, match=r"HTTP|response|closed"):
         _ours(answer)
 
 

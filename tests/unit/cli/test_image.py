@@ -103,7 +103,7 @@ def test_the_next_node_is_asked_when_one_does_not_take_it(cli, api, file):
     for digest in (IMAGE.digest, *IMAGE.blobs):
         api.canned[("PUT", f"{PATH}/blobs/{digest}")] = (503, refusal)
     result = cli(f"image load {file}")
-    assert result.exit_code != 0 and "no node takes the image: w1: node w1 is not connected" in result.output
+    assert result.exit_code != 0 and "no node accepted the image: w1: node w1 is not connected" in result.output
 
 
 def test_a_file_without_a_name_wants_one(cli, api, tmp_path):
@@ -138,4 +138,4 @@ def test_what_the_nodes_say_against_an_image_ends_the_wait(cli, api, file):
     refused["status"]["nodes"].append({"node": "w2", "state": "Failed", "message": "a layer is no tar file"})
     api.canned[("GET", f"{OBJECTS}/{NAME}")] = (200, refused)
     result = cli(f"image load {file}")
-    assert (result.exit_code, result.stderr) == (1, "error: w2 cannot load it: a layer is no tar file\n")
+    assert (result.exit_code, result.stderr) == (1, "error: w2 cannot load the image: a layer is no tar file\n")

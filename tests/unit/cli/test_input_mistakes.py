@@ -87,8 +87,10 @@ def test_a_wrong_address_says_where_the_right_one_stands(tmp_path):
     port = free_port()
     result = joined(f"127.0.0.1:{port}", TOKEN, tmp_path)
     assert result.exit_code == 6
-    assert result.stderr.startswith(f"error: cannot reach 127.0.0.1:{port}: Connection refused\nnext:  see `orchestr8")
-    assert "write the master's HOST:PORT" in joined("https://127.0.0.1:6443", TOKEN, tmp_path).stderr
+    assert result.stderr.startswith(
+        f"error: cannot reach 127.0.0.1:{port}: Connection refused\nnext:  check the masters'"
+    )
+    assert "expected the master's HOST:PORT" in joined("https://127.0.0.1:6443", TOKEN, tmp_path).stderr
 
 
 def test_the_port_of_the_api_is_not_the_one_to_join_at(api, tmp_path):
@@ -99,7 +101,7 @@ def test_the_port_of_the_api_is_not_the_one_to_join_at(api, tmp_path):
 
 def test_a_kubeconfig_that_is_not_there_is_named(tmp_path):
     result = run("get", "pods", "--kubeconfig", tmp_path / "none")
-    assert (result.exit_code, f"there is no kubeconfig {tmp_path}/none: " in result.stderr) == (2, True)
+    assert (result.exit_code, f"no kubeconfig found at {tmp_path}/none: " in result.stderr) == (2, True)
 
 
 def test_a_clock_that_is_behind_is_told_with_both_times(api, tmp_path, monkeypatch):
@@ -129,8 +131,8 @@ def test_a_kubeconfig_that_has_ended_says_when(api, tmp_path):
         (tmp_path / "k").write_text(old)
         result = run("get", "pods", "--kubeconfig", tmp_path / "k")
     assert result.exit_code == 5
-    assert "refuses the certificate of this kubeconfig, which is good until" in result.stderr
-    assert "fetch a fresh kubeconfig" in result.stderr
+    assert "rejected this kubeconfig's certificate, which is valid until" in result.stderr
+    assert "get a new kubeconfig" in result.stderr
 
 
 def test_a_master_whose_ca_is_of_the_future_says_so_when_it_starts(tmp_path):
@@ -152,7 +154,10 @@ def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
         for again in ({"stdin": token}, {"stdin": f"{token}\n", "more": ("--token-file", "-")}):
             result = joined(address, "", tmp_path, *words, *again.get("more", ()), stdin=again["stdin"])
             assert "no quorum yet" in result.stderr, "a used token is looked for in the store"
-    assert "give the token once" in joined("m1", token, tmp_path, "--token-file", tmp_path / "token").stderr
+    assert (
+        "either as TOKEN or with --token-file"
+        in joined("m1", token, tmp_path, "--token-file", tmp_path / "token").stderr
+    )
 
 
 # -- the host of a worker --------------------------------------------------------------------------------------------
@@ -213,23 +218,24 @@ def test_control_groups_must_be_there_in_full(tmp_path, cgroups):
 
 def test_a_name_where_a_kind_belongs_gets_one_short_line(cli):
     result = cli("get web")
-    assert result.stderr == "error: this cluster has no kind 'web': first comes a kind, as in `get pod NAME`\n"
+    assert result.stderr == "error: unknown kind 'web': the kind comes first, as in `get pod NAME`\n"
 
 
 def test_what_is_not_there_comes_with_the_line_that_lists_what_is(cli, api):
     api.canned[("GET", "/api/v1/nodes/w9")] = (404, api_server.status(404, "NotFound", 'nodes "w9" not found'))
     assert (
-        cli("get node w9").stderr == 'error: nodes "w9" not found\nnext:  see which there are: orchestr8 get nodes -A\n'
+        cli("get node w9").stderr
+        == 'error: nodes "w9" not found\nnext:  list the existing objects: orchestr8 get nodes -A\n'
     )
 
 
 def test_a_token_that_is_gone_is_no_missing_secret(cli):
-    assert cli("token delete abcdef").stderr.startswith("error: there is no token abcdef, or it was used up")
+    assert cli("token delete abcdef").stderr.startswith("error: token abcdef does not exist or was used up")
 
 
 def test_tokens_say_for_how_many_hosts_and_until_when(cli):
     assert (
-        "on each new host, 3 at most; it is good for 90 minutes."
+        "on up to 3 new hosts. It is valid for 90 minutes."
         in cli("token create --address m1 --uses 3 --ttl 90m").stderr
     )
     assert f"{today() + dt.timedelta(minutes=90):%Y-%m-%d %H:}" in cli.ok("token list")

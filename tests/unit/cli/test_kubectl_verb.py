@@ -22,4 +22,4 @@ def test_every_word_and_the_exit_code_pass(tmp_path):
 
 def test_without_one_it_says_where_one_is(tmp_path):
     done = run(tmp_path, "kubectl", "get", "pods")
-    assert done.returncode == 3 and "none on the PATH" in done.stderr and "the one file" in done.stderr
+    assert done.returncode == 3 and "not on the PATH" in done.stderr and "orchestr8's binary" in done.stderr

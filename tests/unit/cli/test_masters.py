@@ -52,15 +52,15 @@ def test_the_list_shows_role_lag_and_when_each_was_heard(cli):
 @pytest.mark.parametrize(
     ("line", "path", "body", "said"),
     [
-        ("promote m4", "/m4/promote", {}, "master m4 votes"),
+        ("promote m4", "/m4/promote", {}, "master m4 is a voter"),
         ("demote m4", "/m4/demote", {"force": False}, "master m4 is a learner"),
         ("demote m4 --force", "/m4/demote", {"force": True}, "master m4 is a learner"),
         ("remove m4", "/m4/remove", {"force": False}, "master m4 removed"),
         ("remove m4 --force", "/m4/remove", {"force": True}, "master m4 removed"),
-        ("move m4 10.9.0.4", "/m4/move", {"address": "10.9.0.4:7443"}, "looked for at 10.9.0.4:7443"),
-        ("move m4 m4.lan:8443", "/m4/move", {"address": "m4.lan:8443"}, "looked for at m4.lan:8443"),
-        ("transfer-leadership --to m1", "/transfer-leadership", {"to": "m1"}, "m1 leads in term 7"),
-        ("transfer-leadership", "/transfer-leadership", {"to": ""}, "m1 leads in term 7"),
+        ("move m4 10.9.0.4", "/m4/move", {"address": "10.9.0.4:7443"}, "has the address 10.9.0.4:7443"),
+        ("move m4 m4.lan:8443", "/m4/move", {"address": "m4.lan:8443"}, "has the address m4.lan:8443"),
+        ("transfer-leadership --to m1", "/transfer-leadership", {"to": "m1"}, "m1 is the leader in term 7"),
+        ("transfer-leadership", "/transfer-leadership", {"to": ""}, "m1 is the leader in term 7"),
     ],
 )
 @pytest.mark.usefixtures("answered")

@@ -27,4 +27,4 @@ def test_refusals_say_what_to_do(cli, api):
         api.canned[test] = answer
         result = cli("notify test chat")
         assert result.exit_code != 0 and words in result.stderr
-    assert "stands before the URL" in cli("notify add https://chat/KEY chat").stderr
+    assert "come before the URL" in cli("notify add https://chat/KEY chat").stderr

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.cli.main import main
-from orchestr8.cli.options import normalized_words
+from orchestr8.cli.options import normalize_arguments
 
 
 @pytest.mark.parametrize(
@@ -25,4 +25,4 @@ from orchestr8.cli.options import normalized_words
     ],
 )
 def test_options_as_kubectl_takes_them(written: str, meant: str) -> None:
-    assert list(normalized_words(main, written.split())) == meant.split()
+    assert list(normalize_arguments(main, written.split())) == meant.split()

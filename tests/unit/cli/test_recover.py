@@ -84,9 +84,9 @@ def test_it_says_what_this_copy_holds_what_may_be_lost_and_what_will_be(host: Ho
         "This host: master m1, epoch 0; voters: m1, m2, m3",
         "revision 1, log up to entry 50 of term 3",
         "last written 2026-11-24 14:03:12 UTC",
-        "May be lost: every write that m2 and m3 acknowledged without this host",
-        "m1 alone is the cluster, in epoch 1",
-        "m1 is the only voter now, in epoch 1",
+        "May be lost: any write that m2 and m3 acknowledged without this host",
+        "m1 becomes the only master, in epoch 1",
+        "m1 is now the only voter, in epoch 1",
         "orchestr8 master add NAME ADDRESS",
     ):
         assert line in said
@@ -103,7 +103,7 @@ def test_the_lost_are_named_typed_or_all_others(host: Host, words: tuple[str, ..
 def test_a_backup_of_what_was_here_is_made_first(host: Host) -> None:
     said = host("--yes").stdout
     (backup,) = (host.data / "backups").glob("*.o8b")
-    assert f"backup of what was here: {backup}" in said
+    assert f"backup of the previous state: {backup}" in said
 
 
 @pytest.mark.parametrize(
@@ -129,14 +129,14 @@ def test_it_is_refused_while_the_master_runs(host: Host) -> None:
     assert result.exit_code == 2 and "systemctl stop orchestr8-master" in result.stderr
     with socket.create_server(("127.0.0.1", host.port)):
         result = host("--yes")
-    assert result.exit_code == 4 and "a master runs on this host" in result.stderr
+    assert result.exit_code == 4 and "a master is running on this host" in result.stderr
     assert host.members() == BEFORE
 
 
 def test_a_lost_master_that_answers_is_not_lost(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verb, "reachable_masters", lambda addresses: [name for name in addresses if name == "m3"])
     result = host("--yes")
-    assert result.exit_code == 4 and "m3 (192.0.2.3:7443) answers" in result.stderr
+    assert result.exit_code == 4 and "m3 (192.0.2.3:7443) is reachable" in result.stderr
     assert host.members() == BEFORE
     assert host("--yes", "--force").exit_code == 0
 
@@ -159,7 +159,7 @@ def test_a_host_without_a_copy_is_told_so(host: Host) -> None:
     for file in (host.data / "raft").iterdir():
         file.unlink()
     result = host("--yes")
-    assert result.exit_code == 2 and "holds no log" in result.stderr
+    assert result.exit_code == 2 and "contains no log" in result.stderr
 
 
 def test_a_backup_that_cannot_be_written_stops_it(host: Host) -> None:

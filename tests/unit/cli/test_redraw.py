@@ -29,7 +29,7 @@ def test_a_pipe_gets_each_change_once_and_is_told_when_nobody_answers(cli, monke
     lines = cli("status --watch").stdout.splitlines()
     assert [line.partition(":")[0] for line in lines if line.startswith(("Cluster", "warning"))] == [
         "Cluster healthy",
-        "Cluster not reached",
+        "Cluster unreachable",
         "Cluster working",
         "warning",
     ]
@@ -43,4 +43,4 @@ def test_a_terminal_is_wiped_for_each_picture_and_keeps_its_first_line(hostile, 
     answer_in_turn(hostile, monkeypatch, (200, WELL), (200, {**WELL, "warnings": 50 * ["w1 is silent"]}))
     before, _, last = typed("status -w", monkeypatch).split("\x1b[H\x1b[J")
     assert before == "" and last.startswith("Cluster \x1b[33mworking")
-    assert "more lines in a larger window" in last and "\x1b[2J" not in last
+    assert "more lines; enlarge the window" in last and "\x1b[2J" not in last

@@ -24,7 +24,7 @@ from orchestr8.release import tree
 )
 def test_only_the_file_starts_a_role_unasked(monkeypatch, asked, from_file, systemd, own_places, starts):
     monkeypatch.setattr(tree, "running_tree", lambda: Path("/tree") if from_file else None)
-    monkeypatch.setattr(units, "systemd_runs", lambda: systemd)
+    monkeypatch.setattr(units, "is_systemd_running", lambda: systemd)
     assert installation.will_start(asked, has_custom_paths=own_places) is starts
 
 
@@ -46,8 +46,8 @@ def test_a_start_is_awaited_while_the_unit_is_activating_unless_it_keeps_crashin
 
 
 def test_a_start_without_systemd_is_refused(monkeypatch):
-    monkeypatch.setattr(units, "systemd_runs", lambda: False)
-    with pytest.raises(Failure, match="systemd does not run"):
+    monkeypatch.setattr(units, "is_systemd_running", lambda: False)
+    with pytest.raises(Failure, match="systemd is not running"):
         installation.will_start(True, has_custom_paths=False)
 
 
@@ -56,10 +56,10 @@ def test_a_start_without_systemd_is_refused(monkeypatch):
     [
         ("voter", "m1 m2", True, True, ""),
         ("voter", "m2", False, True, ""),
-        ("voter", "m1 m2", False, True, "the masters choose a leader"),
-        ("learner", "m1 m2 m3", True, True, "master m2 catches up"),
+        ("voter", "m1 m2", False, True, "the masters are electing a leader"),
+        ("learner", "m1 m2 m3", True, True, "master m2 is catching up"),
         ("learner", "m1 m2 m3", True, False, ""),
-        ("learner", "m2", False, False, "master m2 catches up"),
+        ("learner", "m2", False, False, "master m2 is catching up"),
     ],
 )
 def test_a_new_master_waits_for_nothing_that_only_absent_ones_can_bring(
@@ -69,4 +69,4 @@ def test_a_new_master_waits_for_nothing_that_only_absent_ones_can_bring(
         {"name": name, "role": own_role if name == "m2" else "voter", "connected": name in connected}
         for name in ("m1", "m2", "m3")
     ]
-    assert roles.awaited_of_new_master("m2", {"masters": masters, "quorum": quorum}, must_vote=must_vote) == awaited
+    assert roles.new_master_wait_reason("m2", {"masters": masters, "quorum": quorum}, must_vote=must_vote) == awaited

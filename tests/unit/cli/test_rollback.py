@@ -67,3 +67,28 @@ async def test_without_a_revision_nothing_changes_until_somebody_picks_one(tmp_p
         assert left_by(two.ours) == before
         asked = await two.cli("rollback", "deploy/web", stdin="3\n\n\n")  # the present one is not on offer
         assert "-  - image: web:3\n+  - image: web:2" in asked.stdout and "rolled back to revision 2" in asked.stdout
+
+
+async def test_rollout_undo_prompts_only_when_interactive(tmp_path, monkeypatch):
+    async with both(tmp_path) as two:
+        await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
+        before = left_by(two.ours)
+        script = await two.cli("rollout", "undo", "deploy/web", "--interactive")
+        assert script.exit_code == 2 and "rollout undo deployment.apps/web -n default --to-revision 2" in script.stderr
+        assert script.stdout == (await two.cli("rollback", "deploy/web")).stdout
+        for flag in ("--dry-run", "--dry-run=client", "--dry-run=server"):
+            dry_run = await two.cli("rollout", "undo", "deploy/web", flag, "--wait")
+            assert dry_run.exit_code == 0 and "-  - image: web:3\n+  - image: web:2" in dry_run.stdout
+        assert left_by(two.ours) == before
+        monkeypatch.setattr(revision_picker, "_has_terminal", lambda: True)
+        chosen = await two.cli("rollout", "undo", "deploy/web", "-i", stdin="1\ny\n")
+        assert "rolled back to revision 1" in chosen.stdout
+        plain = await two.cli("rollout", "undo", "deploy/web", "--dry-run=none")
+        assert plain.stdout.startswith("deployment.apps/web rolled back to revision ")
+
+
+async def test_rollout_undo_can_wait_for_the_rollout(tmp_path):
+    async with both(tmp_path) as two:
+        await with_revisions(two.ours, "Deployment", "web:1", "web:2")
+        result = await two.cli("rollout", "undo", "deploy/web", "--wait", "--timeout=0")  # no controller is running
+        assert result.exit_code == 7 and "rolled back to revision 1" in result.stdout

@@ -76,6 +76,6 @@ def test_a_rollout_needs_no_kind_where_a_name_is_enough(cli, api):
     api.put(f"{DEPLOYMENTS}/web", deployment())
     assert "rolled out" in cli.ok("rollout status web")
     stderr = cli("rollout status wob").stderr
-    assert "no Deployment, StatefulSet or DaemonSet wob" in stderr and len(stderr) < 300
+    assert "no Deployment, StatefulSet or DaemonSet named wob" in stderr and len(stderr) < 300
     api.put("/apis/apps/v1/namespaces/default/daemonsets/web", {"kind": "DaemonSet", "metadata": {"name": "web"}})
-    assert "say which, deployment.apps/web or daemonset.apps/web" in cli("rollout status web").stderr
+    assert "specify deployment.apps/web or daemonset.apps/web" in cli("rollout status web").stderr

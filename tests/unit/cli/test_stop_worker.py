@@ -41,7 +41,7 @@ def worker(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
 
 @pytest.mark.parametrize(
     ("words", "code", "said"),
-    [([], 5, "worker stopped; its pods run on"), (["--shutdown"], 7, "worker stopped, its pods as well")],
+    [([], 5, "worker stopped; its pods keep running"), (["--shutdown"], 7, "worker stopped, and so did its pods")],
 )
 def test_the_worker_ends_and_knows_why(
     config: Path, worker: subprocess.Popen[str], words: list[str], code: int, said: str
@@ -53,4 +53,4 @@ def test_the_worker_ends_and_knows_why(
 
 def test_a_host_without_a_worker_is_told_so(config: Path) -> None:
     result = CliRunner().invoke(stop, [f"--config={config}"])
-    assert result.exit_code == 1 and "no worker runs on this host" in str(result.output) + str(result.exception)
+    assert result.exit_code == 1 and "no worker is running on this host" in str(result.output) + str(result.exception)

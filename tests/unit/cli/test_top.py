@@ -75,4 +75,4 @@ def test_a_node_is_described_with_what_is_asked_of_it_and_used(cli, measured):
 def test_nothing_measured_is_said(cli, measured, api):
     api.canned[("GET", f"{METRICS}/nodes")] = (200, {"items": []})
     result = cli("top nodes")
-    assert result.exit_code == 3 and "it takes some seconds" in result.output
+    assert result.exit_code == 3 and "takes a few seconds" in result.output

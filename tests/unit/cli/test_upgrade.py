@@ -44,7 +44,7 @@ def release(api, tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("state", "exit_code", "words"),
     [
-        ("Done", 0, "m1 runs 2.0\ndone: every host runs 2.0 but w1, which gets it when it returns\n"),
+        ("Done", 0, "m1 runs 2.0\ndone: every host runs 2.0 except w1, which will be upgraded when it returns\n"),
         ("Paused", 0, "paused; next: orchestr8 upgrade --resume, or --rollback\n"),
         ("Stopped", 1, "the upgrade from 1.0 to 2.0 has stopped: m1 is ill\n"),
     ],
@@ -107,9 +107,14 @@ def test_what_cannot_be_fetched_is_named(releases):
     for source, place, error, words in (
         ("3.0", releases, BadRelease, r"is version 2\.0\+g1, not 3\.0"),
         ("4.0", releases, Failure, r"/4\.0/orchestr8: 404"),
-        ("4.0", "", Failure, "name no place of releases"),
-        ("file:///nowhere/orchestr8", "", Failure, "cannot be downloaded"),
-        (releases.replace("//", "//anna:secret@"), "", Failure, "^a URL with a user or password is not fetched$"),
+        ("4.0", "", Failure, "have no release URL"),
+        ("file:///nowhere/orchestr8", "", Failure, "cannot download"),
+        (
+            releases.replace("//", "//anna:secret@"),
+            "",
+            Failure,
+            "^URLs with a user name or password are not supported$",
+        ),
     ):
         with pytest.raises(error, match=words), release_file(source, lambda place=place: place):
             pass

@@ -76,7 +76,7 @@ def test_every_verb_of_kubectl_is_there_or_named():
     verbs = re.findall(r"^  ([a-z-]+) {2,}[A-Z]", listed.stdout, re.MULTILINE)
     assert len(verbs) > 40
     for verb in {*verbs} - {*VERBS}:
-        assert f"kubectl has '{verb}'" in CliRunner().invoke(main, [verb]).output
+        assert f"'{verb}' is a kubectl command" in CliRunner().invoke(main, [verb]).output
 
 
 # -- get ----------------------------------------------------------------------------------------------------
@@ -174,7 +174,7 @@ def test_each_refusal_has_its_exit_code(cli, api, code, reason, exit_code):
 
 
 def test_an_error_says_what_to_do_next(cli):
-    assert "next:  see which there are: orchestr8 get pods -A" in cli("get pod nope").stderr
+    assert "next:  list the existing objects: orchestr8 get pods -A" in cli("get pod nope").stderr
 
 
 def test_an_unknown_kind_gets_the_nearest(cli):
@@ -189,10 +189,10 @@ def test_every_master_that_does_not_answer_is_named(cli, tmp_path):
     assert result.exit_code == 6
     assert "https://127.0.0.1:1" in result.stderr
     assert "https://127.0.0.1:2" in result.stderr
-    assert "see which masters are up with `orchestr8 status`" in result.stderr
+    assert "check which masters are up with `orchestr8 status`" in result.stderr
     result = cli("status")
     assert result.exit_code == 6
-    assert "next:  look on their hosts: systemctl status orchestr8-master" in result.stderr
+    assert "next:  check on the masters: systemctl status orchestr8-master" in result.stderr
 
 
 def test_a_dead_master_is_passed_over(cli, two_pods):
@@ -212,7 +212,7 @@ def test_a_server_of_another_cluster_gets_nothing(cli, api):
     cli.kubeconfig.write_text(kubeconfig.render(ca.create(NOW), certificates.admin(), [server], NOW))
     result = cli("get pods")
     assert result.exit_code == 5
-    assert "is not the cluster of this kubeconfig" in result.stderr
+    assert "is not this kubeconfig's cluster" in result.stderr
     assert api.requests == []
 
 
@@ -220,7 +220,7 @@ def test_a_write_without_an_answer_has_an_unknown_outcome(cli, api, two_pods):
     api.hang_up_on.add(f"DELETE {PODS}/web-1")
     result = cli("delete pod web-1")
     assert result.exit_code == 8
-    assert "may or may not have been done" in result.stderr
+    assert "may have been applied" in result.stderr
     assert [method for method, *_ in api.requests].count("DELETE") == 1
 
 
@@ -251,7 +251,7 @@ def test_one_bad_object_does_not_stop_the_others(cli, api, tmp_path):
     file.write_text("apiVersion: v9\nkind: Pod\nmetadata: {name: a}\n---\n" + WEB)
     result = cli(f"apply -f {file}")
     assert result.exit_code == 9
-    assert result.stderr == f"error: {file}:1: this cluster serves no Pod of v9; it serves v1\n"
+    assert result.stderr == f"error: {file}:1: the cluster does not serve Pod in v9; it serves v1\n"
     assert "deployment.apps/web created" in result.stdout
 
 
@@ -287,7 +287,7 @@ def test_delete_waits_until_the_object_is_gone(cli, api, two_pods):
 def test_delete_refuses_to_guess(cli):
     result = cli("delete pods")
     assert result.exit_code == 1
-    assert "-l LABELS, or --all" in result.stderr
+    assert "-l LABELS, or with --all" in result.stderr
 
 
 def test_delete_takes_what_a_file_names(cli, api, tmp_path):
@@ -337,8 +337,8 @@ def deployment(**status_fields):
     [
         ({}, "rolled out: 3 of 3 available"),
         ({"observedGeneration": 1}, "waiting for the controller"),
-        ({"updatedReplicas": 1}, "1 of 3 new replicas made"),
-        ({"replicas": 4}, "1 old replicas still to end"),
+        ({"updatedReplicas": 1}, "1 of 3 new replicas created"),
+        ({"replicas": 4}, "1 old replicas are pending termination"),
         ({"availableReplicas": 2}, "2 of 3 new replicas available"),
     ],
 )
@@ -420,10 +420,10 @@ def stateful_set(strategy=None, **status_fields):
         (None, {}, "rolled out: 3 of 3 ready"),
         (None, {"observedGeneration": 1}, "waiting for the controller"),
         (None, {"readyReplicas": 2}, "2 of 3 replicas ready"),
-        (None, {"updatedReplicas": 1}, "1 of 3 new replicas made"),
-        (None, {"currentRevision": "db-1"}, "waiting for its revision"),
-        ({"type": "OnDelete"}, {"updatedReplicas": 1}, "only when you delete them: 1 of 3 are new"),
-        ({"rollingUpdate": {"partition": 2}}, {"updatedReplicas": 1}, "rolled out down to number 2"),
+        (None, {"updatedReplicas": 1}, "1 of 3 new replicas created"),
+        (None, {"currentRevision": "db-1"}, "waiting for the rolling update"),
+        ({"type": "OnDelete"}, {"updatedReplicas": 1}, "only when you delete them: 1 of 3 updated"),
+        ({"rollingUpdate": {"partition": 2}}, {"updatedReplicas": 1}, "rolled out to partition 2"),
     ],
 )
 def test_a_rollout_of_a_stateful_set_says_where_it_is(cli, api, strategy, status_fields, words):
@@ -437,7 +437,7 @@ def test_a_rollout_of_a_stateful_set_says_where_it_is(cli, api, strategy, status
         ("RollingUpdate", 1, 3, "1 of 3 nodes have the new pod"),
         ("RollingUpdate", 3, 2, "available on 2 of 3 nodes"),
         ("RollingUpdate", 3, 3, "rolled out: available on 3 of 3 nodes"),
-        ("OnDelete", 1, 3, "only when you delete them: 1 of 3 are new"),
+        ("OnDelete", 1, 3, "only when you delete them: 1 of 3 updated"),
     ],
 )
 def test_a_rollout_of_a_daemon_set_says_where_it_is(cli, api, strategy, updated, available, words):
@@ -487,7 +487,7 @@ def test_undo_of_a_stateful_set_takes_the_template_of_its_controller_revision(cl
 
 def test_a_stateful_set_cannot_be_paused(cli, api):
     api.put(f"{STATEFUL_SETS}/db", stateful_set())
-    assert "belongs to a Deployment: deploy/NAME, not sts/db" in cli("rollout pause sts/db").stderr
+    assert "sts/db is not a Deployment: use deploy/NAME" in cli("rollout pause sts/db").stderr
 
 
 def test_logs_come_from_the_pods_container(cli, api):
@@ -532,7 +532,7 @@ def cluster_status(**changes):
 def test_status_shows_masters_nodes_and_pods(cli, api):
     api.canned[("GET", "/orchestr8/v1/status")] = (200, cluster_status())
     out = cli.ok("status")
-    assert "m1 leads in term 7" in out
+    assert "m1 is the leader in term 7" in out
     assert "w1     Ready" in out
     assert "Pods: 3 Running" in out
 
@@ -544,7 +544,7 @@ def test_status_answers_without_a_quorum_and_says_so(cli, api):
     api.canned[("GET", "/orchestr8/v1/status")] = (200, status)
     result = cli("status")
     assert result.exit_code == 0
-    assert "without a quorum: as m1 knows it, last heard of the others 12.5 s ago" in result.stdout
+    assert "without a quorum: as seen by m1, last contact with other masters 12.5 s ago" in result.stdout
     assert "start the missing masters" in result.stderr
 
 
@@ -554,7 +554,7 @@ def test_version_shows_which_build_runs_on_which_host(cli, api):
     api.canned[("GET", "/version")] = (200, {"gitVersion": "v1.34.0"})
     api.canned[("GET", "/orchestr8/v1/status")] = (200, cluster_status(masters=masters, nodes=nodes))
     said = cli.ok("version").splitlines()
-    assert said[1:] == ["server: v1.34.0", "m1: 0.1.2+gb", "m2, w1: 0.1.1+ga", "m3: not told"]
+    assert said[1:] == ["server: v1.34.0", "m1: 0.1.2+gb", "m2, w1: 0.1.1+ga", "m3: unknown"]
     assert json.loads(cli.ok("version -o json"))["hosts"]["0.1.1+ga"] == ["m2", "w1"]
 
 
@@ -562,7 +562,7 @@ def test_version_answers_without_a_cluster():
     result = CliRunner().invoke(main, ["version"], env={"KUBECONFIG": "/nowhere"})
     assert result.exit_code == 0
     assert result.stdout.startswith("client: ")
-    assert "not reached" in result.stderr
+    assert "server: unreachable" in result.stderr
 
 
 def test_describe_shows_fields_conditions_and_events_but_no_secrets(cli, api):
@@ -644,7 +644,7 @@ def test_describe_says_when_a_cron_job_runs(cli, api):
         "/apis/batch/v1/namespaces/default/cronjobs/tick",
         {"kind": "CronJob", "metadata": {"name": "tick"}, "spec": spec, "status": status},
     )
-    state_line = "State:      suspended, @daily in UTC, 1 active, last run for 2026-01-01T03:00:00Z"
+    state_line = "State:      suspended, @daily in UTC, 1 active, last scheduled at 2026-01-01T03:00:00Z"
     assert state_line in cli.ok("describe cj tick")
 
 
@@ -652,7 +652,7 @@ def test_apply_waits_for_the_end_of_a_job(cli, api):
     manifest = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "sum"}, "spec": {}}
     for kind, code, expected in (
         ("Complete", 0, "job sum is complete"),
-        ("Failed", 1, "see why: orchestr8 logs job/sum"),
+        ("Failed", 1, "for details: orchestr8 logs job/sum"),
     ):
         status = {"conditions": [{"type": kind, "status": "True"}]}
         api.put(f"{JOBS}/sum", {**manifest, "metadata": {"name": "sum", "namespace": "default"}, "status": status})

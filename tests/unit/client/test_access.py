@@ -61,8 +61,8 @@ def test_paths_are_relative_to_their_file(tmp_path):
     ("changes", "reason"),
     [
         ({"current-context": ""}, "choose one with --context"),
-        ({"contexts": []}, "contexts has no 'c'; there are: none"),
-        ({"users": [{"name": "other", "user": {}}]}, "users has no 'u'; there are: other"),
+        ({"contexts": []}, "'c' not found in contexts; available: none"),
+        ({"users": [{"name": "other", "user": {}}]}, "'u' not found in users; available: other"),
         ({"clusters": [{"name": "k", "cluster": {"server": "http://10.0.0.1"}}]}, "must be https"),
         ({"users": [{"name": "u", "user": {"exec": {"command": "x"}}}]}, "not supported"),
         ({"users": [{"name": "u", "user": {"client-key-data": "%%"}}]}, "client-key"),
@@ -106,7 +106,7 @@ def test_a_certificate_without_its_key_is_named(tmp_path):
     junk = base64.b64encode(b"junk").decode()
     user = {"client-certificate-data": junk, "client-key-data": junk}
     access = load([write(tmp_path / "config", users=[{"name": "u", "user": user}])])
-    with pytest.raises(ConfigError, match="context c: certificate or key cannot be used"):
+    with pytest.raises(ConfigError, match="context c: invalid certificate or key"):
         ssl_context(access)
 
 

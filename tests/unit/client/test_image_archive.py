@@ -69,7 +69,7 @@ def test_a_compressed_file_is_the_same_image_and_a_broken_one_says_so(
     assert only(tmp_path / "packed") == only(tmp_path / "a.tar")
     for broken in (data[:middle], data[:middle] + bytes(64) + data[middle + 64 :]):
         (tmp_path / "packed").write_bytes(broken)
-        with pytest.raises(BadRequest, match="is cut off or damaged: copy it again"):
+        with pytest.raises(BadRequest, match="is truncated or corrupt: copy it again"):
             Archive(tmp_path / "packed")
 
 
@@ -88,7 +88,7 @@ def test_a_tar_that_somebody_made_of_a_folder_is_read(tmp_path: Path, image: Ima
 def test_a_file_that_was_cut_off_says_so(tmp_path: Path, image: Image) -> None:
     archives.docker(tmp_path / "a.tar", image, NAME)
     (tmp_path / "a.tar").write_bytes((tmp_path / "a.tar").read_bytes()[:-20_000])
-    with pytest.raises(BadRequest, match="is cut off or damaged"):
+    with pytest.raises(BadRequest, match="is truncated or corrupt"):
         Archive(tmp_path / "a.tar")
 
 
@@ -118,13 +118,13 @@ def test_a_part_that_two_layers_share_is_sent_once(tmp_path: Path, image: Image)
 @pytest.mark.parametrize(
     ("member", "text", "message"),
     [
-        ("manifest.json", "[]", "holds no image"),
+        ("manifest.json", "[]", "contains no images"),
         ("manifest.json", "{}", "manifest.json does not describe an image: Expected `array`"),
         ("manifest.json", '[{"Config": 1, "Layers": []}]', r"Expected `str`, got `int` - at `\$\[0\].Config`"),
         ("manifest.json", '[{"Config": "none.json", "Layers": []}]', "none.json is missing"),
         ("manifest.json", '[{"Layers": []}]', "missing required field `Config`"),
         ("manifest.json", "\x00\x01", "manifest.json does not describe an image"),
-        ("index.json", '{"manifests": []}', "holds no image"),
+        ("index.json", '{"manifests": []}', "contains no images"),
         ("index.json", "{}", "missing required field `manifests`"),
         ("index.json", '{"manifests": [{"digest": "../../etc/passwd"}]}', "Expected `str` matching regex"),
         ("index.json", f'{{"manifests": [{{"digest": "sha256:{"0" * 64}"}}]}}', "blobs/sha256/0+ is missing"),

@@ -188,11 +188,11 @@ def test_a_folder_is_its_manifests_in_order(tmp_path):
 
 
 def test_where_there_is_nothing_it_says_why(tmp_path):
-    with pytest.raises(ManifestError, match=r"no \.yaml, \.yml or \.json file in this folder$"):
+    with pytest.raises(ManifestError, match=r"no \.yaml, \.yml or \.json files in this directory$"):
         read([str(tmp_path)])
     (tmp_path / "sub").mkdir()
     (tmp_path / "sub" / "a.yaml").write_text("# later\n---\n")
-    with pytest.raises(ManifestError, match=r"but there is below it: add -R"):
+    with pytest.raises(ManifestError, match=r"but its subdirectories have some: add -R"):
         read([str(tmp_path)])
     with pytest.raises(ManifestError, match=r"is empty or has only comments"):
         read([str(tmp_path)], recursive=True)
@@ -212,7 +212,7 @@ def test_an_address_is_fetched():
         threading.Thread(target=lambda: [server.handle_request() for _ in range(2)], daemon=True).start()
         address = f"http://127.0.0.1:{server.server_port}"
         assert [each.name for each in read([f"{address}/web.yaml"])] == ["a", "b"]
-        with pytest.raises(ManifestError, match=r"/no\.yaml: cannot be fetched: Not Found"):
+        with pytest.raises(ManifestError, match=r"/no\.yaml: download failed: Not Found"):
             read([f"{address}/no.yaml"])
 
 

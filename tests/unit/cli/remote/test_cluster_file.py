@@ -39,13 +39,13 @@ def test_the_file_of_the_page_in_any_spelling(tmp_path, encoding, line_end):
     [
         ('master = ["m1"]', "did you mean masters"),
         ('Masters = ["m1"]', "did you mean masters"),
-        ('masters = "m1,m2"', r"\$.masters`; write for example"),
-        ('masters = ["m1", "m1"]', "m1 is twice among the masters"),
-        ('masters = ["m1"]\n[hosts.m2]\nname = "a"', r"\[hosts.m2\] is not one of"),
+        ('masters = "m1,m2"', r"\$.masters`; for example"),
+        ('masters = ["m1", "m1"]', "m1 is listed twice among the masters"),
+        ('masters = ["m1"]\n[hosts.m2]\nname = "a"', r"\[hosts.m2\] must match exactly one entry"),
         ('masters = ["m1"]\n[hosts.m1]\nadress = "a"', "did you mean address"),
         ('masters = ["m1"]\n[hosts.m1]\naddress = "m1.lan"', "hosts.m1.address is 'm1.lan'"),
         ('masters = ["m1"]\n[hosts.m1]\nname = "a b"', "hosts.m1.name is 'a b'"),
-        ('masters = ["m1"]\n[ssh]\nuser = "-oX=y"', "is no name of a user"),
+        ('masters = ["m1"]\n[ssh]\nuser = "-oX=y"', "is not a valid SSH user name"),
     ],
 )
 def test_a_mistake_is_named_with_its_remedy(tmp_path, text, remedy):
@@ -62,7 +62,7 @@ def test_a_host_is_written_as_it_was_read(text):
     "text", ["-oProxyCommand=x", "-l@m1", "a@-m1", "m1;id", "$(id)", "m 1", "m1\nm2", "m1:0", "", "::1"]
 )
 def test_what_could_be_an_option_or_code_is_no_host(text):
-    with pytest.raises(ConfigError, match="is no host"):
+    with pytest.raises(ConfigError, match="is not a valid host"):
         cluster_file.parse_login(text)
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from orchestr8.cli.remote import plan
 from orchestr8.cli.remote.cluster_file import Login, WantedHost
-from orchestr8.cli.remote.observed import ClusterState, JoinedRole, SeenHost, SeenMember
+from orchestr8.cli.remote.observed import ClusterState, JoinedRole, ObservedHost, ObservedMember
 from orchestr8.errors import Conflict
 from orchestr8.release.manifest import ReleaseManifest
 
@@ -21,7 +21,7 @@ FILE = ReleaseManifest(version="0.2", commit="", architecture="x86_64", upgrades
 
 def bare(name, *roles, **facts):
     roles = roles or ("master" if name.startswith("m") else "worker",)
-    host = SeenHost(WantedHost(Login(name), roles), name, architecture="x86_64", addresses=(ADDRESSES[name],))
+    host = ObservedHost(WantedHost(Login(name), roles), name, architecture="x86_64", addresses=(ADDRESSES[name],))
     return replace(host, **facts)
 
 
@@ -44,7 +44,7 @@ def interrupted(name, command, **facts):
 def cluster(masters="m1 m2 m3", nodes="w1", leader="m1", version=FILE.version):
     def members(names):
         return {
-            name.rstrip("?"): SeenMember(ADDRESSES[name.rstrip("?")], version, "?" not in name)
+            name.rstrip("?"): ObservedMember(ADDRESSES[name.rstrip("?")], version, "?" not in name)
             for name in names.split()
         }
 
@@ -119,22 +119,32 @@ def test_the_first_master_takes_the_address_of_the_ssh_connections(first, other,
 @pytest.mark.parametrize(
     ("hosts", "state", "program", "remedy"),
     [
-        ([bare("w1")], None, FILE, "name one with --masters"),
-        ([bare("m1"), joined("w1")], None, FILE, "none of these hosts is a master"),
-        ([joined("m1"), joined("w1", authorities=frozenset({b"x"}))], cluster(), FILE, "w1 belongs to another cluster"),
+        ([bare("w1")], None, FILE, "specify one with --masters"),
+        ([bare("m1"), joined("w1")], None, FILE, "none of these hosts is one of its masters"),
+        (
+            [joined("m1"), joined("w1", authorities=frozenset({b"x"}))],
+            cluster(),
+            FILE,
+            "w1 belongs to a different cluster",
+        ),
         ([joined("m1"), bare("m2"), bare("m3")], cluster("m1 m2? m3?", leader=""), FILE, "has no quorum"),
-        ([bare("m1"), bare("m2", host_name="m1")], None, FILE, "m1 and m2 are both called m1"),
-        ([bare("m1", host_name="my_host")], None, FILE, "'my_host' cannot be the name of m1"),
-        ([bare("m1", has_systemd=False)], None, FILE, "systemd does not run on m1"),
-        ([bare("m1"), of_up("w1", "worker")], None, FILE, "name the host in --masters too"),
+        ([bare("m1"), bare("m2", host_name="m1")], None, FILE, "m1 and m2 are both named m1"),
+        ([bare("m1", host_name="my_host")], None, FILE, "'my_host' is not a valid name for m1"),
+        ([bare("m1", has_systemd=False)], None, FILE, "systemd is not running on m1"),
+        ([bare("m1"), of_up("w1", "worker")], None, FILE, "add the host to --masters too"),
         ([of_up("m1"), of_up("m2", authorities=frozenset({b"x"}))], None, FILE, "clusters cannot be merged"),
         ([bare("m1", architecture="aarch64")], None, FILE, "m1 is aarch64"),
-        ([bare("m1")], None, None, "name that with --program"),
+        ([bare("m1")], None, None, "specify one with --program"),
         ([joined("m1"), bare("w2")], cluster(version="0.1.0"), FILE, "the masters run 0.1.0"),
         ([joined("m1"), bare("w2", host_name="w1")], cluster(nodes="w1?"), FILE, "a worker w1 at 10.0.0.4"),
         ([joined("m1"), bare("w2", "master", host_name="m3")], cluster("m1 m2 m3?"), FILE, "a master m3 at 10.0.0.3"),
         ([joined("m1"), joined("m3")], cluster("m1 m2"), FILE, "m3 was removed as a master"),
-        ([bare("m1", wanted=WantedHost(Login("m1"), ("master",), "", "10.1.1.1"))], None, FILE, "no address 10.1.1.1"),
+        (
+            [bare("m1", wanted=WantedHost(Login("m1"), ("master",), "", "10.1.1.1"))],
+            None,
+            FILE,
+            "not have the address 10.1.1.1",
+        ),
     ],
 )
 def test_what_stands_in_the_way_is_refused(hosts, state, program, remedy):
@@ -160,7 +170,7 @@ def test_hosts_of_a_virtual_environment_are_upgraded_by_ssh_with_the_leader_last
 
 def test_a_host_that_has_the_file_and_still_runs_its_old_version_is_restarted():
     state = cluster()
-    state.nodes["w1"] = SeenMember(ADDRESSES["w1"], "0.1.0")
+    state.nodes["w1"] = ObservedMember(ADDRESSES["w1"], "0.1.0")
     assert said(plan.plan_upgrade(all_joined(), state, FILE)) == ["back up m1", "replace w1"]
 
 
@@ -172,11 +182,11 @@ def test_hosts_that_run_the_file_upgrade_themselves():
 @pytest.mark.parametrize(
     ("hosts", "state", "changes", "remedy"),
     [
-        (all_joined(file_version=""), cluster("m1 m2 m3?", version="0.1.0"), {}, "master m3 is not there"),
+        (all_joined(file_version=""), cluster("m1 m2 m3?", version="0.1.0"), {}, "master m3 is not connected"),
         (all_joined(file_version="")[1:], cluster(version="0.1.0"), {}, "master m1 is not among the hosts"),
-        (all_joined(file_version=""), cluster(version="0.1.0"), {"upgrades_from": "0.1.5"}, "needs 0.1.5 or newer"),
-        (all_joined(file_version=""), cluster(version="0.3"), {}, "newer than the file's"),
-        (all_joined(file_version="", running=False), cluster(version="0.1.0"), {}, "its worker does not run on w1"),
+        (all_joined(file_version=""), cluster(version="0.1.0"), {"upgrades_from": "0.1.5"}, "requires 0.1.5 or newer"),
+        (all_joined(file_version=""), cluster(version="0.3"), {}, "newer than the binary"),
+        (all_joined(file_version="", running=False), cluster(version="0.1.0"), {}, "the worker on w1 is not running"),
     ],
 )
 def test_an_upgrade_that_is_unsafe_is_refused(hosts, state, changes, remedy):
@@ -189,7 +199,7 @@ def test_masters_are_destroyed_last_and_never_those_of_two_clusters():
         "uninstall w1",
         "uninstall m1 master",
     ]
-    with pytest.raises(Conflict, match="another cluster"):
+    with pytest.raises(Conflict, match="a different cluster"):
         plan.plan_destruction([joined("m1"), joined("m2", authorities=frozenset({b"x"}))])
 
 
@@ -197,5 +207,5 @@ def test_hosts_are_found_once_each_at_their_addresses_and_must_be_members():
     master = joined("m1", wanted=WantedHost(Login("gate", "admin", 2222)))
     found = plan.other_hosts(master, cluster(nodes="m1 m3 w1"))
     assert sorted(str(each.login) for each in found) == ["admin@10.0.0.2", "admin@10.0.0.3", "admin@10.0.0.4"]
-    with pytest.raises(Conflict, match="w1 is not the host that the cluster knows"):
-        plan.refuse_strangers([master, bare("w1", has_program=True)])
+    with pytest.raises(Conflict, match="w1 is not the host that the cluster has"):
+        plan.require_members([master, bare("w1", has_program=True)])
