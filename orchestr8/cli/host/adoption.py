@@ -1,7 +1,7 @@
-"""Hand a cluster that `orchestr8 up` created over to the systemd units. Its pods keep running.
+"""Handover of a cluster created by `orchestr8 up` to the systemd units. Its pods keep running.
 
 `up` and the units use the same state directories and certificates. Only the settings differ: `up` computes them at each
-start, while the units read them from /etc/orchestr8. Every step may be repeated.
+start, while the units read them from /etc/orchestr8. Every step is idempotent.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from orchestr8.worker import lifecycle
 _DROP_IN = "15-up.toml"
 _STOP_SECONDS = 300
 # `master init` or the units choose these settings themselves.
-_NOT_KEPT = ("name", "address", "joined_address", "data_dir", "masters", "podman_socket")
+_EXCLUDED_SETTINGS = ("name", "address", "joined_address", "data_dir", "masters", "podman_socket")
 _Sections = dict[str, dict[str, Any]]
 
 
-def is_cluster_of_up(settings: config.MasterSettings, data_dir: Path) -> bool:
-    """Return whether the master in ``data_dir`` belongs to `orchestr8 up`. ``settings`` are those of its files."""
+def was_created_by_up(settings: config.MasterSettings, data_dir: Path) -> bool:
+    """Return whether the master in ``data_dir`` belongs to `orchestr8 up`. ``settings`` come from its files."""
     if (data_dir / config.UP_FILE).exists():
         return True
     if settings.members or files.load_authority(data_dir / "pki") is None:
@@ -58,13 +58,13 @@ def changed_settings(saved: _Sections, current: _Sections) -> _Sections:
     for section in saved.keys() - {"members", "log"}:
         for key, value in saved[section].items():
             present = current.get(section, {}).get(key)
-            if key not in _NOT_KEPT and value != (list(present) if isinstance(present, tuple) else present):
+            if key not in _EXCLUDED_SETTINGS and value != (list(present) if isinstance(present, tuple) else present):
                 changed.setdefault(section, {})[key] = value
     return dict(sorted(changed.items()))
 
 
 def saved_address(role: str) -> str:
-    """Return the address that `up` ran this role with. It is "" if unknown, or if the worker followed the host's."""
+    """Return the address that `up` used for this role, or "" if it is unknown or follows the host's address."""
     return str(_saved_settings(role).get(role, {}).get("address", ""))
 
 
@@ -80,7 +80,7 @@ def stop_up() -> None:
     pid = lifecycle.running_pid(Path(worker.run_dir))
     if state_lock.is_held(data_dir) and not units.main_pid("master"):
         if not pid or pid == units.main_pid("worker"):
-            hint = "stop it with ^C (its pods keep running), then repeat this command"
+            hint = "stop it with Ctrl-C (its pods keep running), then repeat this command"
             raise Failure(f"a master that systemd did not start is running on {data_dir}", hint, 4)
         click.echo(f"stopping `orchestr8 up` (process {pid}); its pods keep running")
         _terminate(pid)
