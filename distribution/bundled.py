@@ -25,7 +25,7 @@ from orchestr8.release.archive import Entry
 LICENSES = "share/licenses"
 KUBECTL = "libexec/kubectl"
 GATEWAY_DEFINITIONS = "orchestr8/master/controllers/gateway/standard_channel/"
-BROWSER_LIBRARIES = "orchestr8/master/dashboard/static/vendor/"
+BROWSER_LIBRARIES = "orchestr8/dashboard/vendor/"
 
 _GCC = "GPL-3.0-or-later WITH GCC-exception-3.1"
 # Debian package -> (licence, the libraries to bundle). The last two packages provide only licence texts.

@@ -142,7 +142,7 @@ class Networking:
                 self._notes.ignore(
                     "ports", f"pods cannot be published on {address}; use `orchestr8 port-forward {forward}`"
                 )
-            elif why := HostReservations().refuses_port(port["protocol"].upper(), number or 0):
+            elif why := HostReservations().port_problem(port["protocol"].upper(), number or 0):
                 self._notes.refuse("ports", f"{why}: publish a different port")
             elif address and not number:
                 self._notes.refuse("ports", f"publishing on {address} requires a port number")

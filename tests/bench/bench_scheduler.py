@@ -6,7 +6,7 @@ Measures ``schedule`` alone (no store, no commit) on one core: pods in 1 family,
 other nodes than their like), and all unique, on 5,000 nodes; one pod on 50 nodes; and beside them, in the same run, the
 same work without families (every pod looks at every node), which the first numbers are a ratio of. The spread of the
 nodes' CPU use shows what the speed costs.
-Targets: docs/development/benchmarks.md.
+For measured results, see docs/development/benchmarks.md.
 """
 
 from __future__ import annotations

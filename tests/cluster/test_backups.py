@@ -124,7 +124,7 @@ def test_a_file_from_elsewhere_is_verified_and_restored_by_any_client(cluster: C
     file, key = cluster.lab.folder / backup, cluster.lab.folder / "recovery.key"
     cluster.cli("backup", "get", backup, "-o", str(file))
     key.write_text(cluster.masters[0].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)
-    assert "is good" in cluster.cli("backup", "verify", str(file), f"--recovery-key-file={key}")
+    assert "is valid" in cluster.cli("backup", "verify", str(file), f"--recovery-key-file={key}")
     here.delete("ConfigMap", "in-the-file")
     damaged = cluster.lab.folder / "damaged.o8b"
     content = bytearray(file.read_bytes())
@@ -180,7 +180,7 @@ def test_masters_without_a_quorum_begin_anew_and_the_others_come_back_by_themsel
     for master in cluster.masters:
         cluster.kill(master.name, "master")
     begin_anew(cluster, file, "--force")
-    assert "m1 leads" in cluster.cli("status")
+    assert "m1 is the leader" in cluster.cli("status")
     here.create(config_map("by-the-first"))
     for master in cluster.masters[1:]:
         cluster.start_master(master.name)

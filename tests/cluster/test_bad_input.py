@@ -81,11 +81,11 @@ def test_a_malformed_frame_is_told_to_both_ends_and_closes_its_connection(cluste
     cases = [
         (b"\xff\xff\xff\xff", "a frame of 4294967295 bytes was announced"),
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "a frame of 1195725856 bytes was announced"),
-        (frame(b"\x91" * 50_000), "does not hold one valid msgpack value: StackError"),
+        (frame(b"\x91" * 50_000), "does not contain exactly one valid msgpack value: StackError"),
         (frame(b"\x91" * 40 + b"\xc0"), "nested deeper than 32 levels"),
         (frame(b"\xc7\x01\x05x"), "max_ext_len"),
         (frame(b"\xdd\xff\xff\xff\xff"), "max_array_len"),
-        (frame(random.Random(8).randbytes(2_000)), "does not hold one valid msgpack value"),
+        (frame(random.Random(8).randbytes(2_000)), "does not contain exactly one valid msgpack value"),
         (frame(msgpack.packb({"what": "is this"})), "a frame must be a list"),
     ]
     for data, why in cases:
@@ -142,7 +142,7 @@ def test_what_is_not_tls_is_told_and_closed(cluster: Cluster, stranger: Stranger
     log = cluster.lab.folder / f"{stranger.master.name}-master.log"
 
     def told() -> str:
-        assert b"this port speaks HTTPS only" in stranger.say_plainly(API_PORT, request)
+        assert b"this port only accepts HTTPS" in stranger.say_plainly(API_PORT, request)
         assert WELCOME not in stranger.say_plainly(RPC_PORT, request)
         return "\n".join(line for line in log.read_text().splitlines() if "HTTP_REQUEST" in line)
 
@@ -173,7 +173,7 @@ def test_a_used_token_lets_nobody_in_again(cluster: Cluster) -> None:
     before = settled(cluster)
     for host, where in ((second, cluster.masters[1].ip), (first, cluster.masters[2].ip)):
         code, said = join(host, f"{where}:{RPC_PORT}", token, "intruder")
-        assert code == 5 and "unknown or used token: make a new one with `orchestr8 token create`" in said
+        assert code == 5 and "unknown or used token: create a new one with `orchestr8 token create`" in said
         assert host.run(["ls", "/root/intruder"], check=False).returncode != 0
     assert settled(cluster) == before
 
@@ -210,7 +210,7 @@ def test_guessing_tokens_is_stopped_for_the_one_who_guesses(cluster: Cluster, st
         guess = join_tokens.new(random.SystemRandom(), pinned).text()
         code, said = join(guesser, address, guess, "guesser")
         assert code in (5, 6)
-    assert code == 6 and "failed tries a minute" in said
+    assert code == 6 and "failed attempts in a minute" in said
     code, said = join(other, address, join_tokens.new(random.SystemRandom(), pinned).text(), "other")
     assert code == 5, "others are heard"
 

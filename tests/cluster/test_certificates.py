@@ -122,7 +122,7 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
             )
             own.kill(leader, "master")
             said = as_root(own, first, "cert", "rotate-ca").stdout
-            assert "has a certificate of the new CA" in said and "\n  jo, vera\n" in said
+            assert "has a certificate from the new CA" in said and "\n  jo, vera\n" in said
             assert f"--shut-out {leader},w2" in said
             assert "CA is being rotated" in as_root(own, first, "status").stderr
             # It comes back without the new CA, as a master that joins now or was away from the start.

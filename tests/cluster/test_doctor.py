@@ -93,7 +93,7 @@ def test_a_sound_cluster_has_no_failure_and_only_administrators_may_ask(cluster:
     done = as_client(cluster, "orchestr8 doctor --all")
     rows = {line.partition("   ")[0]: line.partition("   ")[2].split() for line in done.stdout.splitlines()}
     assert rows["CHECK"] == ["m1", "m2", "m3", "w1", "w2"], done.stdout + done.stderr
-    assert rows["podman API"] == ["-", "-", "-", "answers", "answers"]
+    assert rows["podman API"] == ["-", "-", "-", "responding", "responding"]
     assert rows["podman"][3] == cluster.workers[0].run(["podman", "--version"]).stdout.split()[-1]
     assert rows["tcp 6443"] == rows["tcp 7443"] == ["12", "of", "12", "open"]
     assert rows["tcp 10250"] == ["6", "of", "6", "open"]

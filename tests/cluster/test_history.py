@@ -42,7 +42,7 @@ def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead
     lines = until(
         "the exit is on the timeline", told, holds=lambda lines: "exited with code 7" in str(lines), seconds=60
     )
-    assert "Placed: placed on w" in str(lines) and "Unhealthy: Liveness probe failed" in str(lines)
+    assert "Placed: scheduled on w" in str(lines) and "Unhealthy: Liveness probe failed" in str(lines)
     assert "exited with code 7" in cluster.cli("timeline", "deploy/web", "-n", space.name)
 
     exported = list(yaml.safe_load_all(cluster.cli("export", "-")))
@@ -73,12 +73,12 @@ def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead
         holds=lambda names: space.name not in names,
         seconds=60,
     )
-    assert "configmap/precious brought back" in cluster.cli("revert", f"namespace/{space.name}", "--yes")
+    assert "configmap/precious restored" in cluster.cli("revert", f"namespace/{space.name}", "--yes")
     space.delete("Deployment", "web")
     assert space.get("ConfigMap", "precious")["data"] == {"recipe": "42"}
     assert space.when(_CLAIM, "data", "is bound again", is_bound)["spec"]["volumeName"] == "history"
     problems = {each["name"]: each["problem"] for each in survivor.get("/orchestr8/v1/audit")["masters"]}
-    assert problems == {**dict.fromkeys(at, ""), victim: "it does not answer"}
+    assert problems == {**dict.fromkeys(at, ""), victim: "it is not responding"}
 
     cluster.start_master(victim)
     cluster.wait_masters()

@@ -79,7 +79,7 @@ def _an_address_that_the_owner_chose_is_missed(cluster: Cluster, host: Host) -> 
     until(
         "status names the address that is not there",
         lambda: " ".join(cluster.status()["warnings"]),
-        holds=lambda text: f"no link of this host has the address {host.ip}" in text,
+        holds=lambda text: f"no interface of this host has the configured address {host.ip}" in text,
     )
     host.run(["rm", "/etc/orchestr8/worker.d/20-own.toml"])
     cluster.stop(host.name, "worker")
@@ -93,7 +93,7 @@ def test_no_object_cuts_a_node_off_from_its_masters(cluster: Cluster, here: Spac
     taker = service("taker", *ports, externalIPs=[master.ip])
     for obj, why in (
         (taker, f"{master.ip} is the address of a master"),
-        (pod("taker", container(ports=[{"containerPort": 80, "hostPort": 22}])), "port 22/TCP of a node is the host's"),
+        (pod("taker", container(ports=[{"containerPort": 80, "hostPort": 22}])), "port 22/TCP is reserved on nodes"),
     ):
         with pytest.raises(Refused, match=why):
             here.create(obj)
@@ -142,6 +142,6 @@ def test_status_says_whose_api_a_firewall_closes(cluster: Cluster) -> None:
         until(
             "m1 tells",
             lambda: " ".join(cluster.api.at(m1.ip).get("/orchestr8/v1/status")["warnings"]),
-            holds=lambda warnings: "master m2 is not reached at port 6443/tcp (its API) from m1" in warnings,
+            holds=lambda warnings: "master m2 is not reachable on port 6443/tcp (its API) from m1" in warnings,
             seconds=60,
         )

@@ -61,7 +61,7 @@ def test_a_new_host_learns_and_then_votes_although_leaders_die_meanwhile(cluster
     assert adding.wait(timeout=30) in (0, 6, 8), "done, not done, or not known"
     line = until("m4 is added", lambda: client(cluster, "master", "add", "m4", address, check=False), holds=_succeeded)
     assert roles(cluster)["m4"] == "learner"
-    assert "m4 was added and has not come yet" in client(cluster, "status").stderr
+    assert "m4 was added but has not joined yet" in client(cluster, "status").stderr
     cluster.start_master(first)
     healthy(cluster, voters={"m1", "m2", "m3"})
     cluster.join("m4", line.stdout)
@@ -69,7 +69,7 @@ def test_a_new_host_learns_and_then_votes_although_leaders_die_meanwhile(cluster
     second = cluster.leader()
     cluster.kill(second, "master")
     until("m4 votes", lambda: roles(cluster), holds=lambda by_master: by_master.get("m4") in ("voter", "leader"))
-    assert "4 masters vote, which is no safer than 3" in client(cluster, "status").stderr
+    assert "4 voting masters tolerate no more failures than 3" in client(cluster, "status").stderr
     cluster.start_master(second)
     healthy(cluster, voters={"m1", "m2", "m3", "m4"})
 
@@ -80,7 +80,7 @@ def test_masters_are_demoted_promoted_made_to_lead_and_removed(cluster: Cluster)
     refused = client(cluster, "master", "transfer-leadership", "--to", "m4", check=False)
     assert refused.returncode == 4 and "orchestr8 master promote m4" in refused.stderr
     client(cluster, "master", "promote", "m4")
-    assert "m4 leads" in client(cluster, "master", "transfer-leadership", "--to", "m4").stdout
+    assert "m4 is the leader" in client(cluster, "master", "transfer-leadership", "--to", "m4").stdout
     before = healthy(cluster)
     assert before["leader"] == "m4"
     client(cluster, "master", "remove", "m4")
@@ -91,7 +91,7 @@ def test_masters_are_demoted_promoted_made_to_lead_and_removed(cluster: Cluster)
     cluster.start_master("m4")
     alone = cluster.lab["m4"].ip
     warnings = until(
-        "m4 hears that it is out", lambda: _status_at(cluster, alone), holds=lambda warnings: "any more" in warnings
+        "m4 hears that it is out", lambda: _status_at(cluster, alone), holds=lambda warnings: "not a member" in warnings
     )
     assert "warning" in warnings
     after = healthy(cluster)
@@ -104,7 +104,7 @@ def test_what_would_cost_the_quorum_is_refused_with_the_reason(cluster: Cluster)
     until("m3 is missed", lambda: client(cluster, "status").stderr, holds=lambda stderr: "master m3 " in stderr)
     other = "m1" if cluster.leader() == "m2" else "m2"
     refused = client(cluster, "master", "remove", other, check=False)
-    assert refused.returncode == 4 and "no majority" in refused.stderr and "m3" in refused.stderr
+    assert refused.returncode == 4 and "not a majority" in refused.stderr and "m3" in refused.stderr
     assert set(roles(cluster)) == {"m1", "m2", "m3"}
     cluster.start_master("m3")
 
@@ -148,7 +148,7 @@ def test_when_two_of_three_are_lost_the_survivor_goes_on_in_a_new_epoch(cluster:
     assert running.returncode == 2 and "systemctl stop orchestr8-master" in running.stderr
     _stop(cluster, "m1")
     said = survivor.run([ORCHESTR8, "master", "recover", "--lost", "m2,m5"]).stdout
-    assert "May be lost: every write that m2 and m5 acknowledged" in said and "m1 is the only voter now" in said
+    assert "May be lost: any write that m2 and m5 acknowledged" in said and "m1 is now the only voter" in said
     cluster.start_master("m1")
     alone = healthy(cluster, voters={"m1"})
     assert alone["epoch"] == 1

@@ -124,7 +124,7 @@ def test_where_encryption_is_required_and_impossible_no_pod_starts_and_no_packet
     here.create(pod("after", nodeName="w1"))
     waits = here.pod_when("after", "waits", lambda p: "waiting" in str(p["status"].get("containerStatuses")))
     assert "podIP" not in waits["status"]
-    assert "no pod is started here" in str(cluster.status()["warnings"])
+    assert "this node will not start pods" in str(cluster.status()["warnings"])
     assert is_live(here.get("Pod", "before"))
     assert here.get("Pod", "before")["status"]["podIP"] == before["status"]["podIP"]
     put(cluster, {"encrypt": "none"})
@@ -149,7 +149,7 @@ def test_a_cluster_that_can_is_encrypted_stays_so_and_gets_new_keys_on_command(
     assert "WireGuard, encrypted" in cluster.cli("status")
     assert_pods_talk()
     before = public_keys(cluster)
-    assert "every node uses keys of generation 1 alone" in cluster.cli("network", "rotate-keys")
+    assert "all nodes now use keys of generation 1" in cluster.cli("network", "rotate-keys")
     assert len(before) == 2 and not before & public_keys(cluster)
     assert_pods_talk()
     cluster.programs["w1"] = ["env", "ORCHESTR8_WORKER_WIREGUARD_PROGRAM=/nowhere", ORCHESTR8]

@@ -96,7 +96,7 @@ def test_no_disk_tells_a_secret_before_and_after_the_keys_are_renewed(cluster: C
 
     assert not any(files_with_secret().values())
     assert "State on disk: encrypted, key 1" in cluster.cli("status")
-    assert "under key 2 alone" in cluster.cli("secrets", "rotate-key")
+    assert "now encrypt their state with key 2" in cluster.cli("secrets", "rotate-key")
     assert "State on disk: encrypted, key 2" in cluster.cli("status")
     assert not any(files_with_secret().values())
     worker = cluster.workers[0]

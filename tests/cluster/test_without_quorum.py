@@ -67,7 +67,7 @@ def survivor(cluster: Cluster, here: Space) -> Survivor:
 
 def test_status_and_stale_reads_answer_with_their_age(survivor: Survivor) -> None:
     result = survivor.run(ORCHESTR8, "status")
-    assert re.match(rf"Cluster without a quorum: as {survivor.name} knows it, last heard of the others", result.stdout)
+    assert re.match(rf"Cluster without a quorum: as seen by {survivor.name}, last contact with other", result.stdout)
     assert "warning: no quorum" in result.stderr and "orchestr8 master recover" in result.stderr
     status = json.loads(survivor.run(ORCHESTR8, "status", "-o", "json").stdout)
     assert status["ageSeconds"] is not None and not status["quorum"]
@@ -107,7 +107,7 @@ def test_logs_are_read_through_the_master_that_is_left(survivor: Survivor) -> No
 
 
 def test_writes_and_linearizable_reads_fail_in_time_with_the_reason_and_what_to_do(survivor: Survivor) -> None:
-    reason = f"no quorum: {survivor.name} hears none of {', '.join(survivor.lost)}"
+    reason = f"no quorum: {survivor.name} cannot reach {', '.join(survivor.lost)}"
     for words in (("delete", "pod", "p"), ("logs", "p")):
         refused = survivor.run(ORCHESTR8, *words, "-n", "no-quorum", code=6)
         assert reason in refused.stderr and "orchestr8 master recover" in refused.stderr

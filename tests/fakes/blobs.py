@@ -17,24 +17,24 @@ class FakeBlobs:
         self.parts: dict[str, bytes] = {}
         self.wholes: dict[str, bytes] = {}
 
-    async def look(self, digest: str) -> Blob:
+    async def stat(self, digest: str) -> Blob:
         await trio.lowlevel.checkpoint()
         held = self.wholes.get(digest, self.parts.get(digest, b""))
         return Blob(digest=digest, here_bytes=len(held), complete=digest in self.wholes)
 
     async def append(self, digest: str, offset: int, data: bytes, size_bytes: int) -> Blob:
-        blob = await self.look(digest)
+        blob = await self.stat(digest)
         if blob.complete:
             return blob
         if offset != blob.here_bytes:
-            raise Conflict(f"{digest}: {blob.here_bytes} bytes are here")
+            raise Conflict(f"{digest}: {blob.here_bytes} bytes have been received")
         held = self.parts[digest] = self.parts.get(digest, b"") + data
         if len(held) >= size_bytes:
             del self.parts[digest]
             if f"sha256:{hashlib.sha256(held).hexdigest()}" != digest:
-                raise BadRequest(f"{digest}: what came is something else")
+                raise BadRequest(f"{digest}: digest mismatch")
             self.wholes[digest] = held
-        return await self.look(digest)
+        return await self.stat(digest)
 
     async def read(self, digest: str, offset: int) -> bytes:
         await trio.lowlevel.checkpoint()
@@ -42,8 +42,8 @@ class FakeBlobs:
             raise NotFound(f"{digest} is not on this node")
         return self.wholes[digest][offset : offset + PIECE_BYTES]
 
-    async def everything(self) -> list[Blob]:
-        return [await self.look(digest) for digest in sorted({*self.parts, *self.wholes})]
+    async def list_blobs(self) -> list[Blob]:
+        return [await self.stat(digest) for digest in sorted({*self.parts, *self.wholes})]
 
     async def remove(self, digest: str) -> None:
         await trio.lowlevel.checkpoint()

@@ -58,7 +58,7 @@ class FakeHost:
             os_image="Fake Linux",
         )
 
-    async def measure(self, image_folder: str) -> HostMeasurement:
+    async def measure(self, image_dir: str) -> HostMeasurement:
         await trio.lowlevel.checkpoint()
         available = self._memory_bytes - self.memory_used_bytes
         disk = FileSystem(

@@ -61,16 +61,16 @@ class FakeImages:
         return self.here.get(reference)
 
     async def pull(
-        self, reference: str, *, login: PullCredentials | None = None, tell: OnPullProgress = lambda progress: None
+        self, reference: str, *, login: PullCredentials | None = None, on_progress: OnPullProgress = lambda _: None
     ) -> Image:
-        tell(PullProgress(layers=_LAYERS))
+        on_progress(PullProgress(layers=_LAYERS))
         await self._verb("pull_image")
         if self.registry is not None and reference not in self.registry:
             raise ImagePullFailed(f"cannot pull {reference}: manifest unknown")
         self.pulled.append((reference, login))
         if reference in self.logins and login != self.logins[reference]:
             raise ImagePullFailed(f"cannot pull {reference}: unauthorized")
-        tell(PullProgress(layers_done=1, layers=_LAYERS, bytes_done=1, bytes_total=1_000_000))
+        on_progress(PullProgress(layers_done=1, layers=_LAYERS, bytes_done=1, bytes_total=1_000_000))
         if reference in self.stalled:
             await trio.sleep_forever()
         if reference not in self.here:
@@ -111,7 +111,7 @@ class FakeImages:
         await self._verb("trust")
         self.trusted = wanted
 
-    async def folder(self) -> str:
+    async def directory(self) -> str:
         await self._verb("folder")
         return ""
 

@@ -40,7 +40,7 @@ class FakeNetwork:
         self.pids: dict[str, int] = {}
         self.routes: tuple[NodeRoute, ...] = ()
         self.overlay = DIRECT
-        self.problem = "the kernel has no WireGuard (modprobe wireguard)"
+        self.problem = "the kernel has no WireGuard support (modprobe wireguard)"
         self.paths: tuple[ProbedPath, ...] = ()
         self.ports: tuple[ProxyPort, ...] = ()
         self.outside = ExternalTraffic()
@@ -55,11 +55,11 @@ class FakeNetwork:
         await trio.lowlevel.checkpoint()
         return self.moved_to or (node_ip,)
 
-    async def follow_addresses(self, news: Callable[[], None]) -> None:
+    async def follow_addresses(self, on_change: Callable[[], None]) -> None:
         while True:
             await self._moved.wait()
             self._moved = trio.Event()
-            news()
+            on_change()
 
     def move(self, *ips: str) -> None:
         """Give the host these addresses from now on, and report the change as the kernel does."""
@@ -74,7 +74,7 @@ class FakeNetwork:
         await trio.lowlevel.checkpoint()
         self._opened()
         if network_pid <= 0:
-            raise NetworkFailed(f"the sandbox's process {network_pid} is gone: start the sandbox again")
+            raise NetworkFailed(f"the sandbox process {network_pid} no longer exists: the sandbox must be restarted")
         for uid, taken in self.addresses.items():
             if uid != pod_uid and set(taken) & set(ips):
                 raise NetworkFailed(f"{taken[0]} belongs to pod {uid} on this node")

@@ -106,7 +106,7 @@ class FakeUpgradeHost:
     def put_back(self, reason: str) -> None:
         assert self.trial is not None
         (request, old, _), self.trial = self.trial, None
-        self._outcome = Outcome(request, f"{reason}; {old} was put back")
+        self._outcome = Outcome(request, f"{reason}; rolled back to {old}")
         self._run(old)
 
     def _run(self, version: str) -> None:

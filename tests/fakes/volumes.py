@@ -21,15 +21,15 @@ class FakeVolumes:
         self.owned: dict[tuple[str, str], int] = {}
         self.filled: dict[str, str] = {}  # path of a volume -> from where in an image
 
-    async def folders(self) -> frozenset[str]:
+    async def directories(self) -> frozenset[str]:
         await trio.lowlevel.checkpoint()
         return frozenset(self.data)
 
-    async def ensure_folder(self, name: str, *, make: bool) -> str:
+    async def ensure_directory(self, name: str, *, make: bool) -> str:
         await trio.lowlevel.checkpoint()
         if name not in self.data:
             if not make:
-                raise VolumeFailed(f"the folder of persistentvolume {name!r} is gone from this node's disk")
+                raise VolumeFailed(f"the directory of persistentvolume {name!r} is missing from this node's disk")
             self.data[name] = b""
         return f"{self.root}/{name}"
 
@@ -37,7 +37,7 @@ class FakeVolumes:
         await trio.lowlevel.checkpoint()
         self.data.pop(name, None)
 
-    async def folder_bytes(self, name: str) -> int:
+    async def directory_bytes(self, name: str) -> int:
         await trio.lowlevel.checkpoint()
         return len(self.data.get(name, b""))
 
@@ -88,7 +88,7 @@ class FakeVolumes:
     async def read(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
         await trio.lowlevel.checkpoint()
         if name not in self.data:
-            raise VolumeFailed(f"persistentvolume {name!r} has no folder on this node")
+            raise VolumeFailed(f"persistentvolume {name!r} has no directory on this node")
         yield _pieces(self.data[name])
 
     @asynccontextmanager
@@ -110,7 +110,7 @@ class _Writing:
     async def finish(self) -> int:
         await trio.lowlevel.checkpoint()
         if not self._pieces.endswith(b"."):
-            raise VolumeFailed("the data cannot be taken: its end is missing")
+            raise VolumeFailed("cannot restore the archive: the trailer is missing")
         self._volumes.data[self._name] = self._pieces[:-1]
         return len(self._pieces) - 1
 

@@ -67,7 +67,7 @@ def test_a_version_that_does_not_start_is_put_back_and_goes_no_further(hosts: Ho
     units = [host.type("cat /etc/systemd/system/orchestr8-master.service") for host in hosts.values()]
     failed = hosts["m1"].run(FILE, "cluster", "upgrade", check=False, timeout_seconds=900)
     assert failed.returncode == 1
-    assert "runs its old version again" in failed.stderr, failed.stdout + failed.stderr
+    assert "was rolled back, and the remaining hosts" in failed.stderr, failed.stdout + failed.stderr
     assert [host.type("cat /etc/systemd/system/orchestr8-master.service") for host in hosts.values()] == units
     for host in hosts.values():
         assert host.type("readlink /usr/local/bin/orchestr8") == "/opt/orchestr8/bin/orchestr8"

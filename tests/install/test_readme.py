@@ -149,7 +149,7 @@ def test_the_cluster_of_up_is_adopted_despite_failures_and_then_grows_and_surviv
             host.write(FAULT % "worker", CRASHES)
             host.type("systemctl daemon-reload")
             failed = host.type_as("jo", adopt, check=False)
-            assert (failed.returncode, "orchestr8-worker.service does not start" in failed.stderr) == (1, True)
+            assert (failed.returncode, "orchestr8-worker.service failed to start" in failed.stderr) == (1, True)
         except BaseException:
             host.run("sh", "-c", "kill $(cat /run/orchestr8/worker/pid)", check=False)
             raise
@@ -188,7 +188,7 @@ def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) 
     for name in MASTERS:
         assert cluster[name].type("find /var/lib/orchestr8/master ! -user orchestr8") == ""
     checked = cluster["m1"].run("orchestr8", "doctor", "--all", check=False)  # within the limits of the real units
-    assert checked.returncode in (0, 1) and not re.search("not checked|not known", checked.stdout), checked.stdout
+    assert checked.returncode in (0, 1) and not re.search("not checked|unknown", checked.stdout), checked.stdout
     cluster["m1"].type("orchestr8 example | orchestr8 apply -f - --wait")
     cluster["m1"].run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP % "before")
 
@@ -218,7 +218,7 @@ def test_one_command_drains_and_reboots(cluster: Hosts) -> None:
 def test_a_worker_is_promoted_rebooted_from_itself_as_the_leader_and_demoted(cluster: Hosts) -> None:
     master, host = cluster["m1"], cluster["w1"]
     worker = host.main_pid("orchestr8-worker")
-    assert "master w1 votes" in master.type("orchestr8 node promote w1")
+    assert "master w1 is a voter" in master.type("orchestr8 node promote w1")
     assert (members(master), host.main_pid("orchestr8-worker")) == (("m1 m2 m3 w1", "w1 w2"), worker)
     master.type("orchestr8 master transfer-leadership --to w1")
     host.run(
@@ -271,7 +271,7 @@ def test_a_worker_leaves_with_its_own_rights_and_can_join_anew(cluster: Hosts) -
     master.wait_for("its pods run elsewhere", lambda: ready_pods(master) == ["w1"] * 3)
     assert worker.type("podman pod ls -q; nft list tables; cat /srv/data/kept") == "by its owner"
     assert worker.shown("orchestr8-worker", "UnitFileState") == {"UnitFileState": "disabled"}
-    assert worker.type("orchestr8 leave") == "this host belongs to no cluster"
+    assert worker.type("orchestr8 leave") == "this host is not part of a cluster"
     assert "node w2 is ready" in worker.type(master.type("orchestr8 token create"))
 
 
@@ -320,5 +320,5 @@ def test_one_command_uninstalls_a_host_that_leads_and_runs_a_pod(cluster: Hosts,
 def test_a_purge_that_leaves_pods_to_podman_leaves_their_node_in_the_cluster(cluster: Hosts) -> None:
     assert "node w2 has left the cluster" in cluster["w2"].type("orchestr8 uninstall --purge --pods --yes")
     left = cluster["w1"].type("orchestr8 uninstall --purge --yes 2>&1")
-    assert "left to Podman: 3 pods" in left and "default/web-" in left and "orchestr8 delete node w1" in left
+    assert "left in Podman: 3 pods" in left and "default/web-" in left and "orchestr8 delete node w1" in left
     assert [each["name"] for each in status(cluster["m1"])["nodes"]] == ["w1"]

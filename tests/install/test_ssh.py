@@ -46,10 +46,10 @@ def test_a_host_that_cannot_be_used_stops_it_before_any_is_changed(hosts: Hosts,
 @pytest.mark.parametrize(
     ("forced", "error"),
     [
-        (f"{CLOUD_GREETING}; exit 142", "name the host debian@w1, or add --ssh-user debian"),
+        (f"{CLOUD_GREETING}; exit 142", "specify the host as debian@w1, or add --ssh-user debian"),
         (CLOUD_GREETING, 'w1: Please login as the user "debian"'),
         ("echo Account closed; exit 1", "w1: Account closed"),
-        ("echo Account closed", "the login does not run commands: Account closed"),
+        ("echo Account closed", "this login cannot run commands: Account closed"),
     ],
 )
 def test_a_login_that_only_prints_a_message_is_reported_with_it(hosts: Hosts, forced: str, error: str) -> None:
@@ -67,7 +67,7 @@ def test_one_command_makes_the_cluster_and_the_laptop_can_use_it(hosts: Hosts) -
     assert "m1:   O8R-" in hosts[name].type(line), "the recovery key is shown"
     assert members(hosts["m2"]) == ("m1 m2 m3", "w1 w2")
     assert hosts[name].type("./orchestr8 get nodes -o name").split() == ["node/w1", "node/w2"]
-    assert "There are no tokens" in hosts[name].type("./orchestr8 token list 2>&1")
+    assert "No tokens found" in hosts[name].type("./orchestr8 token list 2>&1")
     assert hosts[name].type("command -v orchestr8 || true") == "", "nothing is installed on the laptop"
 
 
@@ -105,7 +105,7 @@ def test_sudo_passwords_are_asked_for_and_a_failed_creation_resumes(hosts: Hosts
     create = f"{FILE} cluster create --masters m1 --workers w1 --ssh-user jo"
     answers = [("sudo password for jo@m1: ", PASSWORD), ("for jo@w1 (Enter for the previous one): ", "")]
     shown = laptop.type_at_terminal(f"! {create}", [("sudo password for jo@m1: ", "wrong"), *answers])
-    assert "sudo did not accept the password" in shown and "orchestr8-master.service does not start" in shown
+    assert "sudo did not accept the password" in shown and "orchestr8-master.service failed to start" in shown
     first.type(f"rm {fault}; systemctl daemon-reload")
     shown += laptop.type_at_terminal(create, answers)
     assert "m1: resume creating the cluster" in shown

@@ -70,7 +70,7 @@ def test_a_host_that_cannot_get_what_its_role_needs_is_refused_and_stays_as_it_i
     refused = machine.run(FILE, "install", "--role=worker", check=False)
     machine.type("mv nft /usr/sbin/; mv status /var/lib/dpkg/")
     assert refused.returncode == 11
-    assert "the packages were not installed" in refused.stderr and "apt install nftables" in refused.stderr
+    assert "could not install the packages" in refused.stderr and "apt install nftables" in refused.stderr
     assert machine.type("command -v orchestr8; ls /etc/systemd/system | grep orchestr8 || true") == ""
 
 
@@ -140,7 +140,7 @@ def test_a_reload_reads_the_log_level_and_keeps_the_process(master: Machine) -> 
     before = master.main_pid("orchestr8-master")
     master.write("/etc/orchestr8/master.d/log.toml", '[log]\nlevel = "debug"\n')
     master.run("systemctl", "reload", "orchestr8-master")
-    master.wait_for("it says so", lambda: "settings read again" in master.journal(["orchestr8-master"]))
+    master.wait_for("it says so", lambda: "settings reloaded" in master.journal(["orchestr8-master"]))
     master.write("/etc/orchestr8/master.d/log.toml", '[log]\nlevle = "info"\n')
     master.run("systemctl", "reload", "orchestr8-master")
     master.wait_for("it names the mistake", lambda: "did you mean level?" in master.journal(["orchestr8-master"]))
@@ -219,7 +219,7 @@ def test_a_stop_ends_in_order(worker: Machine) -> None:
 
 def test_uninstall_removes_the_units_and_says_what_it_leaves(worker: Machine) -> None:
     said = worker.text("orchestr8", "uninstall")
-    assert "left: /var/lib/orchestr8, /etc/orchestr8" in said
+    assert "not removed: /var/lib/orchestr8, /etc/orchestr8" in said
     for unit in ("orchestr8-master", "orchestr8-worker"):
         assert worker.shown(unit, "LoadState", "ActiveState") == {"LoadState": "not-found", "ActiveState": "inactive"}
     worker.run("test", "-d", "/var/lib/orchestr8/master")
@@ -241,7 +241,7 @@ def test_purge_leaves_nothing_of_ours(worker: Machine) -> None:
 
 def test_a_founding_master_runs_without_a_quorum_and_lets_its_members_join(machine: Machine) -> None:
     said = machine.text("orchestr8", "master", "init", "--name=m1", "--member=m2=10.9.0.2:7443")
-    assert "the cluster has a quorum when these run too: m2" in said
+    assert "the cluster will have a quorum once these start: m2" in said
     line = machine.text("orchestr8", "token", "for-member", "m2")  # written by root, and read by the master's user
     assert line.startswith(f"orchestr8 join {ADDRESS}:7443 ")
     joined = machine.type(f"{line} --data-dir /var/lib/m2 --config-dir /etc/m2")

@@ -80,7 +80,7 @@ class Cluster:
         return {(each["containerID"], each["restartCount"], each["state"]["running"]["startedAt"]) for each in statuses}
 
     def switches(self, name: str) -> int:
-        return self.hosts[name].run("journalctl", "--unit=orchestr8-upgrade").stdout.count("asks to switch")
+        return self.hosts[name].run("journalctl", "--unit=orchestr8-upgrade").stdout.count("requested: switch")
 
     @contextmanager
     def under_load(self, *loops: str) -> Iterator[None]:
@@ -132,7 +132,7 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
 def test_what_is_refused_changes_nothing(cluster: Cluster) -> None:
     m1, w1 = cluster.m1, cluster.hosts["w1"]
     m1.put(dist.variant(other_key=True), "/root/foreign")
-    assert "no signature of a trusted key" in cluster.upgrade("/root/foreign", code=9)
+    assert "not signed by a trusted key" in cluster.upgrade("/root/foreign", code=9)
     m1.put(dist.variant(dist.later(9), upgrades_from=dist.later(5)), "/root/far")
     assert f"m1, m2, m3, w1: {dist.version()} is too old for" in cluster.upgrade("file:///root/far", code=4)
     m1.put(dist.variant(failing_hosts=["w1"]), "/root/failing")
@@ -144,7 +144,7 @@ def test_what_is_refused_changes_nothing(cluster: Cluster) -> None:
     plan = cluster.upgrade("/root/failing", "--dry-run")
     leader = cluster.get("status")["leader"]
     assert f"one at a time: {', '.join(sorted(MASTERS, key=leader.__eq__))}\n" in plan
-    assert "at a time: w1\n  when they return: w2\n" in plan
+    assert "at a time: w1\n  offline, upgraded when they return: w2\n" in plan
     assert cluster.record() is None
     for name in (*MASTERS, "w1"):
         assert cluster.hosts[name].type(
@@ -172,7 +172,7 @@ def test_it_outlives_terminal_and_leader_stops_at_a_failing_node_and_goes_back(c
         killed.run("systemctl", "kill", "--signal=KILL", "orchestr8-master")
         cluster.wait_until("m1", "orchestr8 upgrade -o json")
         said = cluster.upgrade(code=1)
-        assert f"worker w1: orchestr8-worker.service did not start ({dist.FAILURE}); {old} was put back" in said
+        assert f"worker w1: orchestr8-worker.service did not start ({dist.FAILURE}); rolled back to {old}" in said
         assert cluster.versions() == dict.fromkeys(HOSTS, old) | dict.fromkeys(MASTERS, new)
         assert [cluster.switches(name) for name in (*MASTERS, "w1")] == [1, 1, 1, 1]
         assert "orchestr8 upgrade --resume" in m1.run("orchestr8", "status").stderr
@@ -189,7 +189,7 @@ def test_a_version_from_the_configured_place_costs_no_request_and_no_container(c
     m1.run("orchestr8", "patch", "clustersettings", "cluster", "--type=merge", "-p", json.dumps(patch))
     m1.type("rm /etc/systemd/system/libpod-.scope.d/orchestr8.conf")
     with cluster.under_load(_GET_PAGES, _WRITE_OBJECTS):
-        assert f"every host runs {new} but w2" in cluster.upgrade(new)
+        assert f"every host runs {new} except w2" in cluster.upgrade(new)
     assert cluster.versions() == dict.fromkeys(HOSTS, new) | {"w2": dist.version()}
     assert m1.type(f"ls {FOLDER}").split() == [dist.version(), new, "current", "previous"]
     m1.type("test -f /etc/systemd/system/libpod-.scope.d/orchestr8.conf")  # the new version has placed its units
@@ -219,7 +219,7 @@ def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster
     w2.type(f"mv {FOLDER}/{new}/bin {FOLDER}/{new}/away; rm {_DROP_IN}")
     w2.power_off()
     w2.boot()
-    assert f"the host went down before the new version was confirmed; {old} was put back" in stopped()
+    assert f"the host went down before the new version was confirmed; rolled back to {old}" in stopped()
     assert in_use() == old
 
     w2.type(f"mv {FOLDER}/{new}/away {FOLDER}/{new}/bin")

@@ -40,7 +40,7 @@ def test_the_wheel_has_the_command_and_no_tests(wheel: Path) -> None:
 
 
 def test_the_wheel_has_every_file_of_the_dashboard(wheel: Path) -> None:
-    files = {str(each.relative_to(ROOT)) for each in (ROOT / "orchestr8/master/dashboard/static").rglob("*.*")}
+    files = {str(each.relative_to(ROOT)) for each in (ROOT / "orchestr8/dashboard").rglob("*.*")}
     with zipfile.ZipFile(wheel) as archive:
         assert files and files <= set(archive.namelist())
 
@@ -77,7 +77,7 @@ def test_with_the_newest_libraries_it_runs_the_example_and_places_no_units(wheel
         program = str(environment / "bin" / "orchestr8")
         refused = host.run([program, "install"], check=False, timeout_seconds=300)
         assert refused.returncode == 1
-        assert f"{program} lies in {environment.parent}" in refused.stderr
+        assert f"{program} is inside {environment.parent}" in refused.stderr
         running = host.popen([program, "up"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         assert running.stdout is not None
         with running.stdout as said:

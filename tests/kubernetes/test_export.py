@@ -78,8 +78,8 @@ async def exported(cluster, file, namespace, options=""):
 async def test_an_export_goes_into_another_cluster_and_comes_out_the_same(cluster, tmp_path):
     file = tmp_path / "cluster.yaml"
     said = await exported(cluster, file, "shop")
-    assert "one Secret in the clear" in said and "one claim, but not the data" in said
-    assert file.stat().st_mode & 0o777 == 0o600 and "HOLDS SECRETS" in file.read_text().splitlines()[1]
+    assert "one Secret in plain text" in said and "one claim but no volume data" in said
+    assert file.stat().st_mode & 0o777 == 0o600 and "UNENCRYPTED SECRETS" in file.read_text().splitlines()[1]
     written = [(each["kind"], each["metadata"]["name"]) for each in yaml.safe_load_all(file.read_text())]
     made = [(each["kind"], each["metadata"]["name"]) for each in objects("shop")]
     assert written == [("ClusterSettings", "cluster"), ("Namespace", "other"), *made]
@@ -87,7 +87,7 @@ async def test_an_export_goes_into_another_cluster_and_comes_out_the_same(cluste
     api, cli = await cluster("target")
     text, revision = file.read_text(), api.store.revision
     for broken, words in (
-        (text[: text.index("apiVersion: v1\nkind: ResourceQuota")], "cut short"),
+        (text[: text.index("apiVersion: v1\nkind: ResourceQuota")], "truncated"),
         (text.replace("legs: 4", "legs: four"), "legs"),
         (text.replace("legs: 4", "wings: 2"), 'unknown field "wings"'),
         (text.replace("port: 80\n", "port: 99999\n"), "spec.ports[0].port"),
@@ -119,7 +119,7 @@ async def test_import_fills_kubernetes_and_changes_nothing_the_second_time(clust
     kubeconfig = tmp_path / "kubernetes.kubeconfig"
     kubeconfig.write_bytes(kubernetes_server.kubeconfig.read_bytes())
     first = await typed(f"import {file}", kubeconfig)
-    assert "left out: ClusterSettings cluster" in first and "18 created, 0 configured" in first
+    assert "skipped ClusterSettings cluster" in first and "18 created, 0 configured" in first
     assert "0 created, 0 configured, 18 unchanged" in await typed(f"import {file}", kubeconfig)
 
 

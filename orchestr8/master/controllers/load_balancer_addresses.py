@@ -129,7 +129,7 @@ class NodePortAddresses:
         name = f"{service.metadata.namespace}/{service.metadata.name}"
         ports = [(port.protocol or "TCP", port.port) for port in service.spec.ports]
         for protocol, number in ports:
-            if conflict := self._reservations.refuses_port(protocol, number):
+            if conflict := self._reservations.port_problem(protocol, number):
                 raise NoAddressAvailable(f"{conflict}: use an address pool")
             holder = self._taken.get((protocol, number), name)
             if holder != name:

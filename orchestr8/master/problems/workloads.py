@@ -149,7 +149,7 @@ def unserved_addresses(view: View, now: dt.datetime) -> Iterator[Problem]:
     )
     for service in view.list(Service):
         for address in service.spec.external_ips:
-            if why := reserved.refuses_address(address) or reserved.refuses_external(address):
+            if why := reserved.address_problem(address) or reserved.external_ip_problem(address):
                 cause = f"{_subject(service)} is not reachable at one of its externalIPs: {why}"
                 remedy = f"orchestr8 edit {_object_arguments(service)}"
                 yield Problem(reason="AddressNotServed", cause=cause, hurts=_subject(service), remedy=remedy)

@@ -131,7 +131,6 @@ def main() -> int:
     options.output.write_text(json.dumps(document, indent=1) + "\n")
     print(report.text(document))
     print(f"{document['seconds']} s; written to {options.output}")
-    print(f"into docs/development/benchmarks.md: python -m tests.bench.store.page {options.output} [.tmp/bounds.json]")
     return 0
 
 

@@ -163,7 +163,7 @@ def test_a_file_that_is_no_manifest_is_told_with_its_line(cli: Program, tmp_path
     file.write_text("kind: Pod\nmetadata:\n  name: [\n")
     assert re.search(r"broken\.yaml:\d+", cli("apply", "-f", str(file), code=9).stderr)
     file.write_text("apiVersion: example.com/v1\nkind: Nonsense\nmetadata: {name: a}\n")
-    assert "this cluster serves no Nonsense of example.com/v1" in cli("apply", "-f", str(file), code=9).stderr
+    assert "does not serve Nonsense in example.com/v1" in cli("apply", "-f", str(file), code=9).stderr
 
 
 # -- get, describe --------------------------------------------------------------------------------------------
@@ -263,7 +263,7 @@ def test_delete_of_what_a_file_names_by_label_and_with_a_finalizer(cli: Program,
     held["metadata"] |= {"labels": {"a": "b"}, "finalizers": ["example.com/hold"]}
     _apply(cli, held)
     output = cli("delete", "cm", "-l", "a=b", "--timeout=1s", code=7).stderr
-    assert "configmap/c is still there" in output and "next:" in output
+    assert "timed out waiting for configmap/c to be deleted" in output and "next:" in output
     del held["metadata"]["finalizers"]
     _apply(cli, held)
     cli.until(("get", "cm", "-o", "name"), lambda text: text == ROOT_CA)
@@ -295,7 +295,7 @@ def test_rollout_through_several_revisions(cli: Program) -> None:
     cli("rollout", "pause", "deploy/web")
     assert "is paused" in cli("rollout", "undo", "deploy/web", code=1).stderr
     cli("rollout", "resume", "deploy/web")
-    assert "there are: 2, 3, 4" in cli("rollout", "undo", "deploy/web", "--to-revision=9", code=3).stderr
+    assert "available revisions: 2, 3, 4" in cli("rollout", "undo", "deploy/web", "--to-revision=9", code=3).stderr
 
 
 # -- logs, exec -----------------------------------------------------------------------------------------------
@@ -385,13 +385,14 @@ def test_why_says_where_a_pod_is(cli: Program, kubectl: Program) -> None:
     _runs(kubectl, pod("p"))
     node = kubectl.out("get", "pod", "p", "-o", "jsonpath={.spec.nodeName}")
     output = cli.out("why", "p")
-    assert output.startswith(f"Pod p runs on node {node}.") and f"on node {node}; 2 of 2 nodes would fit now" in output
+    assert output.startswith(f"Pod p is running on node {node}.")
+    assert f"on node {node}; 2 of 2 nodes would fit now" in output
     assert '"none" not found' in cli("why", "none", code=3).stderr
 
 
 def test_status_and_version_of_a_healthy_cluster(cli: Program) -> None:
     output = cli.out("status")
-    assert re.match(r"Cluster healthy: m[123] leads in term \d+, revision \d+", output)
+    assert re.match(r"Cluster healthy: m[123] is the leader in term \d+, revision \d+", output)
     assert all(re.search(rf"^{name} +10\.77\.0\.", output, re.MULTILINE) for name in ("m1", "m2", "m3"))
     assert len(re.findall(r"^w[12] +Ready", output, re.MULTILINE)) == 2
     assert re.search(r"^client: \d.*\nserver: v1\.", cli.out("version"))
@@ -442,7 +443,7 @@ def test_a_viewer_sees_and_changes_nothing(cli: Program, kubectl: Program, viewe
         (("gett", "pods"), 2, "did you mean 'get'?"),
         (("scale", "deploy/none", "--replicas=1"), 3, "not found"),
         (("rollout", "status", "deploy/none"), 3, "not found"),
-        (("rollout", "status", "pod/p"), 1, "a rollout belongs to a Deployment"),
+        (("rollout", "status", "pod/p"), 1, "pod/p is not a Deployment"),
         (("logs", "none"), 3, "not found"),
         (("describe", "node", "none"), 3, "not found"),
         (("apply", "-f", "/nowhere.yaml"), 9, "/nowhere.yaml"),
@@ -476,7 +477,7 @@ def test_a_stranger_is_told_how_to_get_in(cli: Program) -> None:
     document = yaml.safe_load(cli.kubeconfig.read_text())
     document["users"][0]["user"] = {"token": "wrong"}
     stranger.kubeconfig.write_text(yaml.safe_dump(document))
-    assert "next:  fetch a fresh kubeconfig" in stranger("get", "pods", code=5).stderr
+    assert "next:  get a new kubeconfig" in stranger("get", "pods", code=5).stderr
 
 
 def test_a_cluster_with_another_ca_gets_no_request(cli: Program) -> None:
@@ -485,12 +486,12 @@ def test_a_cluster_with_another_ca_gets_no_request(cli: Program) -> None:
     ca_pem = ca.create(dt.datetime.now(dt.UTC)).certificate_pem
     document["clusters"][0]["cluster"]["certificate-authority-data"] = base64.b64encode(ca_pem).decode()
     other.kubeconfig.write_text(yaml.safe_dump(document))
-    assert "is not the cluster of this kubeconfig" in other("get", "pods", code=5).stderr
+    assert "is not this kubeconfig's cluster" in other("get", "pods", code=5).stderr
 
 
 def test_the_first_help_teaches(cli: Program) -> None:
     output = cli.out("--help")
-    assert "orchestr8 example > web.yaml" in output and "Say why a pod is where it is" in output
+    assert "orchestr8 example > web.yaml" in output and "Explain why a pod is not running" in output
     assert cli.out("get", "--help").count("orchestr8 get") >= 5
 
 

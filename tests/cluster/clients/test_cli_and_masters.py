@@ -50,7 +50,7 @@ def test_a_master_that_is_cut_off_or_frozen_is_passed_over(cluster: Cluster, cli
     cluster.lab.isolate(first.name)
     cluster.processes[f"{second.name}-master"].send_signal(signal.SIGSTOP)
     # Two of three are gone: the third, which is asked last, says what it knows.
-    assert "Cluster without a quorum: as m3 knows it" in cli.out("status")
+    assert "Cluster without a quorum: as seen by m3" in cli.out("status")
     cluster.mend()
     assert "Cluster healthy" in cli.out("status")
 
@@ -77,7 +77,7 @@ def test_a_watch_goes_on_with_another_master(cluster: Cluster, cli: Program) -> 
         while watch.stdout.readline().split()[1] != "1/1":
             pass
         watch.send_signal(signal.SIGINT)
-        assert "going on with another master" in watch.communicate(timeout=10)[1]
+        assert "trying another master" in watch.communicate(timeout=10)[1]
         assert watch.returncode == 130
 
 
@@ -106,7 +106,7 @@ def test_without_a_quorum_status_answers_and_nothing_changes(cluster: Cluster, c
     cluster.kill(other, "master")
     cluster.kill(leader, "master")
     result = cli("status")
-    assert result.stdout.startswith(f"Cluster without a quorum: as {last} knows it")
+    assert result.stdout.startswith(f"Cluster without a quorum: as seen by {last}")
     assert re.findall(r"^(m\d) .* no +\S+$", result.stdout, re.MULTILINE) == sorted([leader, other])
     assert "warning: no quorum" in result.stderr
     status = json.loads(cli.out("status", "-o", "json"))
@@ -114,11 +114,11 @@ def test_without_a_quorum_status_answers_and_nothing_changes(cluster: Cluster, c
     cli("version")
     for words in (("delete", "pod", "p"), ("get", "pods")):
         refused = cli(*words, code=6)
-        assert f"no quorum: {last} hears none of {', '.join(sorted([leader, other]))}" in refused.stderr
-        assert "see which masters are up with `orchestr8 status`" in refused.stderr
+        assert f"no quorum: {last} cannot reach {', '.join(sorted([leader, other]))}" in refused.stderr
+        assert "check which masters are up with `orchestr8 status`" in refused.stderr
     cluster.kill(last, "master")
     refused = cli("status", code=6)
     assert refused.stderr.count("Connection refused") == 3
-    assert "next:  look on their hosts: systemctl status orchestr8-master" in refused.stderr
+    assert "next:  check on the masters: systemctl status orchestr8-master" in refused.stderr
     cluster.mend()
     assert "1/1     Running   0" in cli.out("get", "pod/p"), "nothing of what was refused has been done"

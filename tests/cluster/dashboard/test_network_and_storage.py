@@ -168,4 +168,4 @@ def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, ti
 def test_the_command_line_tells_the_same_peers(cluster, till):
     incoming, outgoing = cluster.cli("network", "reach", "svc/till", "-n", "shop").split("\nTO ")
     assert re.search(r"pod shop/cashier +1 +TCP 8080\n", incoming)
-    assert re.search(r"pod shop/cashier +1 +closed by ingress\n", outgoing)
+    assert re.search(r"pod shop/cashier +1 +blocked by ingress\n", outgoing)

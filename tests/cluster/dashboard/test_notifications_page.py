@@ -46,7 +46,7 @@ def test_channels_are_added_tested_and_told_what_status_lists(cluster, shop, vis
             _as_viewer(visit("viewer", "notifications"))
             _all_show_the_same(cluster, hook)
             assert re.search(r"shop +team +webhook at \S+ +shop ", cluster.cli("notify", "list"))
-            assert "took a test message" in cluster.cli("notify", "test", "team", "-n", "shop")
+            assert "sent a test message" in cluster.cli("notify", "test", "team", "-n", "shop")
         finally:
             for words in (("chat",), ("mail",), ("team", "-n", "shop")):
                 cluster.cli("notify", "remove", *words, check=False)

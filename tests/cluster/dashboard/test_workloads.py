@@ -95,7 +95,7 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
     tab.page.keyboard.press("Escape")
 
     listed = cluster.cli("rollback", "deploy/rolling", "-n", "shop", "--dry-run").splitlines()
-    assert re.match(rf"\d+ \(now\) +never +{MISSING} +member ", listed[1]), listed
+    assert re.match(rf"\d+ \(current\) +never +{MISSING} +member ", listed[1]), listed
     assert re.match(rf"\d+ +\d+s +{BUSYBOX} +kubernetes-admin ", listed[2]), listed
 
     head = viewer.page.locator(".page-head")

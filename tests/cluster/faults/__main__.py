@@ -1,7 +1,7 @@
 """Run every row of the fault matrix at full length, and report what was measured as JSON.
 
 ``python -m tests.cluster.faults --report FILE`` writes a list of objects to FILE, one a row (load.Result), and prints
-the table of docs/development/benchmarks.md. Its exit code is pytest's.
+them as a table. Its exit code is pytest's.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ def test_a_removed_master_disturbs_nobody_when_it_comes_back_and_may_be_added_ag
         masters.kill(removed, "master")
         masters.cli("master", "remove", removed)
         masters.start_master(removed)
-        refused = f"{removed} is no member of this cluster"
+        refused = f"{removed} is not a member of this cluster"
         until("it is refused", lambda: masters.log(removed), holds=lambda said: refused in said)
         load.lasts(5)
         load.wait_for_writes()
@@ -58,7 +58,7 @@ def test_a_survivor_founds_the_cluster_anew_and_the_others_come_back(
             load.wait_for_writes()
             masters.start_master(returning)
             until(
-                "the old member is refused", lambda: masters.log(returning), holds=lambda said: "peer refused" in said
+                "the old member is refused", lambda: masters.log(returning), holds=lambda said: "peer rejected" in said
             )
             load.wait_for_writes()
             replaced = f"master {returning} was replaced"

@@ -146,7 +146,7 @@ def test_status_tells_of_a_proxy_that_refuses_its_configuration(ingress_on: Clus
         ingress_on.mend()
         asked_until(w1.ip, "one.lab", status=404)  # the last good configuration, which has no such host
     assert problem["hurts"] == "node w1" and "(Address already in use) for [0.0.0.0:443]" in problem["cause"]
-    assert problem["remedy"] == "ss -ltnp  # stop what has the port"
+    assert problem["remedy"] == "ss -ltnp  # stop the process that is using the port"
     asked_until(w1.ip, "one.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
     until("status no longer tells", refusals, holds=lambda found: not found, seconds=60)
 

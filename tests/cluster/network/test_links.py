@@ -70,9 +70,9 @@ def test_a_sandbox_started_anew_gets_its_address_again_and_an_ended_one_leaves_n
 
 
 def test_a_process_of_the_host_itself_is_never_touched(nodes: Nodes) -> None:
-    with pytest.raises(RuntimeError, match="lives in the host's own network"):
+    with pytest.raises(RuntimeError, match="is in the host's network namespace"):
         nodes.w1.attach("uid-x", 1, ["10.70.1.99"])
-    with pytest.raises(RuntimeError, match="is gone"):
+    with pytest.raises(RuntimeError, match="no longer exists"):
         nodes.w1.attach("uid-x", 32_000, ["10.70.1.99"])
     assert "uid-x" not in nodes.w1.attached()
 

@@ -48,7 +48,7 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
     )
     before = {name: here.pod_when(name, "runs", is_live) for name in ("web", "dns")}
     output = w1.run([ORCHESTR8, "worker", "stop", "--shutdown"]).stdout
-    assert "its pods as well" in output
+    assert "and so did its pods" in output
     assert containers.running(w1) == set()
     cluster.processes.pop("w1-worker").wait(timeout=10)
     node = cluster.api.get(f"{NODES}/w1")
@@ -90,7 +90,7 @@ def test_a_plain_stop_of_the_worker_touches_no_pod(cluster: Cluster, here: Space
     here.create(pod("stays", nodeName="w1", tolerations=STAYS))
     lives = here.pod_when("stays", "runs", is_live)
     before = containers.only(w1, lives)
-    assert "its pods run on" in w1.run([ORCHESTR8, "worker", "stop"]).stdout
+    assert "its pods keep running" in w1.run([ORCHESTR8, "worker", "stop"]).stdout
     cluster.processes.pop("w1-worker").wait(timeout=10)
     assert containers.only(w1, lives) == before
     cluster.start_worker("w1")

@@ -21,7 +21,7 @@ from orchestr8.raft.files.recovery import IDENTITY, RecoveredMaster, recover
 from orchestr8.raft.membership import members
 from tests.cluster.raft.masters import Masters, masters, wait_for
 
-_CUT = "cut an interrupted write off the journal"
+_CUT = "truncated an interrupted write at the end of the journal"
 _FOUNDERS = {name: f"127.0.0.{number}:7443" for number, name in enumerate(("m1", "m2", "m3"), start=1)}
 
 

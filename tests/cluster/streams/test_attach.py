@@ -60,7 +60,7 @@ def test_a_terminal_is_joined_and_left(kubectl: Program, cli: Program) -> None:
         terminal.shows("command prompt")
         terminal.types_until("word\r", "<word> 24 80")
     with cli.at_terminal("attach", "-it", "p") as terminal:
-        terminal.shows("press enter")
+        terminal.shows("try pressing enter")
         terminal.types_until("more\r", "<more> 24 80")
         terminal.type("end\r")
         assert terminal.ends() == 0

@@ -154,7 +154,7 @@ def test_the_signer_learns_what_the_pod_asks_for(cluster: Cluster, here: Space) 
         *own("noted", "ECDSAP384", userAnnotations={pod_signer.PATH_ANNOTATION: "/custom-workload"}),
     ]
     here.create(projecting("asks", v=sources))
-    event_when(here, "asks", "FailedMount", f"from {MESH} is not issued yet")
+    event_when(here, "asks", "FailedMount", f"from {MESH} has not been issued yet")
     sign_until_live(here, ca.create(dt.datetime.now(dt.UTC)), "asks")
 
     def said(file: str) -> tuple[dt.timedelta, list[str]]:

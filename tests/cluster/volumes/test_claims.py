@@ -210,7 +210,7 @@ def test_a_folder_that_is_lost_is_never_replaced_by_an_empty_one(cluster: Cluste
     folder = volume["spec"]["local"]["path"].removesuffix("/data")
     host(cluster, node_of(volume)).run(["rm", "-rf", folder])
     here.create(user("after", "lost"))
-    event_when(here, "after", "FailedMount", "is gone from this node's disk")
+    event_when(here, "after", "FailedMount", "is missing from this node's disk")
     ended(here, "after")
     here.delete("PersistentVolumeClaim", "lost")
     gone(here, "PersistentVolumeClaim", "lost")

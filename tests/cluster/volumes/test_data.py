@@ -60,7 +60,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
 
     broken = cluster.lab.folder / "broken.tar"
     broken.write_bytes(file.read_bytes()[:-700])
-    with pytest.raises((LabFailed, CommandFailed), match="not a whole backup"):
+    with pytest.raises((LabFailed, CommandFailed), match="not a complete volume backup"):
         volume(cluster, here, "restore", "data", str(broken), "--yes")
 
     ended(here, "sees")

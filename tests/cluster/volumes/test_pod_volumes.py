@@ -210,7 +210,7 @@ def test_no_symlink_in_a_volume_leads_a_sub_path_out_of_it(cluster: Cluster, her
         here.create(pod(name, main, volumes=volumes, initContainers=[plant], restartPolicy="Never"))
     assert output(cluster, here, "fine") == ["ok"]
     for name, path in (("evil-root", "root/etc"), ("evil-up", "up")):
-        event_when(here, name, "Failed", f"subPath '{path}' leads out of its volume")
+        event_when(here, name, "Failed", f"subPath '{path}' resolves outside its volume")
         status = here.get("Pod", name)["status"]["containerStatuses"][0]
         assert status["state"]["waiting"]["reason"] == "CreateContainerConfigError"
         assert status["restartCount"] == 0
@@ -281,7 +281,8 @@ def test_what_is_not_carried_out_is_named_and_keeps_the_pod_from_starting(cluste
         ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", f"kubectl create -n {here.name} -f {file} 2>&1; true"]
     )
     assert "Warning: spec.volumes[0].fc: not supported" in output and "created" in output
-    here.pod_when("refused", "says why it waits", lambda waiting: "not mounted here" in json.dumps(waiting["status"]))
+    words = "unsupported volume source"
+    here.pod_when("refused", "says why it waits", lambda waiting: words in json.dumps(waiting["status"]))
     here.delete("Pod", "refused")
     tuned = {"sysctls": [{"name": "net.core.somaxconn", "value": "1024"}]}
     here.create(pod("tuned", securityContext=tuned))

@@ -201,7 +201,7 @@ async def test_the_old_ca_waits_for_every_host_that_is_not_shut_out(autojump_clo
         await world.workers["w2"].kill()
         world.masters["m2"].keys.is_full = True
         await done(world, "POST", f"{CERTIFICATES}/rotate", {"overlapSeconds": 0})
-        await rotation_when(world, lambda each: "m2 (its key folder cannot be written: No space" in each["line"])
+        await rotation_when(world, lambda each: "m2 (its pki directory cannot be written: No space" in each["line"])
         world.masters["m2"].keys.is_full = False
         await rotation_when(world, lambda each: each["line"].endswith("waiting for node w1 (away), node w2 (away)"))
         await world.workers["w1"].start()

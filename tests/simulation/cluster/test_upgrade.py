@@ -112,7 +112,7 @@ async def test_a_single_master_confirms_itself_pauses_and_goes_back(autojump_clo
     async with upgrading(masters=1) as cluster:
         cluster.hosts["w2"].is_full = True
         await cluster.start()
-        with pytest.raises(Conflict, match="an upgrade is under way"):
+        with pytest.raises(Conflict, match="an upgrade is in progress"):
             await cluster.ask("POST", "rollback")
         stopped = await cluster.until(lambda upgrade: not upgrade.is_busy)
         assert (stopped.message, cluster.old_hosts()) == ("worker w2: the disk is full", ["m1", "w1", "w2"])
@@ -134,7 +134,7 @@ async def test_older_hosts_strangers_and_bad_parameters_change_nothing(autojump_
     async with upgrading(older=("m1", "w2")) as cluster:
         for answer in (await cluster.ask("GET", "hosts"), await cluster.start()):
             assert answer["byHand"] == ["m1", "w2"]
-            assert answer["obstacles"][0].startswith("m1, w2: cannot upgrade itself, as its version has no")
+            assert answer["obstacles"][0].startswith("m1, w2: cannot upgrade itself because its version has no")
         for method, path in (("GET", ""), ("PUT", "file"), ("POST", "start"), ("POST", "rollback")):
             with pytest.raises(Forbidden):
                 await cluster.ask(method, path, who=Identity("anna"))

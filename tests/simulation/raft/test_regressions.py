@@ -76,7 +76,7 @@ def test_a_master_that_has_not_come_yet_is_not_promoted() -> None:
         "it has acknowledged nothing yet"
     )
     assert automatic_change(come, ReplicationState("m1", frozenset({"m2"}), {"m2": 5}), {}) == PromoteMember("m2")
-    with pytest.raises(Conflict, match="misses the whole log"):
+    with pytest.raises(Conflict, match="is still missing the whole log"):
         apply_change(come, PromoteMember("m2"), ReplicationState("m1", frozenset({"m2"}), {}))
 
 

@@ -150,11 +150,11 @@ def test_a_file_that_cannot_be_restored_is_named_before_anything_is_sent_or_aske
     file = build.backup(tmp_path)
     whole = file.read_bytes()
     cases = {
-        b"": "is no backup of orchestr8",
-        b"hello\n": "is no backup of orchestr8",
-        whole[:10]: "its header is not whole",
-        whole[: len(whole) // 2]: "it is cut off or changed",
-        whole + b"\n": "it is cut off or changed",
+        b"": "is not an orchestr8 backup",
+        b"hello\n": "is not an orchestr8 backup",
+        whole[:10]: "its header is incomplete",
+        whole[: len(whole) // 2]: "it was truncated or modified",
+        whole + b"\n": "it was truncated or modified",
     }
     for data, why in cases.items():
         file.write_bytes(data)

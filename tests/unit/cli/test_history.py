@@ -82,7 +82,7 @@ async def test_mistakes_get_words(api, cli):
     await cli("apply -f -", stdin=json.dumps(deployment()))
     await cli("scale deploy/web --replicas 3")
     await api.grant("vera", "view", "default")
-    assert "you may not update deployments.apps here" in await cli("revert deploy/web --yes --as vera", code=1)
+    assert "permission to update deployments.apps here" in await cli("revert deploy/web --yes --as vera", code=1)
     assert "specify exactly one object" in await cli("history pods", code=1)
     assert "no revision 99" in await cli("diff deploy/web --revision 99", code=3)
     assert "either -f FILE" in await cli("diff", code=2)

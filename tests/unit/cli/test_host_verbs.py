@@ -178,7 +178,7 @@ def test_a_first_master_is_set_up_beside_other_clusters_and_other_settings(tmp_p
     monkeypatch.setenv("KUBECONFIG", f"{a}:{b}")
     words = ("master", "init", "--name", "m1", "--data-dir", tmp_path / "m1", "--config", settings)
     refused = run(*words, "--address", "m1.lan", home=tmp_path)
-    assert refused.exit_code == 2 and "give an IP address" in refused.stderr
+    assert refused.exit_code == 2 and "specify an IP address" in refused.stderr
     assert not (tmp_path / "master.d").exists(), "a mistake changes nothing"
     said = ok(*words, "--address", "10.0.0.1", home=tmp_path).stdout
     assert f"orchestr8 kubectl config use-context orchestr8 --kubeconfig={b}" in said
@@ -278,7 +278,7 @@ def test_joining_a_cluster_with_another_ca_sends_nothing(first, tmp_path):
 def test_half_a_token_is_refused_before_anything_is_dialled(tmp_path):
     result = run("join", "127.0.0.1:1", "o8.abc", "--data-dir", tmp_path, "--own-address", "127.0.0.1")
     assert result.exit_code == 1
-    assert "was it pasted whole?" in result.stderr
+    assert "check that it was pasted completely" in result.stderr
 
 
 def test_install_places_units_that_call_this_program_and_uninstall_removes_them(tmp_path):

@@ -46,9 +46,13 @@ def joined(address, token, tmp_path, *more, stdin=None):
 def test_a_port_that_is_taken_is_named_with_how_to_find_who_has_it():
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        with pytest.raises(ConfigError, match=rf"another program listens on port {port}: `ss -ltnp 'sport = :{port}'`"):
+        with pytest.raises(
+            ConfigError, match=rf"another program is listening on port {port}: `ss -ltnp 'sport = :{port}'`"
+        ):
             trio.run(listen, "127.0.0.1", port)
-    with pytest.raises(ConfigError, match=r"cannot listen on 192.0.2.1:0: Cannot assign .*; master.listen says where"):
+    with pytest.raises(
+        ConfigError, match=r"cannot listen on 192.0.2.1:0: Cannot assign .*; check the setting master.listen"
+    ):
         trio.run(listen, "192.0.2.1", 0)
 
 
@@ -80,7 +84,7 @@ def test_an_expired_token_names_how_to_make_a_new_one(first, tmp_path):
     with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}) as address:
         result = joined(address, made.text(), tmp_path, "--master", "--name", "m2")
     assert result.exit_code == 5
-    assert result.stderr == "error: this token has expired: make a new one on the first master\n"
+    assert result.stderr == "error: this token has expired: create a new one on the first master\n"
 
 
 def test_a_wrong_address_says_where_the_right_one_stands(tmp_path):
@@ -96,7 +100,7 @@ def test_a_wrong_address_says_where_the_right_one_stands(tmp_path):
 def test_the_port_of_the_api_is_not_the_one_to_join_at(api, tmp_path):
     with api_server.serving(api) as url:
         result = joined(url.removeprefix("https://"), TOKEN, tmp_path)
-    assert "is not the RPC port of a master: that is 7443, the API's is 6443" in result.stderr
+    assert "is not the RPC port of a master: the RPC port is 7443, and 6443 is the API port" in result.stderr
 
 
 def test_a_kubeconfig_that_is_not_there_is_named(tmp_path):
@@ -121,7 +125,7 @@ def test_a_clock_that_is_behind_is_told_with_both_times(api, tmp_path, monkeypat
         asking = run("get", "pods", "--kubeconfig", tmp_path / "k")
     for result in (joining, asking):
         assert result.exit_code == 5
-        assert f"this host's clock says {now}" in result.stderr and f"is good from {tomorrow}" in result.stderr
+        assert f"this host's clock says {now}" in result.stderr and f"not valid before {tomorrow}" in result.stderr
         assert "`timedatectl`" in result.stderr and "next:" not in result.stderr
 
 
@@ -140,7 +144,7 @@ def test_a_master_whose_ca_is_of_the_future_says_so_when_it_starts(tmp_path):
     result = run("master", "--name", "m1", "--data-dir", tmp_path)
     assert result.exit_code == 2
     assert f"this host's clock says {today():%Y-%m-%d}" in result.stderr
-    assert f"the cluster's CA is good from {today() + DAY:%Y-%m-%d}" in result.stderr
+    assert f"the cluster's CA is only valid from {today() + DAY:%Y-%m-%d}" in result.stderr
 
 
 def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
@@ -188,7 +192,7 @@ def test_a_host_without_podman_or_with_an_old_one_is_told_what_to_install(podman
         requirements.check(cgroups=cgroups)
     requirements.check(own_podman=False, cgroups=cgroups)
     podman("3.4.4")
-    with pytest.raises(ConfigError, match=r"has Podman 3\.4\.4, and 4\.3 is the oldest that works"):
+    with pytest.raises(ConfigError, match=r"Podman 3\.4\.4 is too old: 4\.3 or newer is required"):
         requirements.check(own_podman=False, cgroups=cgroups)
     for good in ("4.3.1", "5.4.2", "10.0.0-dev"):
         podman(good)
@@ -198,18 +202,18 @@ def test_a_host_without_podman_or_with_an_old_one_is_told_what_to_install(podman
 def test_control_groups_must_be_there_in_full(tmp_path, cgroups):
     requirements.check(cgroups=cgroups)
     (cgroups / "cgroup.controllers").write_text("cpuset cpu io pids\n")  # a Raspberry Pi as it comes
-    with pytest.raises(ConfigError, match=r"no control group for memory.*cgroup_enable=memory"):
+    with pytest.raises(ConfigError, match=r"no cgroup controller for memory.*cgroup_enable=memory"):
         requirements.check(cgroups=cgroups)
     (cgroups / "cgroup.controllers").unlink()
     for name in ("cpu", "cpuacct", "devices", "freezer", "memory"):
         (tmp_path / name).mkdir()
-    with pytest.raises(ConfigError, match="no control group for pids,"):
+    with pytest.raises(ConfigError, match="no cgroup controller for pids,"):
         requirements.check(cgroups=tmp_path)
     (tmp_path / "pids").mkdir()
     requirements.check(cgroups=tmp_path)
     (tmp_path / "unified").mkdir()
     (tmp_path / "unified" / "cgroup.controllers").write_text("hugetlb\n")
-    with pytest.raises(ConfigError, match=r"of version 1, but hugetlb in version 2, and crun starts no container"):
+    with pytest.raises(ConfigError, match=r"v1 but has hugetlb in cgroup v2, and crun cannot start containers"):
         requirements.check(cgroups=tmp_path)
 
 

@@ -14,7 +14,7 @@ from orchestr8.cli import pages
 from orchestr8.cli.main import main
 from orchestr8.cli.verbs import status
 from orchestr8.client.resources import Catalogue, Resource
-from orchestr8.master.dashboard.files import FOLDER
+from orchestr8.master.dashboard.files import STATIC_DIR
 from tests.unit.cli import api_server
 from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
 
@@ -111,7 +111,7 @@ def test_the_table_names_only_verbs_and_pages_that_exist():
         for verb in verbs.split():
             command = command.get_command(click.Context(command), verb)
             assert command is not None, verbs
-        assert not page.name or (FOLDER / "pages" / f"{page.name}.js").exists(), verbs
+        assert not page.name or (STATIC_DIR / "pages" / f"{page.name}.js").exists(), verbs
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")

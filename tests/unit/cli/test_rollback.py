@@ -61,7 +61,7 @@ async def test_without_a_revision_nothing_changes_until_somebody_picks_one(tmp_p
         assert script.exit_code == 2 and "--to-revision 2" in script.stderr and "older version" in script.stderr
         assert [line.split()[0] for line in script.stdout.splitlines()] == ["REVISION", "3", "2", "1"]
         assert "+  - image: web:1" in (await two.cli("rollback", "deploy/web", "--to-revision=1", "--dry-run")).stdout
-        assert "there are: 1, 2, 3" in (await two.cli("rollback", "deploy/web", "--to-revision=9")).stderr
+        assert "available revisions: 1, 2, 3" in (await two.cli("rollback", "deploy/web", "--to-revision=9")).stderr
         monkeypatch.setattr(revision_picker, "_has_terminal", lambda: True)
         assert (await two.cli("rollback", "deploy/web", stdin="1\nn\n")).exit_code != 0
         assert left_by(two.ours) == before

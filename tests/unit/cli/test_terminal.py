@@ -220,7 +220,7 @@ def test_names_without_end_are_cut(monkeypatch):
     with terminal(monkeypatch) as got:
         terminal_text.guard_terminals()
         print("role/" + 30_000 * "x")
-    assert b"".join(got).decode() == f"role/{195 * 'x'}...(30005 characters, whole in a pipe or file)\n"
+    assert b"".join(got).decode() == f"role/{195 * 'x'}...(30005 characters; redirect the output to see all)\n"
 
 
 def test_what_strangers_say_is_harmless_in_the_log_of_a_foreground_master(monkeypatch):

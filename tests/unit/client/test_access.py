@@ -87,7 +87,7 @@ def test_files_are_read_as_editors_save_them(tmp_path, encoding, line_end):
     ("text", "reason"),
     [
         ("a:\n\tb: 1\n", r"config:2: a tab"),
-        ("apiVersion:\u00a0v1\n", r"config:1: a space that only looks like one"),
+        ("apiVersion:\u00a0v1\n", r"config:1: a non-breaking or other special space"),
         ("", "config:1: this is not a kubeconfig"),
     ],
 )

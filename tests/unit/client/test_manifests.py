@@ -79,7 +79,7 @@ def test_two_escapes_of_json_are_one_character():
 
 
 STRANGERS = {
-    "compose.yaml": ("services:\n  web: {image: nginx}\n", "Compose file: `orchestr8 compose -f compose.yaml up"),
+    "compose.yaml": ("services:\n  web: {image: nginx}\n", "Compose file: .*`orchestr8 compose -f compose.yaml up"),
     "shop/kustomization.yaml": ("resources: [web.yaml]\n", "`orchestr8 kubectl kustomize shop |"),
     "k.yaml": ("apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n", "kubectl kustomize"),
     "chart/Chart.yaml": ("apiVersion: v2\nname: web\nversion: 1.0.0\n", "`helm install NAME chart`"),
@@ -87,9 +87,9 @@ STRANGERS = {
     "chart/templates/web.yaml": ("apiVersion: v1\n{{- if .Values.x }}\nkind: Pod\n{{- end }}\n", "helm template"),
     "Dockerfile": ("# syntax=docker/dockerfile:1\nARG V=1\nFROM debian:$V\nRUN a: b\n", "podman build"),
     "config": ("apiVersion: v1\nkind: Config\nclusters: []\n", "a kubeconfig.*`--kubeconfig config`"),
-    "blob/main/web.yaml": ("\n<!DOCTYPE html>\n<html lang=en>{{ x }}\n", "a web page, .* the file itself"),
+    "blob/main/web.yaml": ("\n<!DOCTYPE html>\n<html lang=en>{{ x }}\n", "a web page, .* the raw file"),
     "web.rtf": ("{\\rtf1\\ansi apiVersion: v1\\\nkind: Pod}", "save it as plain text"),
-    "web.nomad": ('job "web" {\n  group "a" {}\n}\n', "a job of Nomad"),
+    "web.nomad": ('job "web" {\n  group "a" {}\n}\n', "a Nomad job"),
 }
 
 
@@ -106,34 +106,34 @@ def test_empty_documents_are_nothing():
 
 BROKEN = {
     "not YAML": (b"apiVersion: v1\nkind: [\n", r"x\.yaml:3: "),
-    "tab": (b"a:\n\tb: 1\n", r"x\.yaml:2: a tab, where YAML takes only spaces"),
+    "tab": (b"a:\n\tb: 1\n", r"x\.yaml:2: a tab is not allowed here: YAML requires spaces"),
     "tab after text": (b"a: b\n\tc: 1\n", r"x\.yaml:2: a tab"),
-    "text": (b"hello", r"x\.yaml:1: an object is expected .* not the text 'hello'"),
-    "no quotes around a sign": (b"a:\n  b: @c\n", r"x\.yaml:2: .* begins with @"),
-    "no quotes around *": (b"a: *.log\n", r"x\.yaml:1: .* begins with \*"),
-    "no quotes around a colon": (b"a: b: c\n", r"x\.yaml:1: a second colon: .* quotes"),
-    "a quotation mark left open": (b'a: 1\nb: "c\nd: 1\n', r"x\.yaml:2: a quotation mark that is not closed"),
-    "indented by one": (b"a:\n  b: 1\n c: 1\n", r"x\.yaml:3: it is indented otherwise"),
-    "copied from Markdown": (b"```yaml\n" + WEB + b"```\n", r"x\.yaml:1: ``` is Markdown's"),
-    "copied from a page": (WEB.replace(b": ", b":\xc2\xa0"), r"x\.yaml:1: a space that only looks like one"),
+    "text": (b"hello", r"x\.yaml:1: expected an object .* found the string 'hello'"),
+    "no quotes around a sign": (b"a:\n  b: @c\n", r"x\.yaml:2: .* starts with @"),
+    "no quotes around *": (b"a: *.log\n", r"x\.yaml:1: .* starts with \*"),
+    "no quotes around a colon": (b"a: b: c\n", r"x\.yaml:1: unexpected colon: quote"),
+    "a quotation mark left open": (b'a: 1\nb: "c\nd: 1\n', r"x\.yaml:2: a quotation mark is not closed"),
+    "indented by one": (b"a:\n  b: 1\n c: 1\n", r"x\.yaml:3: inconsistent indentation"),
+    "copied from Markdown": (b"```yaml\n" + WEB + b"```\n", r"x\.yaml:1: ``` is a Markdown code fence"),
+    "copied from a page": (WEB.replace(b": ", b":\xc2\xa0"), r"x\.yaml:1: a non-breaking or other special space"),
     "no kind": (b"apiVersion: v1\n", r"x\.yaml:1: kind is missing"),
     "no metadata": (b"apiVersion: v1\nkind: Pod\n", r"x\.yaml:1: metadata is missing"),
-    "key twice": (b"apiVersion: v1\nkind: Pod\nkind: Job\n", r"x\.yaml:3: the key 'kind' is given twice"),
+    "key twice": (b"apiVersion: v1\nkind: Pod\nkind: Job\n", r"x\.yaml:3: duplicate key 'kind'"),
     "bytes": (
         b"apiVersion: v1\nkind: Pod\nmetadata: {name: !!binary /w==}\n",
-        r"x\.yaml:3: !!binary stands for no text",
+        r"x\.yaml:3: the !!binary value is not valid text",
     ),
     "two objects in one": (
         b"apiVersion: v1\nkind: Pod\napiVersion: v1\n",
-        "two objects\\? Put a line --- between them",
+        "two objects, separate them with a --- line",
     ),
     "UTF-16 cut off": (b"\xff\xfe\xff", "UTF-16 .* save it as UTF-8"),
     "UTF-16 without a mark": ("a: b".encode("utf-16le"), "save it as UTF-8"),
-    "Latin-1": ("a: b\nc: ü".encode("latin1"), r"line 2 is no UTF-8 text \(byte 0xfc\): save it as UTF-8"),
-    "JSON with a key twice": (b'{"a": 1,\n"a": 2}', r"x\.yaml:2: the key 'a' is given twice"),
+    "Latin-1": ("a: b\nc: ü".encode("latin1"), r"line 2 is not valid UTF-8 \(byte 0xfc\): save it as UTF-8"),
+    "JSON with a key twice": (b'{"a": 1,\n"a": 2}', r"x\.yaml:2: duplicate key 'a'"),
     "half a character": (b'{"a": "\\ud83d"}', "invalid Unicode"),
-    "infinity": (b"a: .inf\n", "JSON does not have"),
-    "alias in itself": (b"a: &a [*a]\n", "an alias contains itself"),
+    "infinity": (b"a: .inf\n", "not a valid JSON number"),
+    "alias in itself": (b"a: &a [*a]\n", "the alias contains itself"),
     "too deep": (b"[" * 100_000 + b"]" * 100_000, "nested deeper than"),
     "long number": (b"a: " + b"1" * 5_000, "apiVersion is missing"),
     "python object": (b"a: !!python/object/apply:os.system [ls]\n", r"x\.yaml:1"),
@@ -150,7 +150,7 @@ def test_an_alias_bomb_is_refused_before_it_expands():
     rows = [b"a0: &a0 [x, x, x, x, x, x, x, x, x, x]"]
     for level in range(1, 12):
         rows.append(b"a%d: &a%d [%s]" % (level, level, b", ".join([b"*a%d" % (level - 1)] * 10)))
-    with pytest.raises(ManifestError, match="are its aliases a mistake"):
+    with pytest.raises(ManifestError, match="check the aliases for mistakes"):
         parse(b"\n".join(rows), "bomb.yaml")
 
 
@@ -158,7 +158,7 @@ def test_an_alias_bomb_is_refused_before_it_expands():
 def test_aliases_repeat_no_long_text_without_bound_in_one_document_or_in_many(separator):
     head = b"apiVersion: v1\nkind: A\nmetadata: {}\n" * (b"-" in separator)
     parts = (head + b"a%d: &a %s\nb%d: [%s]" % (n, b"x" * 10_000, n, b"*a, " * 1_000) for n in range(2))
-    with pytest.raises(ManifestError, match="more than 16 MiB is repeated"):
+    with pytest.raises(ManifestError, match="aliases expand to more than 16 MiB"):
         parse(separator.join(parts), "long.yaml")
 
 

@@ -64,7 +64,7 @@ async def test_a_port_that_a_firewall_drops_is_told_with_the_command_and_looked_
     ports, masters = ApiPortChecks("m1", 6443, reach), {"m2": "10.0.0.2:7443", "m3": "10.0.0.3:7443"}
     (problem,) = await ports.problems(masters)
     assert (
-        problem.text().startswith("master m2 is not reached at port 6443/tcp")
+        problem.text().startswith("master m2 is not reachable on port 6443/tcp")
         and "ufw allow 6443/tcp" in problem.remedy
     )
     dropped.clear()

@@ -102,8 +102,8 @@ def test_nodes_and_pods_are_counted_and_a_silent_node_is_named() -> None:
     assert [each["ready"] for each in answer["nodes"]] == [True, False]
     assert answer["pods"] == {"Pending": 1}
     assert answer["warnings"] == [
-        "node w2 is not ready: its worker is silent. Next, on w2: orchestr8 doctor  # says whether its worker runs and"
-        " reaches the masters"
+        "node w2 is not ready: its worker is not responding. Next, on w2: orchestr8 doctor  # checks that the worker"
+        " is running and can reach the masters"
     ]
     assert one_line(LEADER, view) == "leading, term 7, 1/2 nodes ready"
 
@@ -119,7 +119,7 @@ def test_a_node_under_pressure_is_named_and_what_nodes_use_is_shown() -> None:
     assert (reporting["cpuMillis"], reporting["cpuMillisAllocatable"], reporting["memoryBytes"]) == (500, 2000, 1024)
     assert silent["cpuMillis"] is None
     assert answer["warnings"] == [
-        "node w1 is under pressure (DiskPressure), new pods are kept off. Next: orchestr8 describe node w1"
+        "node w1 is under pressure (DiskPressure) and accepts no new pods. Next: orchestr8 describe node w1"
     ]
 
 
@@ -165,13 +165,17 @@ def test_each_masters_version_is_shown_as_far_as_it_was_told() -> None:
             {**ALL_THERE, "m3": FollowerProgress(5, False, 60.0)},
             "orchestr8 master remove m3, then orchestr8 master add",
         ),
-        (founding_members({"m1": "a:1", "m2": "b:1"}), ALL_THERE, "2 masters vote, which is no safer than 1"),
-        (founding_members({f"m{n}": f"{n}:1" for n in range(1, 5)}), {}, "4 masters vote, which is no safer than 3"),
-        (with_learner(INVITED), ALL_THERE, "m4 was added and has not come yet"),
+        (founding_members({"m1": "a:1", "m2": "b:1"}), ALL_THERE, "2 voting masters tolerate no more failures than 1"),
+        (
+            founding_members({f"m{n}": f"{n}:1" for n in range(1, 5)}),
+            {},
+            "4 voting masters tolerate no more failures than 3",
+        ),
+        (with_learner(INVITED), ALL_THERE, "m4 was added but has not joined yet"),
         (
             with_learner("x"),
             {**ALL_THERE, "m4": FollowerProgress(9, False, None)},
-            "master m4 is a learner and is not there",
+            "master m4 is a learner and is unreachable",
         ),
         (
             with_learner("x"),
@@ -195,7 +199,7 @@ def test_a_learner_that_shall_only_follow_is_no_reason_to_worry() -> None:
 
 def test_a_refused_master_tells_why() -> None:
     lonely = replace(LEADER, role="follower", leader=None, connected=(), refusal_reasons={"m2": "m1 was removed"})
-    assert "m1 and m2 do not work together: m1 was removed" in master_list(lonely, MEMBERS, None)["warnings"][1]
+    assert "m1 and m2 are incompatible: m1 was removed" in master_list(lonely, MEMBERS, None)["warnings"][1]
 
 
 def test_a_master_that_has_heard_nobody_since_it_started_is_as_old_as_its_disk() -> None:
@@ -226,7 +230,7 @@ def test_external_addresses_that_an_earlier_version_took_and_nodes_leave_out_are
     chosen = ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=hardened)
     (warning,) = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old, chosen))["warnings"]
     assert warning.startswith(
-        "service default/web is not reached at one of its externalIPs: 192.0.2.1 is in none of the"
+        "service default/web is not reachable at one of its externalIPs: 192.0.2.1 is in none of the"
     )
 
 

@@ -28,7 +28,7 @@ def test_a_master_that_differs_raises_an_alarm_that_says_what_happens_and_what_t
 
 def test_without_a_majority_the_alarm_says_that_writes_are_refused() -> None:
     (alarm,) = cluster_status(replace(LEADER, audit=UNDECIDED), MEMBERS, None, holding())["alarms"]
-    assert "m1, m2 differ" in alarm and "writes are refused" in alarm and "orchestr8 backup restore" in alarm
+    assert "m1, m2 differ" in alarm and "writes are rejected" in alarm and "orchestr8 backup restore" in alarm
 
 
 def test_equal_states_raise_none_and_are_told_with_their_age() -> None:
@@ -38,7 +38,7 @@ def test_equal_states_raise_none_and_are_told_with_their_age() -> None:
     assert cluster_status(LEADER, MEMBERS, None, holding())["store"]["selfCheck"] is None
 
 
-@pytest.mark.parametrize(("behind", "now"), [(True, "does not vote until"), (False, "it has caught up")])
+@pytest.mark.parametrize(("behind", "now"), [(True, "will not vote until"), (False, "it has caught up")])
 def test_a_master_with_an_old_copy_of_its_disk_is_named(behind: bool, now: str) -> None:
     stale_disk = StaleDisk("m3", last_index=8, acknowledged_index=29, is_behind=behind)
     (warning,) = (
@@ -96,17 +96,17 @@ def test_status_tells_what_the_store_holds() -> None:
     [
         (
             {"masters_low_on_space": ("m1",), "disk_free_bytes": 3 << 20},
-            "m1: No space left on the disk of its state directory (3 MiB)",
+            "m1: No space left on the disk of the state directory (3 MiB)",
         ),
-        ({"masters_low_on_space": ("m2",)}, "m2: No space left on the disk of its state directory:"),
-        ({"sync_p99_seconds": 0.25}, "master m1: its disk is slow: one fsync in a hundred takes 0.25 s"),
+        ({"masters_low_on_space": ("m2",)}, "m2: No space left on the disk of the state directory:"),
+        ({"sync_p99_seconds": 0.25}, "master m1: the disk is slow: the 99th percentile of fsync is 0.25 s"),
         ({"objects": 95_000}, "the store is 95% full"),
         ({"store_bytes": limits.STORE_BYTES}, "the store is 100% full"),
     ],
 )
 def test_each_trouble_of_the_store_is_named_with_what_to_do(changes: dict[str, object], said: str) -> None:
     (problem,) = store_problems(replace(LEADER, stats=replace(HELD, **changes)))  # type: ignore[arg-type]
-    assert said in problem.text() and any(word in problem.remedy for word in ("free space", "iostat", "delete"))
+    assert said in problem.text() and any(word in problem.remedy for word in ("free up space", "iostat", "delete"))
 
 
 def test_the_fsync_histogram_adds_up() -> None:

@@ -154,7 +154,7 @@ async def test_an_administrators_channel_lets_the_proxy_resolve_the_name(proxy, 
 async def test_a_guarded_channel_gives_the_proxy_only_checked_addresses(proxy, serve, known_names, scheme):
     with serve(scheme, "127.0.0.2") as server:
         url = f"{scheme}://{server}/KEY"
-        assert await outcome(url, AllowsLoopback()) == "its host's name is not found"
+        assert await outcome(url, AllowsLoopback()) == "the hostname cannot be resolved"
         known_names[NAME] = "127.0.0.2"
         assert "loopback" in await outcome(url, AddressGuard())
         assert proxy.requests == []
@@ -175,10 +175,10 @@ async def test_a_guarded_source_gives_the_proxy_only_checked_addresses(proxy, tm
     with git_server(tmp_path, tls=scheme == "https", host="127.0.0.2", name=NAME) as repository:
         commit, secret = repository.commit({"a.yaml": b"a"}), {"ca.crt": repository.authority_pem}
         spec = SourceSpec(url=repository.url)
-        with pytest.raises(SourceFailure, match="is not found"):
+        with pytest.raises(SourceFailure, match="cannot resolve"):
             await read_commit(spec, secret, None, AllowsLoopback())
         known_names[NAME] = "127.0.0.2"
-        with pytest.raises(SourceFailure, match="only an administrator's source may call"):
+        with pytest.raises(SourceFailure, match="only an administrator's source may use"):
             await read_commit(spec, secret, None, AddressGuard())
         assert proxy.requests == []
         assert (await read_commit(spec, secret, None, AllowsLoopback())).id == commit

@@ -231,12 +231,12 @@ def _address_problems(request: AdmissionRequest, reserved: HostReservations) -> 
 def _service_problems(spec: ServiceSpec, reserved: HostReservations) -> Iterator[tuple[str, str]]:
     for index, address in enumerate(spec.external_ips):
         field = f"spec.externalIPs[{index}]"
-        yield field, reserved.refuses_address(address)
+        yield field, reserved.address_problem(address)
         for port in spec.ports:
-            yield field, reserved.refuses(address, port.protocol or "TCP", port.port)
-        yield field, reserved.refuses_external(address)
+            yield field, reserved.endpoint_problem(address, port.protocol or "TCP", port.port)
+        yield field, reserved.external_ip_problem(address)
     for index, port in enumerate(spec.ports):
-        yield f"spec.ports[{index}].nodePort", reserved.refuses_port(port.protocol or "TCP", port.node_port or 0)
+        yield f"spec.ports[{index}].nodePort", reserved.port_problem(port.protocol or "TCP", port.node_port or 0)
 
 
 def _pod_problems(spec: PodSpec, reserved: HostReservations) -> Iterator[tuple[str, str]]:
@@ -246,7 +246,7 @@ def _pod_problems(spec: PodSpec, reserved: HostReservations) -> Iterator[tuple[s
         for position, container in enumerate(containers):
             for index, port in enumerate(container.ports):
                 field = f"{kind}[{position}].ports[{index}].hostPort"
-                yield field, reserved.refuses_port(port.protocol or "TCP", port.host_port or 0)
+                yield field, reserved.port_problem(port.protocol or "TCP", port.host_port or 0)
 
 
 CHECKS: tuple[Check, ...] = (

@@ -111,7 +111,7 @@ class BackupHandler:
                     check_masters=self._peers.check_restore,
                     before=lambda: self.keeper.before_restore(spare=path.name),
                     names=self._names,
-                    tell=report,
+                    report=report,
                 )
             finally:
                 if upload:

@@ -189,10 +189,10 @@ def _service_port(
     spec = service.spec
     endpoints = port_endpoints(offered, port, family)
     protocol, reserved = port.protocol or "TCP", node.reserved
-    external = [ip for ip in spec.external_ips if is_unicast(ip, family) and not reserved.refuses_external(ip)]
+    external = [ip for ip in spec.external_ips if is_unicast(ip, family) and not reserved.external_ip_problem(ip)]
     balanced = [ip for ip in _load_balancer_ips(service) if is_unicast(ip, family) and ip not in external]
     external, balanced = (
-        [ip for ip in ips if not reserved.refuses(ip, protocol, port.port)] for ips in (external, balanced)
+        [ip for ip in ips if not reserved.endpoint_problem(ip, protocol, port.port)] for ips in (external, balanced)
     )
     node_port = port.node_port or 0
     guarded = bool(spec.load_balancer_source_ranges)
@@ -202,7 +202,7 @@ def _service_port(
         cluster_ip=address,
         protocol=_PROTOCOLS[protocol],
         port=port.port,
-        node_port=0 if reserved.refuses_port(protocol, node_port) else node_port,
+        node_port=0 if reserved.port_problem(protocol, node_port) else node_port,
         external_ips=tuple(dict.fromkeys(external if guarded else [*external, *balanced])),
         restricted_ips=tuple(dict.fromkeys(balanced)) if guarded else (),
         source_ranges=ranges,
@@ -243,7 +243,7 @@ def _pod_ports(pod: Pod, address: str, reserved: HostReservations) -> Iterator[P
             external = is_unicast(host_ip, family)
             if not number or protocol is None or not (anywhere or loopback or external):
                 continue
-            if reserved.refuses_port(port.protocol or "TCP", number):
+            if reserved.port_problem(port.protocol or "TCP", number):
                 continue
             backend = (Backend(address, port.container_port),)
             yield ProxyPort(

@@ -137,7 +137,7 @@ def test_a_node_that_cannot_encrypt_refuses_says_why_and_leads_nothing_anywhere(
     far.a.start(program="")
     report = far.a.network.sync_routes([far.b.route()], WIREGUARD)
     assert "the kernel has no WireGuard" in report["refused"]
-    assert report["unreachable"] == {"w2": "this node has no WireGuard"}
+    assert report["unreachable"] == {"w2": "WireGuard is unavailable on this node"}
     assert far.b.pod_cidrs[0] not in far.a.shown("route")
     far.a.network.end()
     far.a.start()

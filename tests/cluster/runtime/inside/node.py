@@ -272,7 +272,7 @@ async def test_paths_of_the_host_stay_in_their_prefix_and_keep_their_mounts(tmp_
         for name, path in (("good", srv), ("evil", srv / "evil")):
             volume = Volume(name="v", host_path=HostPathVolumeSource(path=str(path)))
             n.pod(name, server(volume_mounts=(mount,), readiness_probe=probe), volumes=(volume,))
-        await n.cluster.until(lambda: any("leads out of" in message for _, message in n.cluster.events))
+        await n.cluster.until(lambda: any("resolves outside" in message for _, message in n.cluster.events))
         await n.cluster.until(lambda: n.cluster.phase("uid-good") == "Running")
         (srv / "late").mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "late", str(srv / "late")], check=True)

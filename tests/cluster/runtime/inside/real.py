@@ -189,7 +189,7 @@ async def test_a_ping_is_answered_while_the_image_store_is_locked_and_the_queue_
         async def list_images() -> None:
             answered.append(await runtime.images.list())
 
-        (lock_path,) = await trio.Path(await runtime.images.folder()).glob("*-images/images.lock")
+        (lock_path,) = await trio.Path(await runtime.images.directory()).glob("*-images/images.lock")
         async with await lock_path.open("r+") as lock:
             fcntl.lockf(lock.fileno(), fcntl.LOCK_EX)
             for _ in range(2 * limits.PODMAN_CALLS_AT_ONCE):

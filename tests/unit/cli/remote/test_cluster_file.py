@@ -12,7 +12,7 @@ from orchestr8.cli.remote import cluster_file, ssh
 from orchestr8.cli.remote.cluster_file import Login, SshSection, WantedHost
 from orchestr8.errors import ConfigError
 
-PAGE = Path(__file__).resolve().parents[4] / "docs" / "guide" / "ssh.md"
+PAGE = Path(__file__).resolve().parents[4] / "docs" / "guide" / "install.md"
 
 
 def hosts_of(tmp_path, text, encoding="utf-8"):

@@ -120,12 +120,12 @@ async def test_the_number_of_an_autoscaler_is_left_to_it(api: Api, kubectl: Kube
     changed = deployment(replicas=2)
     changed["spec"]["revisionHistoryLimit"] = 3
     output = await apply(changed)
-    assert "spec.replicas is left to HorizontalPodAutoscaler web, which sets it: take it out of the file" in output
+    assert "spec.replicas was ignored because HorizontalPodAutoscaler web manages it: remove it from" in output
     assert "deployment.apps/web configured\n" in output
     spec = (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]
     assert (spec["replicas"], spec["revisionHistoryLimit"]) == (5, 3)
     await kubectl("delete", "hpa", "web")
-    assert "and is now as the file says" in await apply(changed)
+    assert "and has been overwritten" in await apply(changed)
     assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
 
@@ -133,7 +133,7 @@ async def test_who_loses_a_field_is_named(api: Api, apply: Apply) -> None:
     await api.call(
         "PATCH", f"{CONFIG_MAPS}/c?fieldManager=helm", config_map(a="1"), content_type="application/apply-patch+yaml"
     )
-    assert 'warning: data.a was set by "helm", and is now as the file says' in await apply(config_map(a="2"))
+    assert 'warning: data.a was set by "helm" and has been overwritten' in await apply(config_map(a="2"))
 
 
 async def test_a_variable_that_is_given_twice_is_as_the_file_says(api: Api, apply: Apply) -> None:
@@ -191,11 +191,11 @@ async def test_an_object_that_fits_only_once_is_taken(api: Api, apply: Apply) ->
         ('"replicas"', '"replica"', 'unknown field "spec.replica", did you mean replicas?'),
         ('"image"', '"Image"', 'unknown field "spec.template.spec.containers[0].Image", did you mean image?'),
         ('"replicas": 2', '"replicas": "2"', "spec.replicas must be a number, without quotes"),
-        ('"app": "web"', '"app": 1', "spec.selector.matchLabels.app must be text: put it in quotes"),
+        ('"app": "web"', '"app": 1', "spec.selector.matchLabels.app must be a string: put it in quotes"),
         ('"containers": [', '"containers": 5, "x": [', "spec.template.spec.containers: expected list, got integer"),
-        ('"Deployment"', '"deployment"', "this cluster serves no deployment of apps/v1; did you mean Deployment?"),
-        ('"apps/v1"', '"apps/v1beta2"', "this cluster serves no Deployment of apps/v1beta2; it serves apps/v1"),
-        ('"name": "web"', '"name": "web/status"', "metadata.name 'web/status': a name is no path"),
+        ('"Deployment"', '"deployment"', "the cluster does not serve deployment in apps/v1; did you mean Deployment?"),
+        ('"apps/v1"', '"apps/v1beta2"', "the cluster does not serve Deployment in apps/v1beta2; it serves apps/v1"),
+        ('"name": "web"', '"name": "web/status"', "metadata.name 'web/status' is invalid"),
     ],
 )
 async def test_what_was_mistyped_is_named(apply: Apply, before: str, after: str, message: str) -> None:

@@ -118,7 +118,7 @@ async def test_an_upload_comes_in_pieces_and_is_gone_after_the_restore(tmp_path:
         _, answer = await client.ask("POST", f"{upload}/restore")
         assert (
             answer["error"]["code"] == 400
-            and "cut off or changed" in answer["error"]["message"]
+            and "truncated or modified" in answer["error"]["message"]
             and "late" in client.names()
         )
         await client.ask("PUT", upload, whole[:half], "offset=0")

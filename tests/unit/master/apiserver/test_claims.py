@@ -46,8 +46,8 @@ def at(port: int, *addresses: str, **spec: Any) -> dict[str, Any]:
     ("wanted", "why"),
     [
         (at(80, MASTER), "spec.externalIPs[0]: 10.0.0.1 is the address of a master"),
-        (at(7443, FREE, NODE), "spec.externalIPs[1]: port 7443/TCP of a node is the host's own"),
-        (at(6444, NODE), "port 6444/TCP of a node is the host's own"),
+        (at(7443, FREE, NODE), "spec.externalIPs[1]: port 7443/TCP is reserved on nodes"),
+        (at(6444, NODE), "port 6444/TCP is reserved on nodes"),
         (at(80, "192.0.2.1"), "spec.network.externalIPRanges"),
         (at(80, "127.0.0.1"), "may not be in the loopback range"),
         (at(80, "169.254.1.1"), "may not be in the link-local range"),
@@ -78,7 +78,7 @@ async def test_an_allowed_address_is_given_and_one_that_was_stored_before_stays_
     one = f"{SERVICES}/web"
     await hosts.made("PATCH", one, {"spec": {"ports": [{"port": 81}]}}, content_type=MERGE)
     more = await hosts.call("PATCH", one, {"spec": {"externalIPs": [FREE, "10.0.0.4"]}}, content_type=MERGE)
-    assert more.status == 403 and "10.0.0.4 is in none of the ranges" in more.value["message"]
+    assert more.status == 403 and "10.0.0.4 is not in any range" in more.value["message"]
     await hosts.made("PATCH", one, {"spec": {"externalIPs": [FREE]}}, content_type=MERGE)
     assert hosts.store.view().get(Service, "default", "web").spec.external_ips == (FREE,)  # type: ignore[union-attr]
 
@@ -92,6 +92,6 @@ async def test_a_pod_takes_no_port_of_the_host_itself(hosts: Api, port: int, pro
     for path, body in ((PODS, wanted), (DEPLOYMENTS, template)):
         answer = await hosts.call("POST", path, body)
         assert answer.status == 403
-        assert f"containers[0].ports[0].hostPort: port {port}/{protocol} of a node is" in answer.value["message"]
+        assert f"containers[0].ports[0].hostPort: port {port}/{protocol} is reserved" in answer.value["message"]
     ports[0]["protocol"] = "UDP" if protocol == "TCP" else "TCP"
     await hosts.made("POST", PODS, wanted)

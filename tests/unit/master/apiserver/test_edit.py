@@ -52,7 +52,7 @@ async def test_a_new_status_is_no_conflict_but_a_new_text_is(api):
     [
         ("replicas: 2", "replicaz: 2", 'unknown field "spec.replicaz"'),
         ("replicas: 2", "replicas: -1", "spec.replicas"),
-        ("kind: Deployment", "kind: Deployment\nkind: Pod", "line 3: the key 'kind' is given twice"),
+        ("kind: Deployment", "kind: Deployment\nkind: Pod", "line 3: duplicate key 'kind'"),
         ("\n  name: web", "\n  name: other", "cannot be changed"),
         ("\n  name: web", "\n  annotations: [a]\n  name: web", "metadata.annotations"),
         ("apiVersion: apps/v1", "{apiVersion: v1, kind: Pod, metadata: {}}\n---\napiVersion: apps/v1", "2 objects"),

@@ -48,7 +48,7 @@ async def test_what_the_pod_asks_for_as_a_whole_changes_too_but_stays(api: Api) 
     assert more["spec"]["resources"] == {"requests": {"cpu": "1"}} and more["metadata"]["generation"] == 2
     for change, message in (
         ({"requests": {"cpu": None}}, "resource requests cannot be removed"),
-        ({"requests": {"cpu": "50m"}}, "must be at least what the containers request together"),
+        ({"requests": {"cpu": "50m"}}, "must be at least the sum of the containers' requests"),
     ):
         refused = await api.call("PATCH", asked, {"spec": {"resources": change}}, content_type=STRATEGIC)
         assert refused.status == 422 and message in refused.value["message"]

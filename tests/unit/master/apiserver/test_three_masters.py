@@ -124,7 +124,7 @@ async def test_without_a_majority_reads_from_memory_go_on_and_the_rest_is_told_5
             refused = await _ask(api, method, path, body)
             assert isinstance(refused, Response) and refused.status == 503, refused.body
             said = json.loads(refused.body)["message"]
-            assert f"no quorum: {survivor} hears none of {others}" in said and "orchestr8 master recover" in said
+            assert f"no quorum: {survivor} cannot reach {others}" in said and "orchestr8 master recover" in said
 
 
 async def test_a_replaced_master_sends_every_client_to_another_master(autojump_clock: object) -> None:

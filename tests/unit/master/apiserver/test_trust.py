@@ -30,10 +30,10 @@ async def test_a_bundle_holds_authorities_and_nothing_else(api: Api) -> None:
     request = await api.made("POST", REQUESTS, example("PodCertificateRequest"))
     leaf = pod_signer.issue(AUTHORITY, request, api.deps.clock.now())["certificateChain"]
     for text, why in (
-        ("", "at least one certificate"),
+        ("", "at least one PEM certificate"),
         (ROOT + ROOT, "duplicate trust anchor"),
         (ROOT + leaf, "entry 1 does not have the CA bit set"),
-        (ROOT + ca.key_to_pem(ca.new_key()).decode(), "no other blocks"),
+        (ROOT + ca.key_to_pem(ca.new_key()).decode(), "only CERTIFICATE blocks"),
     ):
         answer = await api.call("POST", BUNDLES, {"metadata": {"name": "a"}, "spec": {"trustBundle": text}})
         assert answer.status == 422 and why in answer.value["message"]
@@ -85,6 +85,6 @@ async def test_a_certificate_fits_its_request_and_stays(api: Api) -> None:
     assert "3600 to 86400 seconds" in await answer(issued(maxExpirationSeconds=86_401))
     assert "within 5 minutes" in await answer(pod_signer.issue(AUTHORITY, request, now - dt.timedelta(hours=1)))
     assert "must match the first" in await answer(issued(maxExpirationSeconds=7_200) | {"notAfter": good["notAfter"]})
-    assert "condition Issued" in await answer(good | {"conditions": []})
+    assert "Issued condition" in await answer(good | {"conditions": []})
     assert await answer(good) == ""
     assert "immutable" in await answer(issued(maxExpirationSeconds=7_200))

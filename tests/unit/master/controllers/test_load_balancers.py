@@ -130,7 +130,7 @@ def test_without_pools_a_service_is_reached_on_the_nodes_that_are_well() -> None
     assert api.addresses(world.serve()) == ("10.77.0.1", "10.77.0.2", "10.77.0.3")
     assert "in use by Service default/web" in why(world.serve("other"))
     assert api.addresses(world.serve("next", ports=(ServicePort(port=81),))) != ()
-    assert "22/TCP of a node is the host's own" in why(world.serve("ssh", ports=(ServicePort(port=22),)))
+    assert "22/TCP is reserved on nodes" in why(world.serve("ssh", ports=(ServicePort(port=22),)))
     world.dead = {"n2"}
     world.seconds += limits.ANNOUNCER_SILENCE_SECONDS
     assert api.addresses(world.look()) == ("10.77.0.1", "10.77.0.3")

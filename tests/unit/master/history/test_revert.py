@@ -99,7 +99,7 @@ async def test_nothing_is_written_but_what_was_shown(api):
         ("revert", WEB, {"to": 999}, 404, "no revision 999; the most recent revisions are: 3"),
         ("revert", WEB, {"before": 3}, 404, "nothing before it"),
         ("revert", WEB, {"before": 3, "to": 3}, 400, "either"),
-        ("diff", WEB, {"revision": "x"}, 400, "whole number"),
+        ("diff", WEB, {"revision": "x"}, 400, "non-negative integer"),
         ("diff", WEB, {}, 400, "a revision number"),
         ("revisions", "", {}, 400, "specify an object"),
         ("revisions", "pods//web", {}, 400, "namespace and name"),

@@ -111,7 +111,7 @@ async def test_a_node_that_comes_back_goes_on_where_it_stopped(autojump_clock):
 
 
 @pytest.mark.parametrize(
-    ("trouble", "words"), [("older", "runs an older version"), ("away", "not connected"), ("silent", "does not answer")]
+    ("trouble", "words"), [("older", "runs an older version"), ("away", "not connected"), ("silent", "did not respond")]
 )
 async def test_a_node_that_cannot_be_read_is_named_and_holds_up_no_other(trouble, words, autojump_clock):
     async with site() as s:

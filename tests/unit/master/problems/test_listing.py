@@ -162,7 +162,7 @@ def test_ingresses_that_do_not_fit_into_the_proxies_configuration_are_told(monke
     assert lines(switched_on) == []
     monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", 100)
     (found,) = lines(switched_on)
-    assert "100 can be told to nodes: changes are not served any more" in found
+    assert "but the limit is 100: changes are no longer applied" in found
 
 
 @pytest.mark.parametrize(

@@ -116,7 +116,7 @@ async def test_commits_are_applied_and_pruned_also_by_the_next_leader_and_a_quie
         ({"a.yaml": b"# nothing\n"}, "has no objects"),
         ({"c.yaml": b"a: 1\n\tb: 2"}, "c.yaml:2: a tab"),
         ({"c.yaml": config_map("a")}, "also defined in a.yaml:1"),
-        ({"c.yaml": config_map("c") | {"kind": "Nope"}}, "stores no Nope"),
+        ({"c.yaml": config_map("c") | {"kind": "Nope"}}, "does not store Nope"),
         ({"c.yaml": config_map("c") | {"dta": {}}}, "c.yaml:1: "),
         ({"c.yaml": config_map("")}, "metadata.name is missing"),
         (None, "error: 503"),

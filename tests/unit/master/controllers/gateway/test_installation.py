@@ -114,10 +114,10 @@ def test_who_may_edit_a_namespace_writes_routes_and_its_administrator_gateways(l
 
 
 def test_the_example_of_the_manual_is_served(lab):
-    page = (Path(__file__).resolve().parents[5] / "docs" / "guide" / "gateway.md").read_text()
+    page = (Path(__file__).resolve().parents[5] / "docs" / "guide" / "ingress.md").read_text()
     address = own_address()
     lab.apply(tls_secret("shop-tls", SITE), service("web", address, {"port": 80}))
-    lab.apply(*yaml.safe_load_all(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1]))
+    lab.apply(*yaml.safe_load_all(re.search(r"```yaml\n(apiVersion: gateway.*?)```", page, re.DOTALL)[1]))
     assert lab.ask("shop.example.com/cart").headers["location"] == "https://shop.example.com/cart"
     assert lab.parents("shop") == [{"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"}]
     assert lab.listeners()["https"]["Programmed"] == "Programmed"

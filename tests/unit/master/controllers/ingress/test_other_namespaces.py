@@ -161,7 +161,7 @@ def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(served, curve:
         pair("shop", "good", "shop.com"),
     )
     (problem,) = cluster_problems(view, NOW)
-    assert problem.hurts == "ingress bad/web-0" and "which browsers do not take" in problem.cause
+    assert problem.hurts == "ingress bad/web-0" and "which browsers do not accept" in problem.cause
     with served(view) as shown:
         assert (shown("shop.com"), shown("bad.com")) == ("system:master:good", "")
 

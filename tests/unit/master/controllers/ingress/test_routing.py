@@ -249,7 +249,7 @@ def with_long_chain(secret: dict[str, Any]) -> dict[str, Any]:
     [
         (tls("t", key=ca.key_to_pem(ca.new_key())), "holds a certificate and a key that do not belong together"),
         (tls("t", key=b"none"), "holds no private key that can be read without a password"),
-        (with_long_chain(tls("t")), "holds more than 64 KiB: leave only the certificate and those that have issued it"),
+        (with_long_chain(tls("t")), "holds more than 64 KiB: keep only the certificate and its issuers"),
         ({**tls("t"), "data": {"tls.crt": "eA==", "tls.key": "eA=="}}, "holds no certificate that can be read"),
     ],
 )
