@@ -37,7 +37,7 @@ def main(architecture: str, signing_key: Path | None, output: Path | None, kept:
     cache = Cache((kept or _CACHE / "downloads").absolute(), _CACHE / "results", refresh=kept is None)
     key_file = (signing_key or signing.DEFAULT_KEY).expanduser()
     try:
-        key = SigningKey.read(key_file) if signing_key else signing.read_or_make(key_file)
+        key = SigningKey.read(key_file) if signing_key else signing.read_or_create_key(key_file)
         with tempfile.TemporaryDirectory() as name:
             _build(Path(name), cache, architecture, key)
             output.mkdir(parents=True, exist_ok=True)
@@ -59,7 +59,7 @@ def _build(directory: Path, cache: Cache, architecture: str, key: SigningKey) ->
     version, commit = one_file.version_of(wheel)
     click.echo(f"building {version} for {architecture}; the first build takes about a minute")
     parts = one_file.build_parts(cache, wheel, architecture)
-    naming = one_file.naming_files(version, commit, key)
+    naming = one_file.identity_files(version, commit, key)
     one_file.write(directory / "orchestr8", parts, naming, key, version=version, commit=commit)
     release = file.load(directory / "orchestr8", [key.public_key()])
     deb.write(directory, release, int(dt.datetime.fromisoformat(build_info.date(version)).timestamp()))

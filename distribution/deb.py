@@ -21,7 +21,7 @@ from orchestr8.doctor.model import PACKAGES
 from orchestr8.release import tree
 from orchestr8.release.archive import compressed
 from orchestr8.release.file import Release
-from orchestr8.release.versions import make_open_folder
+from orchestr8.release.versions import create_readable_directory
 
 _TREE = "usr/lib/orchestr8"
 _SCRIPTS = {
@@ -56,9 +56,9 @@ def write(directory: Path, release: Release, built_at: int) -> Path:
     package = directory / f"orchestr8_{version}_{architecture}.deb"
     with tempfile.TemporaryDirectory() as name:
         root = Path(name, "root")
-        make_open_folder(root / _TREE)
+        create_readable_directory(root / _TREE)
         release.unpack(root / _TREE)
-        make_open_folder(root / "usr/bin")
+        create_readable_directory(root / "usr/bin")
         (root / "usr/bin/orchestr8").symlink_to(f"../lib/orchestr8/{tree.COMMAND}")
         for path, content in _shared_files().items():
             _write(root / "usr/share" / path, content)
@@ -87,6 +87,6 @@ def _shared_files() -> dict[str, bytes]:
 
 
 def _write(path: Path, content: bytes) -> None:
-    make_open_folder(path.parent)
+    create_readable_directory(path.parent)
     path.write_bytes(content)
     path.chmod(0o644)

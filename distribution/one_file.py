@@ -83,7 +83,7 @@ def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
     return Parts(architecture, [others, own], [*components, *for_browsers.components, *definitions.components])
 
 
-def naming_files(version: str, commit: str, key: SigningKey) -> dict[str, Entry]:
+def identity_files(version: str, commit: str, key: SigningKey) -> dict[str, Entry]:
     """Return the launchers, the version file, and the public key with which this release verifies the next."""
     stamp = f'"""Name this build."""\n\nVERSION = "{version}"\nCOMMIT = "{commit}"\n'
     return {

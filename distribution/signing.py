@@ -14,7 +14,7 @@ from orchestr8.release.keys import SigningKey
 DEFAULT_KEY = Path("~/.config/orchestr8/private-signing-key.pem")
 
 
-def read_or_make(path: Path) -> SigningKey:
+def read_or_create_key(path: Path) -> SigningKey:
     """Return the key in the file. If the file is missing, create it with a new key, readable only by its owner."""
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True)

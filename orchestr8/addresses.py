@@ -22,7 +22,7 @@ def parse_network(text: str, *, strict: bool = True) -> Network:
     return ipaddress.ip_network(_without_zone(text), strict=strict)
 
 
-def is_of_one_host(address: Address) -> bool:
+def is_routable_unicast(address: Address) -> bool:
     """Return whether this is a unicast address that other hosts can use to reach a host."""
     return not (address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified)
 

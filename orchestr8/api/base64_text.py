@@ -8,11 +8,11 @@ from typing import Any
 _WITHOUT_LINE_ENDS = str.maketrans("", "", "\r\n")
 
 
-def in_one_line(value: Any) -> Any:
+def strip_line_breaks(value: Any) -> Any:
     """Remove line breaks from a string. Return other values unchanged, so that validation can report them."""
     return value.translate(_WITHOUT_LINE_ENDS) if isinstance(value, str) else value
 
 
 def decode(text: str) -> bytes:
     """Decode base64 that may contain line breaks. Raises ValueError."""
-    return base64.b64decode(in_one_line(text), validate=True)
+    return base64.b64decode(strip_line_breaks(text), validate=True)

@@ -106,7 +106,9 @@ def read(kind: str, value: dict[str, Any], cls: type[ApiStruct] | None = None) -
     except msgspec.ValidationError as error:
         problems = [*type_errors(cls, cleaned), *strict_errors(unknown, check_depth(value))]
         version = cls().api_version.rpartition("/")[2]  # type: ignore[attr-defined]
-        raise BadRequest(f'{kind} in version "{version}" cannot be handled as a {kind}: {joined(problems)}') from error
+        raise BadRequest(
+            f'{kind} in version "{version}" cannot be handled as a {kind}: {join_errors(problems)}'
+        ) from error
 
 
 def read_metadata(value: Any) -> tuple[ObjectMeta, list[str]]:
@@ -116,7 +118,7 @@ def read_metadata(value: Any) -> tuple[ObjectMeta, list[str]]:
     try:
         return msgspec.convert(cleaned, Object).metadata, unknown
     except msgspec.ValidationError as error:
-        raise BadRequest(joined(type_errors(Object, cleaned))) from error
+        raise BadRequest(join_errors(type_errors(Object, cleaned))) from error
 
 
 def strict_errors(unknown: Iterable[str], duplicates: Iterable[str]) -> list[str]:
@@ -124,7 +126,7 @@ def strict_errors(unknown: Iterable[str], duplicates: Iterable[str]) -> list[str
     return [f'unknown field "{path}"' for path in unknown] + [f'duplicate field "{path}"' for path in duplicates]
 
 
-def joined(errors: list[str]) -> str:
+def join_errors(errors: list[str]) -> str:
     """Join the messages into one line, truncated to the maximum number of errors per response."""
     more = len(errors) - FIELD_ERRORS
     return ", ".join(errors[:FIELD_ERRORS]) + (f", and {more} more" if more > 0 else "")
@@ -224,7 +226,7 @@ def _clean(shape: Shape, value: Any, path: str, unknown: list[str]) -> Any:
     if shape.form == "scalar" and shape.scalar == "quantity":
         return _quantity_text(value)
     if shape.form == "scalar" and shape.scalar == "bytes":
-        return base64_text.in_one_line(value)
+        return base64_text.strip_line_breaks(value)
     return msgspec.Raw(canonical.encode(value)) if shape.raw else value
 
 

@@ -39,7 +39,9 @@ def check_count(errors: FieldErrors, path: str, items: Sized, most: int) -> None
         errors.too_many(path, len(items), most)
 
 
-def numbered(errors: FieldErrors, path: str, items: Sequence[T], most: int | None = None) -> Iterator[tuple[str, T]]:
+def enumerate_paths(
+    errors: FieldErrors, path: str, items: Sequence[T], most: int | None = None
+) -> Iterator[tuple[str, T]]:
     """Yield each item with its path. If there are more than ``most`` items, report that and yield nothing."""
     if most is not None and len(items) > most:
         errors.too_many(path, len(items), most)
@@ -63,7 +65,7 @@ def check_unchanged(errors: FieldErrors, fields: Mapping[str, tuple[Any, Any]]) 
 
 def check_conditions(errors: FieldErrors, path: str, conditions: Sequence[Condition], most: int | None = None) -> None:
     types: set[str] = set()
-    for item_path, condition in numbered(errors, path, conditions, most):
+    for item_path, condition in enumerate_paths(errors, path, conditions, most):
         check_unique(errors, f"{item_path}.type", condition.type, types)
         check_text(errors, f"{item_path}.type", condition.type, syntax.qualified_name)
         errors.one_of(f"{item_path}.status", condition.status, ("True", "False", "Unknown"), optional=False)

@@ -14,7 +14,7 @@ _VALUE_CHARS = 80
 _HIDDEN = "***"
 
 
-def masked(before: Document | None, after: Document | None) -> tuple[Document | None, Document | None]:
+def mask_secrets(before: Document | None, after: Document | None) -> tuple[Document | None, Document | None]:
     """Return both versions, with Secret values replaced by markers that only show whether they changed."""
     if all(each is None or (each.get("apiVersion"), each.get("kind")) != ("v1", "Secret") for each in (before, after)):
         return before, after
@@ -32,7 +32,7 @@ def masked(before: Document | None, after: Document | None) -> tuple[Document | 
     return mask_values(before, "before"), mask_values(after, "after")
 
 
-def as_texts(before: Document | None, after: Document | None) -> tuple[str, str]:
+def as_yaml_pair(before: Document | None, after: Document | None) -> tuple[str, str]:
     """Return the user-written part of both versions as YAML, for a line diff. None becomes ""."""
     old, new = _comparable(before, after)
     return yaml_values.dump(old) if old else "", yaml_values.dump(new) if new else ""
@@ -46,7 +46,7 @@ def summary(before: Document, after: Document) -> str:
 
 
 def _comparable(before: Document | None, after: Document | None) -> tuple[Document | None, Document | None]:
-    return masked(before and authored_part(before), after and authored_part(after))
+    return mask_secrets(before and authored_part(before), after and authored_part(after))
 
 
 def _changes(path: str, before: Any, after: Any) -> Iterator[str]:

@@ -104,7 +104,7 @@ def built_in_kind(document: Document) -> str:
     return str(document["kind"]) if is_built_in else ""
 
 
-def is_made_by_cluster(document: Document) -> bool:
+def is_created_by_cluster(document: Document) -> bool:
     """Return whether a controller or the cluster itself created the object and would re-create it."""
     kind, metadata = built_in_kind(document), document["metadata"]
     name, labels, annotations = metadata["name"], metadata.get("labels") or {}, metadata.get("annotations") or {}

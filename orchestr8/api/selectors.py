@@ -79,7 +79,7 @@ def from_labels(labels: Mapping[str, str]) -> Selector:
     return Selector(tuple(Requirement(key, "In", (value,)) for key, value in sorted(labels.items())))
 
 
-def of_workload(selector: LabelSelector | Mapping[str, str] | None) -> Selector:
+def from_workload(selector: LabelSelector | Mapping[str, str] | None) -> Selector:
     """Return the selector of a workload's ``spec.selector``, which is a plain map in a ReplicationController."""
     return from_labels(selector) if isinstance(selector, Mapping) else from_object(selector)
 

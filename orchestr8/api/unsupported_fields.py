@@ -159,7 +159,7 @@ _PERSISTENT_VOLUME = (
     ),
     *(
         UnsupportedField(source, "refuse", "only local, hostPath and nfs volumes can be mounted")
-        for source in volume_rules.sources_of_others()
+        for source in volume_rules.unsupported_sources()
     ),
 )
 _AUTOSCALER = tuple(
@@ -174,7 +174,7 @@ def _with_prefix(prefix: str, rules: tuple[UnsupportedField, ...]) -> tuple[Unsu
     return tuple(msgspec.structs.replace(rule, path=f"{prefix}{rule.path}") for rule in rules)
 
 
-NOT_RUN_POD: tuple[UnsupportedField, ...] = (
+UNSUPPORTED_POD_FIELDS: tuple[UnsupportedField, ...] = (
     *_POD,
     *(
         rule
@@ -188,7 +188,7 @@ NOT_RUN_POD: tuple[UnsupportedField, ...] = (
 )
 _JOB = (
     UnsupportedField("scheduling", "warn", "pods are scheduled individually"),
-    *_with_prefix("template.spec.", NOT_RUN_POD),
+    *_with_prefix("template.spec.", UNSUPPORTED_POD_FIELDS),
 )
 
 
@@ -198,13 +198,13 @@ def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
         case Pod():
             return _check_pod(obj.spec)
         case Deployment() | ReplicaSet() | StatefulSet() | DaemonSet() | ReplicationController():
-            return _apply_rules(NOT_RUN_POD, obj.spec.template.spec, "spec.template.spec")
+            return _apply_rules(UNSUPPORTED_POD_FIELDS, obj.spec.template.spec, "spec.template.spec")
         case Job():
             return _apply_rules(_JOB, obj.spec, "spec")
         case CronJob():
             return _apply_rules(_JOB, obj.spec.job_template.spec, "spec.jobTemplate.spec")
         case PodTemplate():
-            return _apply_rules(NOT_RUN_POD, obj.template.spec, "template.spec")
+            return _apply_rules(UNSUPPORTED_POD_FIELDS, obj.template.spec, "template.spec")
         case PersistentVolumeClaim():
             return _apply_rules(_CLAIM, obj.spec, "spec")
         case HorizontalPodAutoscaler():
@@ -216,7 +216,7 @@ def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
 
 @cached_by_content
 def _check_pod(spec: PodSpec) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
-    return _apply_rules(NOT_RUN_POD, spec, "spec")
+    return _apply_rules(UNSUPPORTED_POD_FIELDS, spec, "spec")
 
 
 def _apply_rules(

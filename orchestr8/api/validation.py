@@ -18,7 +18,7 @@ from orchestr8.api.meta import Object
 from orchestr8.api.metadata_rules import check_metadata, check_metadata_update
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.pod_rules import check_pod
-from orchestr8.api.pods.resize import check_added, check_ephemeral, check_resize
+from orchestr8.api.pods.resize import check_ephemeral, check_ephemeral_update, check_resize
 from orchestr8.api.ratcheting import new_errors
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.errors import Cause
@@ -55,7 +55,7 @@ def validate_mutation(original: Object, mutated: Object) -> tuple[Cause, ...]:
 def validate_ephemeral_containers(old: Pod, new: Pod) -> tuple[Cause, ...]:
     """Return the validation errors of an update to a pod's ephemeral containers."""
     causes = _check_changed_fields(lambda errors, pod: check_ephemeral(errors, pod.spec), old, new)
-    return (*_check_transition(check_added, old, new), *causes)
+    return (*_check_transition(check_ephemeral_update, old, new), *causes)
 
 
 def validate_resize(old: Pod, new: Pod) -> tuple[Cause, ...]:

@@ -42,7 +42,7 @@ _AFTER_BEGINNING = "did not find expected alphabetic or numeric character"  # in
 _TOO_DEEP = "exceeded maximum nesting depth"  # libyaml reads ahead of our own depth check
 
 
-def explained(text: str, error: yaml.MarkedYAMLError, depth: int) -> tuple[int, str]:
+def explain_error(text: str, error: yaml.MarkedYAMLError, depth: int) -> tuple[int, str]:
     """Return the line number and a readable description of the error. ``depth`` is the nesting limit."""
     problem, mark = error.problem or "invalid YAML", error.problem_mark
     if mark is None:
@@ -112,7 +112,7 @@ def documents(
         events = yaml.parse(text, Loader=yaml.CSafeLoader)
         yield from _Reader(events, depth, values, aliases, object_of, repeated or Repetitions()).documents()
     except yaml.MarkedYAMLError as error:
-        raise YamlError(*explained(text, error, depth)) from error
+        raise YamlError(*explain_error(text, error, depth)) from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, text.find(chr(error.character))) + 1 if isinstance(error.character, int) else 1
         raise YamlError(line, f"the character U+{error.character:04X} is not allowed in YAML") from error

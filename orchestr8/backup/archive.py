@@ -20,7 +20,7 @@ from orchestr8.backup import encryption
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import BadRequest, CorruptState
 from orchestr8.pki import ca
-from orchestr8.pki.files import write_private_pieces
+from orchestr8.pki.files import write_private_chunks
 from orchestr8.store.state import State
 
 FORMAT = 1
@@ -79,7 +79,7 @@ def write(path: Path, key: RecoveryKey, header: Header, contents: Contents, chun
     """
     records = _records(msgspec.msgpack.encode(contents), chunks)
     parts = encryption.seal(key.secret, bytes.fromhex(header.salt), msgspec.json.encode(header), records)
-    write_private_pieces(path, parts)
+    write_private_chunks(path, parts)
 
 
 def read_header(path: Path) -> Header:

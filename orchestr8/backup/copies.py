@@ -18,14 +18,14 @@ from urllib.parse import parse_qs, urlsplit
 import trio
 
 from orchestr8.backup import folder, schedule
-from orchestr8.backup.folder import BackupFolder
+from orchestr8.backup.folder import BackupDirectory
 from orchestr8.backup.protocols import BackupLocation, CopyStatus, CopyTarget, TargetFailed
 from orchestr8.backup.s3 import S3Target
 from orchestr8.clock import Clock
 from orchestr8.config import BackupSection, s3_credentials
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
-from orchestr8.pki.files import write_private_pieces
+from orchestr8.pki.files import write_private_chunks
 
 _CHUNK_BYTES = 1 << 20
 
@@ -54,7 +54,7 @@ class DirectoryTarget:
         with self._explaining_errors():
             if not self._root.is_dir():
                 raise TargetFailed(f"{self.address}: {self._root} is not a directory: create or mount it")
-            write_private_pieces(self._directory / file.name, _read_chunks(file))
+            write_private_chunks(self._directory / file.name, _read_chunks(file))
 
     def delete(self, name: str) -> None:
         with self._explaining_errors():
@@ -118,7 +118,7 @@ async def keep_copies(
     when the next backup is created.
     """
     retry_seconds = _RETRY_SECONDS_FIRST
-    local_backups = BackupFolder(location.folder)
+    local_backups = BackupDirectory(location.folder)
     while True:
         new_backup, pause_seconds = next_backup(), _CHECK_SECONDS
         try:
@@ -136,7 +136,7 @@ async def keep_copies(
             await new_backup.wait()
 
 
-async def _reconcile(local_backups: BackupFolder, target: CopyTarget, keep: int) -> None:
+async def _reconcile(local_backups: BackupDirectory, target: CopyTarget, keep: int) -> None:
     in_thread = functools.partial(trio.to_thread.run_sync, abandon_on_cancel=True)
     copied = [name for name in await in_thread(target.names) if folder.is_name(name)]
     upload, delete = schedule.to_copy(await in_thread(local_backups.names), copied, keep)

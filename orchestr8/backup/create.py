@@ -15,7 +15,7 @@ from orchestr8 import __version__
 from orchestr8.backup import archive, encryption, folder, schedule
 from orchestr8.backup import recovery_keys as keys
 from orchestr8.backup.archive import Contents, Header
-from orchestr8.backup.folder import BackupFolder
+from orchestr8.backup.folder import BackupDirectory
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.pki import authorities
@@ -44,7 +44,7 @@ def create_backup(
 
     The backup named ``spare`` is never pruned.
     """
-    backups = BackupFolder(location.folder)
+    backups = BackupDirectory(location.folder)
     header = Header(
         cluster=own.server.fingerprint,
         master=me,

@@ -64,7 +64,7 @@ def is_name(name: str) -> bool:
     return _NAME.fullmatch(name) is not None
 
 
-class BackupFolder:
+class BackupDirectory:
     """The backups in ``path``, which is created on the first write."""
 
     def __init__(self, path: Path) -> None:

@@ -21,7 +21,7 @@ from orchestr8.backup import archive, create, folder, schedule
 from orchestr8.backup.archive import Verified
 from orchestr8.backup.copies import keep_copies
 from orchestr8.backup.create import create_backup
-from orchestr8.backup.folder import BackupEntry, BackupFolder, LastVerified
+from orchestr8.backup.folder import BackupDirectory, BackupEntry, LastVerified
 from orchestr8.backup.protocols import BackupLocation, BackupStore, CopyStatus
 from orchestr8.backup.recovery_keys import RecoveryKey, RecoveryKeySync
 from orchestr8.backup.schedule import OLD_AFTER
@@ -135,7 +135,7 @@ class BackupManager:
     ) -> None:
         self.me = me
         self.store = store
-        self.folder = BackupFolder(location.folder)
+        self.folder = BackupDirectory(location.folder)
         self.key_sync = RecoveryKeySync(store, location.pki, me, clock=clock, names=names, chance=chance)
         self.status = BackupStatus(
             master=me, enabled=location.settings.enabled, folder=str(location.folder), since=clock.now()
@@ -212,7 +212,7 @@ class BackupManager:
             backups = [
                 (each, each.header.made_at) for each in entries if each.header and not folder.is_before_restore(each)
             ]
-            newest = next((each for each, made_at in backups if not schedule.is_of_future(made_at, now)), None)
+            newest = next((each for each, made_at in backups if not schedule.is_future_dated(made_at, now)), None)
             verified = await trio.to_thread.run_sync(self.folder.last_verified)
             self._update_report(count=len(entries), newest=newest, verified=verified)
 

@@ -23,7 +23,7 @@ from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.pki import authorities, ca, files
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.founding import Founding
@@ -78,7 +78,7 @@ async def restore_into_new_cluster(
     new = directory / _NEW
     try:
         encryption = await trio.to_thread.run_sync(_prepare, new, verified, keys, chance)
-        async with FolderDisk(new / _RAFT) as plain:
+        async with DirectoryDisk(new / _RAFT) as plain:
             disk = EncryptedDisk(plain, encryption)
             await foundings.prepare(disk, _founding(verified, name, members, now, chance), state)
             await foundings.complete(disk, name)
@@ -137,8 +137,8 @@ def _swap_directories(directory: Path, new: Path, aside: Path) -> Path | None:
     try:
         for source, target in moves:
             source.rename(target)
-            files.sync_folder(target.parent)
-            files.sync_folder(source.parent)
+            files.sync_directory(target.parent)
+            files.sync_directory(source.parent)
             done.append((source, target))
     except OSError:
         for source, target in reversed(done):

@@ -27,7 +27,7 @@ def last_slot(now: dt.datetime, hour: int, name: str) -> dt.datetime:
     return today if today <= now else today - _DAY
 
 
-def is_of_future(made_at: dt.datetime, now: dt.datetime) -> bool:
+def is_future_dated(made_at: dt.datetime, now: dt.datetime) -> bool:
     """Return whether a backup is dated in the future, which means that the clock has since been set back.
 
     Such a backup may really be older than all others, so it is ignored.

@@ -18,7 +18,7 @@ from orchestr8.problems import FAILURE, Problem
 from orchestr8.terminal_text import sanitized, styled
 
 
-def require_fit_host(roles: Collection[str], *, name: str = "", data_dir: Path | None = None) -> None:
+def run_preflight_checks(roles: Collection[str], *, name: str = "", data_dir: Path | None = None) -> None:
     """Check whether this host can run the given roles, and print the result to stderr.
 
     Raises Failure with exit code 11 if a check fails. Warnings do not stop the command.

@@ -8,7 +8,7 @@ import click
 
 from orchestr8.cli import manual
 from orchestr8.cli.verbs import completion
-from orchestr8.release.versions import make_open_folder
+from orchestr8.release.versions import create_readable_directory
 
 PAGES = "usr/local/share/man/man1"
 SCRIPTS = {
@@ -25,7 +25,7 @@ def place(root: Path = Path("/")) -> list[Path]:
     files |= {root / PAGES / name: text for name, text in manual.pages(command).items()}
     remove(root)
     for path, text in files.items():
-        make_open_folder(path.parent)
+        create_readable_directory(path.parent)
         path.write_text(text)
         path.chmod(0o644)
     return list(files)

@@ -13,7 +13,7 @@ from functools import reduce
 from typing import Any
 
 from orchestr8.api import kinds
-from orchestr8.api.apply.applying import pruned
+from orchestr8.api.apply.applying import prune_dropped
 from orchestr8.api.apply.field_sets import Fields, difference, union, without_below
 from orchestr8.api.apply.last_applied import KUBECTL, last_applied, with_last_applied
 from orchestr8.api.apply.layout import FREE, Layout, fields_of_value, layout_of
@@ -69,7 +69,7 @@ def without_dropped(value: Object, document: Object, entries: list[Object]) -> O
         (entry["fieldsV1"] for entry in entries[1:]),
         fields_of_value(layout, _manifest_fields(with_last_applied(document))),
     )
-    result: Object = pruned(layout, value, entries[0]["fieldsV1"], remaining)
+    result: Object = prune_dropped(layout, value, entries[0]["fieldsV1"], remaining)
     return result
 
 

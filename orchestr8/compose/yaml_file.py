@@ -42,7 +42,7 @@ def documents(text: str) -> Iterator[Document]:
     try:
         nodes = list(yaml.compose_all(text, Loader=_Composer))
     except yaml.MarkedYAMLError as error:
-        raise YamlError(*yaml_values.explained(text, error, _DEPTH)) from error
+        raise YamlError(*yaml_values.explain_error(text, error, _DEPTH)) from error
     for node in nodes:
         replaced: list[KeyPath] = []
         if (value := _value(node, (), replaced)) is not None:

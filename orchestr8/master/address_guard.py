@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.addresses import Address, Network, is_of_one_host, parse_address, parse_network
+from orchestr8.addresses import Address, Network, is_routable_unicast, parse_address, parse_network
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import EndpointSlice, Service
@@ -40,7 +40,7 @@ class AddressGuard(msgspec.Struct, frozen=True):
     def refusal(self, address: Address) -> str:
         """Describe the address if it is blocked; return "" if it is allowed."""
         address = _unwrap_ipv4(address)
-        if not is_of_one_host(address) or any(address in each for each in _SPECIAL):
+        if not is_routable_unicast(address) or any(address in each for each in _SPECIAL):
             return "a loopback, link-local or other special address"
         if address in self.hosts:
             return _CLUSTER_HOST

@@ -61,7 +61,7 @@ class AuditFilter(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-class Findings(msgspec.Struct, frozen=True, kw_only=True):
+class AuditSearchResult(msgspec.Struct, frozen=True, kw_only=True):
     """One master's search results, newest first.
 
     There may be more matches before ``reached``. ``lost`` counts the requests that the master failed to log during the
@@ -78,7 +78,7 @@ class _Lost(msgspec.Struct, frozen=True):
     lost: int
 
 
-def search(directory: Path, criteria: AuditFilter, at_most_bytes: int = limits.AUDIT_SEARCH_BYTES) -> Findings:
+def search(directory: Path, criteria: AuditFilter, at_most_bytes: int = limits.AUDIT_SEARCH_BYTES) -> AuditSearchResult:
     """Search this master's log files. Blocks, and may raise OSError."""
     found: dict[str, AuditEntry] = {}  # keyed by id: rotation during the search can show a file twice
     lost = searched_bytes = 0
@@ -94,17 +94,19 @@ def search(directory: Path, criteria: AuditFilter, at_most_bytes: int = limits.A
                 lost += _parse_lost_count(line)
             elif needle in line and (entry := _parse_entry(line)) is not None and criteria.accepts(entry):
                 if len(found) == criteria.limit:
-                    return Findings(entries=[*found.values()], reached=min(e.time for e in found.values()), lost=lost)
+                    return AuditSearchResult(
+                        entries=[*found.values()], reached=min(e.time for e in found.values()), lost=lost
+                    )
                 found[entry.id] = entry
         searched_bytes += len(chunk)
         if first is not None and criteria.since is not None and first.time < criteria.since:
             break
         if first is not None and searched_bytes >= at_most_bytes:
-            return Findings(entries=[*found.values()], reached=first.time, lost=lost)
-    return Findings(entries=[*found.values()], lost=lost)
+            return AuditSearchResult(entries=[*found.values()], reached=first.time, lost=lost)
+    return AuditSearchResult(entries=[*found.values()], lost=lost)
 
 
-def merge(findings: dict[str, Findings], limit: int) -> dict[str, Any]:
+def merge(findings: dict[str, AuditSearchResult], limit: int) -> dict[str, Any]:
     """Merge the results, back to the time that every master has reached, and say where to continue. Pure."""
     reached = max((each.reached for each in findings.values() if each.reached is not None), default=None)
     entries = [
@@ -144,7 +146,7 @@ class AuditSearch:
         except msgspec.ValidationError as error:
             raise BadRequest(f"invalid query: {error}") from error
         call.require(Attributes("list", GROUP, "auditentries", namespace=criteria.namespace))
-        findings: dict[str, Findings] = {}
+        findings: dict[str, AuditSearchResult] = {}
 
         async def search_master(master: str) -> None:
             findings[master] = await (
@@ -162,28 +164,30 @@ class AuditSearch:
 
         return RpcService(streams={_SEARCH: serve}, roles=(MASTERS,))
 
-    async def _search_local(self, criteria: AuditFilter) -> Findings:
+    async def _search_local(self, criteria: AuditFilter) -> AuditSearchResult:
         if self._destination == "off":
-            return Findings(problem="audit logging is disabled (master.audit is off)")
+            return AuditSearchResult(problem="audit logging is disabled (master.audit is off)")
         if self._destination == "journal":
-            return Findings(problem="it logs to the journal: run `journalctl -u orchestr8-master` on that host")
+            return AuditSearchResult(
+                problem="it logs to the journal: run `journalctl -u orchestr8-master` on that host"
+            )
         try:
             return await trio.to_thread.run_sync(search, self._directory, criteria, limiter=_SEARCHES)
         except OSError as error:
-            return Findings(problem=f"cannot read its log files: {error.strerror}")
+            return AuditSearchResult(problem=f"cannot read its log files: {error.strerror}")
 
-    async def _search_remote(self, master: str, criteria: AuditFilter) -> Findings:
+    async def _search_remote(self, master: str, criteria: AuditFilter) -> AuditSearchResult:
         with trio.move_on_after(_TIMEOUT_SECONDS):
             try:
                 async with self._others.open_stream(master, _SEARCH, msgspec.to_builtins(criteria)) as stream:
-                    return msgspec.json.decode(await stream.receive(), type=Findings)
+                    return msgspec.json.decode(await stream.receive(), type=AuditSearchResult)
             except Forbidden:  # peers reject unknown methods with Forbidden
-                return Findings(
+                return AuditSearchResult(
                     problem="it runs an older version without audit search: read audit/audit.log on that host"
                 )
             except Orchestr8Error:
                 pass  # the master is down or partitioned
-        return Findings(problem="it is not responding")
+        return AuditSearchResult(problem="it is not responding")
 
 
 def _read_chunks_backwards(directory: Path) -> Iterator[bytes]:

@@ -16,12 +16,12 @@ from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.sources.git import ReadCommit
-from orchestr8.master.trust.keeper import KeyFolder
+from orchestr8.master.trust.keeper import TrustStorage
 from orchestr8.names import NameGenerator
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.rpc.network import Network
-from orchestr8.upgrade.inbox import HostEnd
+from orchestr8.upgrade.inbox import UpgradeHost
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +44,8 @@ class MasterContext:
     ping: Ping | None = None  # None: the hosts of unresponsive nodes are not pinged
     knock: PortProbe | None = None  # None: the other masters' API ports are not probed
     instruments: Instruments | None = None  # None: no host checks for `orchestr8 doctor`
-    key_folder: KeyFolder | None = None  # None: new CAs and revocations are kept only in memory
-    inbox: HostEnd | None = None  # None: this master does not take part in `orchestr8 upgrade`
+    key_folder: TrustStorage | None = None  # None: new CAs and revocations are kept only in memory
+    inbox: UpgradeHost | None = None  # None: this master does not take part in `orchestr8 upgrade`
     read_commit: ReadCommit | None = None  # None: git sources are not synced
     deliver: Deliver | None = None  # None: no notifications are sent
     history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window

@@ -68,7 +68,7 @@ from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.pki.trust import Trust
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.journal import last_written
 from orchestr8.raft.membership.members import RaftSettings
@@ -116,7 +116,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
         keys = await trio.to_thread.run_sync(EncryptionKeys, data_dir / "pki", chance)
         if written_at is None:
             await trio.to_thread.run_sync(keys.ensure_generation, FIRST)
-        async with FolderDisk(data_dir / "raft") as plain, FolderDisk(data_dir / "history") as history:
+        async with DirectoryDisk(data_dir / "raft") as plain, DirectoryDisk(data_dir / "history") as history:
             disk = EncryptedDisk(plain, keys)
             encryption = StateEncryption(disk, keys)
             context = MasterContext(

@@ -37,13 +37,13 @@ _PREVIOUS_VERSION = "v0.1.0"
 
 
 def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECONDS) -> Pod:
-    """Return the pod with the defaults from its account, namespace and classes. Check ``refusal_reason`` first."""
+    """Return the pod with the defaults from its account, namespace and classes. Check ``rejection_reason`` first."""
     pod = limit_ranges.with_defaults(with_service_account(pod, view), view)
     pod = change(pod, spec=with_default_tolerations(pod.spec, eviction_seconds))
     return service_accounts.with_token(with_priority(with_runtime_class(pod, view), view), view)
 
 
-def refusal_reason(template: PodTemplateSpec, namespace: str, view: View) -> str:
+def rejection_reason(template: PodTemplateSpec, namespace: str, view: View) -> str:
     """Return why pods from ``template`` cannot be created in the namespace, or "".
 
     Checks finalizers, the account, the classes, host paths, and the namespace's pod security level and limits.
@@ -58,7 +58,7 @@ def refusal_reason(template: PodTemplateSpec, namespace: str, view: View) -> str
     )
 
 
-def refuses_unsupported(view: View) -> bool:
+def rejects_unsupported(view: View) -> bool:
     """Return whether admission rejects features that no node supports.
 
     It does in a hardened cluster, and while the previous version is present, because that version relies on it.
@@ -146,7 +146,7 @@ def runtime_class_problem(spec: PodSpec, view: View) -> str:
             return f'pod rejected: RuntimeClass "{name}" not found'
         message = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
         return message if spec.overhead else ""
-    if runtime_class.handler not in HANDLERS and refuses_unsupported(view):
+    if runtime_class.handler not in HANDLERS and rejects_unsupported(view):
         return (
             f'pod rejected: no node has the runtime "{runtime_class.handler}" of RuntimeClass "{name}": containers '
             "use"

@@ -19,7 +19,7 @@ from orchestr8.api.network.allowed_traffic import (
     AllowedTraffic,
     PodPolicy,
     PortRange,
-    is_covered,
+    is_subject_to_policies,
     resolve_policies,
 )
 from orchestr8.api.network.policy import NetworkPolicy, peer_selections
@@ -89,7 +89,7 @@ class Neighbourhood:
     labels: Mapping[str, dict[str, str]]
 
 
-def neighbourhood_of(view: View, namespace: str, name: str, is_visible: Callable[[str], bool]) -> Neighbourhood:
+def load_neighbourhood(view: View, namespace: str, name: str, is_visible: Callable[[str], bool]) -> Neighbourhood:
     """Return the pod and the other pods in the namespaces that ``is_visible`` accepts.
 
     Raises NotFound, or BadRequest if the pod has no IP address of its own.
@@ -111,7 +111,7 @@ def neighbourhood_of(view: View, namespace: str, name: str, is_visible: Callable
     )
 
 
-def reach_of(neighbourhood: Neighbourhood, check_cpu_time: Callable[[], None]) -> Reach:
+def compute_reach(neighbourhood: Neighbourhood, check_cpu_time: Callable[[], None]) -> Reach:
     """Return the pod's peers. Pods that no policy can distinguish are evaluated only once."""
     pod, connections = neighbourhood.pod, _Connections(neighbourhood)
     own = connections.policy_of(pod)
@@ -212,7 +212,7 @@ def _direction(clauses: Clauses, counted: Counter[tuple[str, Verdict]]) -> Direc
 
 
 def _has_own_address(pod: Pod) -> bool:
-    return is_covered(pod) and bool(pod_ips(pod))
+    return is_subject_to_policies(pod) and bool(pod_ips(pod))
 
 
 def _is_within(address: str, networks: Iterable[str]) -> bool:

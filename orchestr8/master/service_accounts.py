@@ -58,9 +58,9 @@ def issue(
     bound_account = _account(account, spec.bound_object_ref, view)
     bearer_claims = bearer_tokens.service_account(bound_account, spec.audiences or (bearer_tokens.ISSUER,), token_id)
     token = bearer_tokens.sign(authority, bearer_claims, now, dt.timedelta(seconds=seconds))
-    if len(token) > bearer_tokens.MOST_CHARS:
+    if len(token) > bearer_tokens.TOKEN_CHARS_MAX:
         raise _invalid(
-            "spec.audiences", f"Too long: the token would have more than {bearer_tokens.MOST_CHARS} characters"
+            "spec.audiences", f"Too long: the token would have more than {bearer_tokens.TOKEN_CHARS_MAX} characters"
         )
     return TokenRequestStatus(token=token, expiration_timestamp=to_seconds(now) + dt.timedelta(seconds=seconds))
 
@@ -105,7 +105,7 @@ def identity_of(claims: bearer_tokens.BearerToken, view: View, now: dt.datetime)
     return identity
 
 
-@lru_cache(bearer_tokens.MOST_REMEMBERED)
+@lru_cache(bearer_tokens.TOKEN_CACHE_SIZE)
 def _parse_claims(claims: bearer_tokens.BearerToken) -> tuple[Identity, list[tuple[str, str, TokenObject]]]:
     """Return the token's identity, and the kind, namespace and id of each object that must still exist."""
     account = claims.account

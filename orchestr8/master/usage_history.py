@@ -21,7 +21,7 @@ from orchestr8.errors import BadRequest, LimitExceeded, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import HttpError, Query, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
-from orchestr8.master.apiserver.worker_answers import ask_worker
+from orchestr8.master.apiserver.worker_answers import query_worker
 from orchestr8.store.stored import StoredObject
 
 _SERIES = ("cpuCores", "memoryBytes", "diskBytes")
@@ -108,7 +108,7 @@ async def _fill(deps: ApiDeps, node: str, items: dict[str, Item], points: int, s
     )
     with trio.move_on_after(_TIMEOUT_SECONDS):
         try:
-            async with ask_worker(deps.sessions, node, "usage.history", params, _History) as histories:
+            async with query_worker(deps.sessions, node, "usage.history", params, _History) as histories:
                 async for history in histories:
                     item = items.pop(history.uid, {})
                     item.update(zip(_SERIES, history.series, strict=False), start=history.start, stepSeconds=60 * step)

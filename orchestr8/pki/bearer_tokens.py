@@ -28,7 +28,7 @@ from cryptography.x509 import Certificate
 from orchestr8.errors import Unauthenticated
 from orchestr8.pki.ca import P256_BYTES, Authority, PublicKey, base64url, public_jwk, sign_es256
 
-MOST_CHARS = 4_096
+TOKEN_CHARS_MAX = 4_096
 ALGORITHM = "ES256"
 NOT_OURS = "the bearer token was not issued by this cluster"
 
@@ -55,7 +55,7 @@ def read_claims(ca: Certificate, text: str, shape: type[Claims]) -> Claims:
     key = ca.public_key()
     try:
         raw = _decode(signature)
-        if len(text) > MOST_CHARS or signed.count(".") != 1 or len(raw) != 2 * P256_BYTES:
+        if len(text) > TOKEN_CHARS_MAX or signed.count(".") != 1 or len(raw) != 2 * P256_BYTES:
             raise Unauthenticated(NOT_OURS)
         if not isinstance(key, ec.EllipticCurvePublicKey):
             raise Unauthenticated(NOT_OURS)
@@ -110,7 +110,7 @@ def _decode(text: str) -> bytes:
 _USER_ISSUER = "orchestr8"
 ISSUER = "https://kubernetes.default.svc.cluster.local"  # also the default audience of ServiceAccount tokens
 _CLOCK_SKEW_SECONDS = 60
-MOST_REMEMBERED = 2_048  # cached tokens, about a kilobyte each
+TOKEN_CACHE_SIZE = 2_048  # cached tokens, about a kilobyte each
 
 
 class TokenObject(msgspec.Struct, frozen=True):
@@ -202,7 +202,7 @@ def verify(cas: tuple[Certificate, ...], text: str, now: dt.datetime) -> BearerT
     # compare by identity: hashing or comparing certificates would cost more than everything else here
     if signed is None or signed[0] is not cas:
         signed = (cas, *_verify_signature(cas, text))
-        if len(_remembered) >= MOST_REMEMBERED:
+        if len(_remembered) >= TOKEN_CACHE_SIZE:
             _remembered.clear()
         _remembered[text] = signed
     _, bearer, expires, not_before = signed

@@ -59,11 +59,11 @@ def load_identity(directory: Path) -> TlsIdentity | None:
 
 
 def write_private(path: Path, data: bytes, mode: int = 0o600) -> None:
-    """Write a file like ``write_private_pieces``."""
-    write_private_pieces(path, (data,), mode)
+    """Write a file like ``write_private_chunks``."""
+    write_private_chunks(path, (data,), mode)
 
 
-def write_private_pieces(path: Path, pieces: Iterable[bytes], mode: int = 0o600) -> None:
+def write_private_chunks(path: Path, pieces: Iterable[bytes], mode: int = 0o600) -> None:
     """Write a file atomically, so that a power loss leaves either the old or the new content.
 
     A file that root writes is given to the owner of its directory. Otherwise a master that runs as its own user could
@@ -89,10 +89,10 @@ def write_private_pieces(path: Path, pieces: Iterable[bytes], mode: int = 0o600)
     finally:
         os.close(descriptor)
     temporary.replace(path)
-    sync_folder(path.parent)
+    sync_directory(path.parent)
 
 
-def sync_folder(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
     """Fsync a directory, so that its new and renamed entries survive a power loss."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:

@@ -64,10 +64,12 @@ def document(
     key = ca.new_key()
     certificate_pem = certificates.issue(authority, key.public_key(), subject, now)
     identity = files.TlsIdentity(trusted_pem or authority.certificate_pem, certificate_pem, ca.key_to_pem(key))
-    return of_identity(identity, subject.name, servers, cluster)
+    return kubeconfig_for_identity(identity, subject.name, servers, cluster)
 
 
-def of_identity(identity: files.TlsIdentity, user: str, servers: Sequence[str], cluster: str = NAME) -> dict[str, Any]:
+def kubeconfig_for_identity(
+    identity: files.TlsIdentity, user: str, servers: Sequence[str], cluster: str = NAME
+) -> dict[str, Any]:
     """Return a kubeconfig like ``document`` for an existing certificate."""
     context = {"cluster": cluster, "user": f"{user}@{cluster}"}
     return {

@@ -342,7 +342,7 @@ class ReplicatedStore:
             self.write_pauses.paused_for,
         )
         result = refusal(command, self.auditor.refusal_reason, full, level, missing, paused_for)
-        if result is not None and result.error == OlderMasters.code and write_refusals.is_users(command):
+        if result is not None and result.error == OlderMasters.code and write_refusals.is_user_command(command):
             self.feature_level.request_raise()
         return result
 

@@ -65,7 +65,7 @@ def _may_pause(command: bytes) -> bool:
     return PAUSING.encode() in command[:_REQUEST_ID_WITHIN_BYTES]
 
 
-def is_users(command: bytes) -> bool:
+def is_user_command(command: bytes) -> bool:
     """Return whether the command comes from a user rather than from the leader's own controllers."""
     decoded = decode_command(command)
     return not isinstance(decoded, Txn) or decoded.claim == 0

@@ -99,7 +99,7 @@ class Versions:
             if (current := self.current()) not in (None, version):
                 _link(self.folder / _PREVIOUS, str(current))
             _link(self.folder / _CURRENT, version)
-            make_open_folder(self.command.parent)
+            create_readable_directory(self.command.parent)
             _link(self.command, str(self.folder / _CURRENT / tree.COMMAND))
 
     def switch_back(self) -> str:
@@ -135,7 +135,7 @@ class Versions:
         if shutil.disk_usage(self.folder).free < needed_bytes:
             raise full
         try:
-            make_open_folder(new)
+            create_readable_directory(new)
             release.unpack(new, unpacked)
             sync(new, whole_file_system=True)
         except OSError as error:
@@ -148,7 +148,7 @@ class Versions:
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        make_open_folder(self.folder)
+        create_readable_directory(self.folder)
         # Lock a private file, because any user who can read the directory could lock the directory itself.
         lock = os.open(self.folder / ".lock", os.O_RDWR | os.O_CREAT, 0o600)
         try:
@@ -164,10 +164,10 @@ class Versions:
             os.close(lock)
 
 
-def make_open_folder(directory: Path) -> None:
+def create_readable_directory(directory: Path) -> None:
     """Create a directory and any missing parents, world-readable regardless of the umask."""
     if not directory.is_dir():
-        make_open_folder(directory.parent)
+        create_readable_directory(directory.parent)
         directory.mkdir(exist_ok=True)
         directory.chmod(0o755)
 

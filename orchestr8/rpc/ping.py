@@ -12,7 +12,7 @@ import socket
 import trio
 
 from orchestr8 import limits
-from orchestr8.addresses import is_of_one_host
+from orchestr8.addresses import is_routable_unicast
 from orchestr8.api.cluster.node import Node
 
 _RETRY_SECONDS = 0.4  # one lost packet does not mean that the host is down
@@ -31,7 +31,7 @@ def reachable_address(node: Node) -> str:
             ip = ipaddress.ip_address(address)
         except ValueError:
             continue  # a hostname
-        if is_of_one_host(ip):
+        if is_routable_unicast(ip):
             return str(ip)
     return ""
 

@@ -25,22 +25,22 @@ from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.upgrade.messages import (
     PIECE_BYTES,
     STREAM,
-    AskReport,
     HostReport,
     Outcome,
     Question,
     ReadPiece,
+    ReportRequest,
     RootRequest,
     WritePiece,
 )
-from orchestr8.upgrade.places import Places
+from orchestr8.upgrade.places import UpgradePaths
 
 _PATH_UNIT = Path("/etc/systemd/system/orchestr8-upgrade.path")
 _MACHINE_ID = Path("/etc/machine-id")
 _UNFINISHED = "part"
 
 
-class HostEnd(Protocol):
+class UpgradeHost(Protocol):
     """The interface of Inbox, which the simulation implements in memory. ``version`` is the role's version."""
 
     version: str
@@ -50,7 +50,7 @@ class HostEnd(Protocol):
     async def discard(self) -> None: ...
 
 
-def host_service(host: HostEnd) -> RpcService:
+def host_service(host: UpgradeHost) -> RpcService:
     """Return the RPC service through which masters send upgrade requests."""
 
     async def serve(_peer: RpcPeer, params: Any, stream: MessageStream) -> None:
@@ -60,7 +60,7 @@ def host_service(host: HostEnd) -> RpcService:
     return RpcService(streams={STREAM: serve}, roles=(MASTERS,))
 
 
-def own_obstacle(role: str, places: Places) -> str:
+def own_obstacle(role: str, places: UpgradePaths) -> str:
     """Return the reason why root could not restart this process with another version, or ""."""
     running = tree.running_tree()
     if running is None or running.parent != places.versions.folder.resolve():
@@ -73,10 +73,10 @@ def own_obstacle(role: str, places: Places) -> str:
 class Inbox:
     """Stores at most one release file in the state directory of ``role``."""
 
-    def __init__(self, role: str, places: Places | None = None) -> None:
+    def __init__(self, role: str, places: UpgradePaths | None = None) -> None:
         self.version = __version__
         self._role = role
-        self._places = places or Places()
+        self._places = places or UpgradePaths()
         self._one_at_a_time = trio.CapacityLimiter(1)
 
     async def answer(self, question: Question) -> Any:
@@ -93,7 +93,7 @@ class Inbox:
     def _answer(self, question: Question) -> Any:
         try:
             match question:
-                case AskReport():
+                case ReportRequest():
                     return msgspec.to_builtins(self._report())
                 case ReadPiece(version, offset):
                     return self._read(version, offset)

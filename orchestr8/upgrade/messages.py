@@ -20,7 +20,7 @@ Version = Annotated[str, msgspec.Meta(pattern=VERSION_PATTERN)]
 Offset = Annotated[int, msgspec.Meta(ge=0)]
 
 
-class AskReport(msgspec.Struct, frozen=True, tag="report"):
+class ReportRequest(msgspec.Struct, frozen=True, tag="report"):
     """Request for a HostReport."""
 
 
@@ -52,7 +52,7 @@ class RootRequest(msgspec.Struct, frozen=True, tag="request"):
     seconds: int = 0
 
 
-Question = AskReport | ReadPiece | WritePiece | RootRequest
+Question = ReportRequest | ReadPiece | WritePiece | RootRequest
 
 
 class Outcome(msgspec.Struct, frozen=True):

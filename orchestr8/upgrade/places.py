@@ -12,7 +12,7 @@ _OWN = "upgrade"  # root's directory, next to those of the roles
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
+class UpgradePaths:
     """The upgrade paths of one host. Messages use /run, which works on a full disk and is cleared at boot."""
 
     state: Path = STATE_DIR

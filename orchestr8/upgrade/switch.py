@@ -25,10 +25,10 @@ import msgspec
 from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.release import file
 from orchestr8.release.manifest import BadRelease, version_order
-from orchestr8.release.versions import make_open_folder, sync
+from orchestr8.release.versions import create_readable_directory, sync
 from orchestr8.upgrade.messages import MASTER, TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, WORKER, Outcome, RootRequest
 from orchestr8.upgrade.path import path_obstacle
-from orchestr8.upgrade.places import Places
+from orchestr8.upgrade.places import UpgradePaths
 
 # The worker restarts first, because it needs a running master to announce its restart to.
 _ROLES = (WORKER, MASTER)
@@ -58,7 +58,7 @@ class Switcher:
 
     def __init__(
         self,
-        places: Places,
+        places: UpgradePaths,
         services: Services,
         trusted: Callable[[], Sequence[bytes]],
         log: Callable[[str], None],
@@ -219,7 +219,7 @@ def _remove(path: Path) -> None:
 
 
 def _write(path: Path, value: msgspec.Struct) -> None:
-    make_open_folder(path.parent)
+    create_readable_directory(path.parent)
     new = path.with_suffix(".new")
     new.write_bytes(msgspec.json.encode(value))
     new.chmod(0o644)

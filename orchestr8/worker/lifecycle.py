@@ -25,7 +25,7 @@ SYSTEMD_QUERY_SECONDS = 60.0  # systemd responds slowly while it is stopping eve
 
 
 @contextmanager
-def only_worker(run_dir: Path) -> Iterator[None]:
+def worker_lock(run_dir: Path) -> Iterator[None]:
     """Lock ``run_dir`` for this process and clear any old marker. Raises ConfigError if it is already locked."""
     run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     descriptor = os.open(run_dir / _PID, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

@@ -56,7 +56,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
     podman = functools.partial(
         open_podman, worker.podman_socket or f"{worker.run_dir}/podman.sock", wait_seconds=_PODMAN_SECONDS
     )
-    with lifecycle.only_worker(run_dir):
+    with lifecycle.worker_lock(run_dir):
         async with trio.open_nursery() as nursery, podman(foreign=bool(worker.podman_socket)) as runtime:
             nursery.start_soon(own.renew_when_due)
             agent = functools.partial(

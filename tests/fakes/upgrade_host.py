@@ -13,7 +13,7 @@ import trio
 
 from orchestr8.errors import NotFound, StorageFull
 from orchestr8.release.manifest import ReleaseManifest
-from orchestr8.upgrade.messages import AskReport, HostReport, Outcome, Question, ReadPiece, RootRequest, WritePiece
+from orchestr8.upgrade.messages import HostReport, Outcome, Question, ReadPiece, ReportRequest, RootRequest, WritePiece
 
 CONTENT = b"a release"
 ARCHITECTURE = "x86_64"
@@ -65,7 +65,7 @@ class FakeUpgradeHost:
 
     def answer(self, role: str, question: Question) -> Any:
         match question:
-            case AskReport():
+            case ReportRequest():
                 return msgspec.to_builtins(self.report(role))
             case ReadPiece(version, offset):
                 if not self.report(role).has_file(version):

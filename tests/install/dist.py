@@ -46,7 +46,7 @@ def later(steps: int = 1) -> str:
 
 
 def key() -> SigningKey:
-    return signing.read_or_make(KEY_FILE)
+    return signing.read_or_create_key(KEY_FILE)
 
 
 def variant(
@@ -64,7 +64,7 @@ def variant(
     parts, _, commit = _built(architecture)
     version = version or later()
     signer = SigningKey.generate() if other_key else key()
-    naming = one_file.naming_files(version, commit, signer)
+    naming = one_file.identity_files(version, commit, signer)
     if failing_hosts:
         hosts = "|".join(each if each == "*" else shlex.quote(each) for each in failing_hosts)
         first, _, rest = naming[tree.COMMAND].content.partition(b"\n")

@@ -12,12 +12,7 @@ from typing import Annotated
 from orchestr8.api import syntax
 from orchestr8.api.access.trust_bundles import signer_name
 from orchestr8.api.columns import NAME, Cell, Column
-from orchestr8.api.common_rules import (
-    check_conditions,
-    check_text,
-    check_unchanged,
-    numbered,
-)
+from orchestr8.api.common_rules import check_conditions, check_text, check_unchanged, enumerate_paths
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, change, empty, fill
 from orchestr8.api.kind import STATUS, Kind
@@ -26,7 +21,7 @@ from orchestr8.api.metadata_rules import check_annotations
 from orchestr8.api.status import find_condition
 
 PENDING, ISSUED = "Pending", "Issued"
-ANSWERS = (ISSUED, "Denied", "Failed")
+FINAL_CONDITIONS = (ISSUED, "Denied", "Failed")
 LIFE_SECONDS = 86_400  # the default, and the maximum for kubernetes.io signers
 LIFE_SECONDS_MIN, LIFE_SECONDS_MAX = 3_600, 91 * 86_400
 _REFRESH_MARGIN = dt.timedelta(minutes=10)
@@ -80,7 +75,7 @@ def default_request(request: PodCertificateRequest) -> PodCertificateRequest:
     return change(request, spec=fill(request.spec, max_expiration_seconds=LIFE_SECONDS))
 
 
-def check_life(errors: FieldErrors, path: str, seconds: int | None, signer: str) -> None:
+def check_lifetime(errors: FieldErrors, path: str, seconds: int | None, signer: str) -> None:
     """Check the maxExpirationSeconds of a request or of a pod's projection."""
     domain = signer.partition("/")[0]
     most = LIFE_SECONDS if f".{domain}".endswith(".kubernetes.io") else LIFE_SECONDS_MAX
@@ -107,7 +102,7 @@ def check_request(errors: FieldErrors, request: PodCertificateRequest) -> None:
     ):
         check_text(errors, f"spec.{field}Name", name, syntax.subdomain)
         check_text(errors, f"spec.{field}UID", uid, syntax.word)
-    check_life(errors, "spec.maxExpirationSeconds", spec.max_expiration_seconds, spec.signer_name)
+    check_lifetime(errors, "spec.maxExpirationSeconds", spec.max_expiration_seconds, spec.signer_name)
     check_user_annotations(errors, "spec.unverifiedUserAnnotations", spec.unverified_user_annotations)
     if not spec.stub_pkcs10_request:
         errors.required("spec.stubPKCS10Request")
@@ -117,8 +112,8 @@ def check_request(errors: FieldErrors, request: PodCertificateRequest) -> None:
 def _check_status(errors: FieldErrors, request: PodCertificateRequest) -> None:
     status = request.status
     check_conditions(errors, "status.conditions", status.conditions, 1)
-    for path, condition in numbered(errors, "status.conditions", status.conditions):
-        errors.one_of(f"{path}.type", condition.type, ANSWERS)
+    for path, condition in enumerate_paths(errors, "status.conditions", status.conditions):
+        errors.one_of(f"{path}.type", condition.type, FINAL_CONDITIONS)
         errors.one_of(f"{path}.status", condition.status, ("True",))
     if find_condition(request, ISSUED) is None:
         if status != PodCertificateRequestStatus(conditions=status.conditions):
@@ -143,12 +138,12 @@ def _check_status(errors: FieldErrors, request: PodCertificateRequest) -> None:
 
 def check_request_update(errors: FieldErrors, old: PodCertificateRequest, new: PodCertificateRequest) -> None:
     check_unchanged(errors, {"spec": (old.spec, new.spec)})
-    if find_condition(old, *ANSWERS) is not None and new.status != old.status:
+    if find_condition(old, *FINAL_CONDITIONS) is not None and new.status != old.status:
         errors.forbidden("status", "immutable after PodCertificateRequest is issued, denied, or failed")
 
 
 def _request_row(request: PodCertificateRequest, now: dt.datetime) -> list[Cell]:
-    spec, outcome = request.spec, find_condition(request, *ANSWERS)
+    spec, outcome = request.spec, find_condition(request, *FINAL_CONDITIONS)
     state = outcome.type if outcome is not None else PENDING
     return [request.metadata.name, spec.pod_name, spec.service_account_name, spec.node_name, spec.signer_name, state]
 

@@ -52,7 +52,7 @@ def allows(rule: PolicyRule, request: Attributes) -> bool:
     )
 
 
-def uncovered(rules: Iterable[PolicyRule], held: Sequence[PolicyRule]) -> str:
+def find_uncovered(rules: Iterable[PolicyRule], held: Sequence[PolicyRule]) -> str:
     """Return a permission that ``rules`` grant and ``held`` does not, such as ``delete secrets``, or "".
 
     Values that match the same held rules count as one case, so long rules cost no more than short ones. Raises

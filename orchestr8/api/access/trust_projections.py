@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.api.access.pod_certificates import check_life, check_user_annotations
+from orchestr8.api.access.pod_certificates import check_lifetime, check_user_annotations
 from orchestr8.api.access.trust_bundles import bundle_name, signer_name
 from orchestr8.api.common_rules import check_text
 from orchestr8.api.field_errors import FieldErrors
@@ -38,7 +38,7 @@ def check_bundle_projection(errors: FieldErrors, source: ClusterTrustBundleProje
 def check_certificate_projection(errors: FieldErrors, source: PodCertificateProjection, path: str) -> None:
     check_text(errors, f"{path}.signerName", source.signer_name, signer_name)
     errors.one_of(f"{path}.keyType", source.key_type, KEY_TYPES, optional=False)
-    check_life(errors, f"{path}.maxExpirationSeconds", source.max_expiration_seconds, source.signer_name)
+    check_lifetime(errors, f"{path}.maxExpirationSeconds", source.max_expiration_seconds, source.signer_name)
     check_user_annotations(errors, f"{path}.userAnnotations", source.user_annotations)
     if not source.paths:
         errors.required(path, "specify at least one of credentialBundlePath, keyPath, and certificateChainPath")

@@ -26,7 +26,7 @@ def check_unique(layout: Layout, config: Any, path: str = "") -> None:
             check_unique(layout.below(step), item, path + next(paths({step: {}})))
 
 
-def merged(layout: Layout, live: Any, config: Any) -> Any:
+def merge_config(layout: Layout, live: Any, config: Any) -> Any:
     """Return ``live`` with ``config`` merged in, modifying neither. A null does not remove existing parts."""
     live_parts, config_parts = layout.parts(live), layout.parts(config)
     if live_parts and config is None:
@@ -34,7 +34,7 @@ def merged(layout: Layout, live: Any, config: Any) -> Any:
     if live_parts is None or config_parts is None:
         return config
     both = {
-        step: merged(layout.below(step), live_parts[step], item) if step in live_parts else item
+        step: merge_config(layout.below(step), live_parts[step], item) if step in live_parts else item
         for step, item in config_parts.items()
     }
     if isinstance(live, dict):
@@ -59,7 +59,7 @@ def _merge_order(live: list[tuple[str, Any]], applied: dict[str, Any], shared: l
     return result + [item for step, item in rest if step not in applied]
 
 
-def pruned(layout: Layout, value: Any, before: Fields, others_fields: Fields, *, top: bool = True) -> Any:
+def prune_dropped(layout: Layout, value: Any, before: Fields, others_fields: Fields, *, top: bool = True) -> Any:
     """Return a copy of ``value`` without the fields of ``before`` that are not in ``others_fields``.
 
     A list or map item is removed unless another manager owns the item itself, even if others own parts of it. A nested
@@ -81,7 +81,7 @@ def pruned(layout: Layout, value: Any, before: Fields, others_fields: Fields, *,
         if remove:
             result[step] = None
         elif divisible:
-            rest = pruned(below, part, applied, others or {}, top=False)
+            rest = prune_dropped(below, part, applied, others or {}, top=False)
             result[step] = rest if rest or others is not None else None
     if not result:
         return value

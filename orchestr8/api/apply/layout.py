@@ -68,7 +68,7 @@ class Layout:
         if one == other or self._shape.scalar not in ("quantity", "bytes"):
             return bool(one == other)
         if self._shape.scalar == "bytes":
-            return bool(base64_text.in_one_line(one) == base64_text.in_one_line(other))
+            return bool(base64_text.strip_line_breaks(one) == base64_text.strip_line_breaks(other))
         texts = str(one), str(other)
         return all(map(quantity.is_valid, texts)) and quantity.parse(texts[0]) == quantity.parse(texts[1])
 

@@ -15,7 +15,7 @@ from typing import Any, Literal
 import msgspec
 
 from orchestr8.api import canonical
-from orchestr8.api.apply.applying import check_unique, merged, pruned
+from orchestr8.api.apply.applying import check_unique, merge_config, prune_dropped
 from orchestr8.api.apply.field_sets import Fields, difference, intersection, is_set, paths, union, without_below
 from orchestr8.api.apply.last_applied import KUBECTL, last_applied_fields
 from orchestr8.api.apply.layout import Layout, differences, fields_of_value
@@ -97,7 +97,7 @@ def after_apply(
     owned, claimed = _fields_of(entries, writer), fields_of_value(layout, config)
     others = [(entry, _decode_fields(entry)) for entry in entries if not writer.owns(entry)]
     managed = reduce(union, (fields for _, fields in others), claimed)
-    new = pruned(layout, merged(layout, live, config), owned, managed)
+    new = prune_dropped(layout, merge_config(layout, live, config), owned, managed)
     changed, removed = differences(layout, live, new)
     if not (changed or removed) and owned == claimed:
         return live, unchanged

@@ -280,10 +280,10 @@ def _compile_call(name: str, is_method: bool, arguments: Sequence[Run]) -> Run:
 
     def run(variables: Variables) -> Any:
         values = [argument(variables) for argument in arguments]
-        overloads = library.fitting(name, is_method, tuple(map(type_of, values)))
+        overloads = library.matching_overloads(name, is_method, tuple(map(type_of, values)))
         if not overloads:
             raise ValueError(NO_OVERLOAD)
-        cost.charge(1 + sum(map(cost.of_value, values)) if reads_arguments else 1)
+        cost.charge(1 + sum(map(cost.traversal_cost, values)) if reads_arguments else 1)
         return overloads[0].function(*values)
 
     return run

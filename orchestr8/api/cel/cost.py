@@ -13,7 +13,7 @@ _CHARS_PER_UNIT = 10
 _remaining: ContextVar[list[int]] = ContextVar("cost left")
 
 
-class BudgetSpent(Exception):
+class CostLimitExceeded(Exception):
     """Aborts an evaluation. It is not a ValueError, because ``||`` and ``exists`` can absorb those."""
 
 
@@ -31,14 +31,14 @@ def charge(units: int) -> None:
     remaining = _remaining.get()
     remaining[0] -= units
     if remaining[0] < 0:
-        raise BudgetSpent
+        raise CostLimitExceeded
 
 
 def charge_text(chars: int) -> None:
     charge(chars // _CHARS_PER_UNIT)
 
 
-def of_value(value: object) -> int:
+def traversal_cost(value: object) -> int:
     """Return the cost of traversing a string or list once."""
     if isinstance(value, str | bytes):
         return len(value) // _CHARS_PER_UNIT

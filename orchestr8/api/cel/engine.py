@@ -87,20 +87,20 @@ def compile_object(text: str, variables: tuple[str, ...]) -> Expression:
 
 def matches(pattern: str, text: str) -> bool:
     """Return whether an RE2 pattern matches anywhere in ``text``. An invalid pattern never matches."""
-    from orchestr8.api.cel.library.patterns import compiled
+    from orchestr8.api.cel.library.patterns import compile_pattern
 
     try:
-        return compiled(pattern).search(text.encode()) is not None
+        return compile_pattern(pattern).search(text.encode()) is not None
     except ValueError:
         return False
 
 
 def pattern_problem(pattern: str) -> str:
     """Return the syntax error in an RE2 pattern, or "" if it is valid."""
-    from orchestr8.api.cel.library.patterns import compiled
+    from orchestr8.api.cel.library.patterns import compile_pattern
 
     try:
-        compiled(pattern)
+        compile_pattern(pattern)
     except ValueError as error:
         return str(error)
     return ""
@@ -112,7 +112,7 @@ def _within_budget(evaluate: Callable[[], Any]) -> Any:
         return evaluate()
     except (ValueError, OverflowError) as error:
         raise EvaluationFailed(str(error)[:_MESSAGE_CHARS]) from error
-    except cost.BudgetSpent:
+    except cost.CostLimitExceeded:
         raise EvaluationFailed("operation cancelled: actual cost limit exceeded") from None
     except RecursionError:
         raise EvaluationFailed("the expression or its value is nested too deeply") from None

@@ -21,12 +21,12 @@ _RESOURCE_FIELDS = {
 }
 
 
-def of_schema(schema: JSONSchemaProps, *, is_root: bool = False) -> Declared:
+def schema_type(schema: JSONSchemaProps, *, is_root: bool = False) -> Declared:
     """Return the type of the values that a schema describes."""
     if schema.int_or_string:
         return ANYTHING
     if schema.type == "array" and schema.items is not None:
-        return Declared("list", items=of_schema(schema.items))
+        return Declared("list", items=schema_type(schema.items))
     if schema.type == "object":
         return _object_type(schema, is_root or bool(schema.embedded_resource))
     if schema.type == "string" and schema.format in _FORMATS:
@@ -37,10 +37,10 @@ def of_schema(schema: JSONSchemaProps, *, is_root: bool = False) -> Declared:
 def _object_type(schema: JSONSchemaProps, is_resource: bool) -> Declared:
     values = schema.additional_properties
     if values is not None and values is not False:
-        return Declared("map", items=None if values is True or is_resource else of_schema(values))
+        return Declared("map", items=None if values is True or is_resource else schema_type(values))
     fields = {}
     for name, each in schema.properties.items():
-        fields[name] = fields[escaped(name)] = of_schema(each)
+        fields[name] = fields[escaped(name)] = schema_type(each)
     if is_resource:
         # An embedded resource's schema may declare additional metadata fields.
         own = fields.get("metadata", ANYTHING).fields

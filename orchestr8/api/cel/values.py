@@ -161,7 +161,7 @@ def compare(one: Any, other: Any) -> int:
 
 def to_json(value: Any) -> Any:
     """Return a value as plain JSON. Raises ValueError for a type that JSON does not have."""
-    cost.charge(1 + cost.of_value(value))
+    cost.charge(1 + cost.traversal_cost(value))
     if isinstance(value, dict):
         if not all(isinstance(key, str) for key in value):
             raise ValueError("the keys of an object must be strings")

@@ -17,11 +17,7 @@ from orchestr8.api.cluster.flow_control import (
     ResourcePolicyRule,
 )
 from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
-from orchestr8.api.common_rules import (
-    check_text,
-    check_unique,
-    numbered,
-)
+from orchestr8.api.common_rules import check_text, check_unique, enumerate_paths
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
 from orchestr8.api.kind import STATUS, Kind
@@ -59,7 +55,7 @@ def check_schema(errors: FieldErrors, schema: FlowSchema) -> None:
     if (method := spec.distinguisher_method) is not None:
         errors.one_of("spec.distinguisherMethod.type", method.type, ("ByNamespace", "ByUser"), optional=False)
     check_text(errors, "spec.priorityLevelConfiguration.name", spec.priority_level_configuration.name, syntax.subdomain)
-    for path, rules in numbered(errors, "spec.rules", spec.rules):
+    for path, rules in enumerate_paths(errors, "spec.rules", spec.rules):
         _check_rules(errors, path, rules)
     _check_condition_types(errors, schema)
 
@@ -69,11 +65,11 @@ def _check_rules(errors: FieldErrors, path: str, rules: PolicyRulesWithSubjects)
         errors.required(f"{path}.subjects", "subjects must contain at least one value")
     if not rules.resource_rules and not rules.non_resource_rules:
         errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty")
-    for item_path, subject in numbered(errors, f"{path}.subjects", rules.subjects):
+    for item_path, subject in enumerate_paths(errors, f"{path}.subjects", rules.subjects):
         _check_subject(errors, item_path, subject)
-    for item_path, rule in numbered(errors, f"{path}.resourceRules", rules.resource_rules):
+    for item_path, rule in enumerate_paths(errors, f"{path}.resourceRules", rules.resource_rules):
         _check_resource_rule(errors, item_path, rule)
-    for item_path, path_rule in numbered(errors, f"{path}.nonResourceRules", rules.non_resource_rules):
+    for item_path, path_rule in enumerate_paths(errors, f"{path}.nonResourceRules", rules.non_resource_rules):
         _check_path_rule(errors, item_path, path_rule)
 
 
@@ -105,7 +101,7 @@ def _check_resource_rule(errors: FieldErrors, path: str, rule: ResourcePolicyRul
     _check_names(errors, f"{path}.apiGroups", rule.api_groups)
     _check_names(errors, f"{path}.resources", rule.resources)
     if rule.namespaces or not rule.cluster_scope:
-        for item_path, name in numbered(
+        for item_path, name in enumerate_paths(
             errors, f"{path}.namespaces", _check_names(errors, f"{path}.namespaces", rule.namespaces)
         ):
             check_text(errors, item_path, name, syntax.label)
@@ -114,7 +110,7 @@ def _check_resource_rule(errors: FieldErrors, path: str, rule: ResourcePolicyRul
 def _check_path_rule(errors: FieldErrors, path: str, rule: NonResourcePolicyRule) -> None:
     _check_verbs(errors, f"{path}.verbs", rule.verbs)
     path = f"{path}.nonResourceURLs"
-    for item_path, url in numbered(errors, path, _check_names(errors, path, rule.non_resource_urls)):
+    for item_path, url in enumerate_paths(errors, path, _check_names(errors, path, rule.non_resource_urls)):
         if not url.startswith("/") or " " in url or "//" in url or "*" in url.removesuffix("/*"):
             errors.invalid(item_path, url, "must be a path such as /healthz, optionally ending in /*")
 

@@ -24,7 +24,7 @@ DEFAULT_EVICTION_HARD = {
     "pid.available": "1000",
 }
 # Caps for the default thresholds, because a percentage of a large disk is far more than needs to stay free.
-DEFAULT_AT_MOST_BYTES = {"nodefs.available": 10 * 1024**3, "imagefs.available": 15 * 1024**3}
+DEFAULT_THRESHOLD_CAP_BYTES = {"nodefs.available": 10 * 1024**3, "imagefs.available": 15 * 1024**3}
 SIGNALS = tuple(DEFAULT_EVICTION_HARD)
 NO_PIDS_LIMIT = -1
 RESERVABLE = ("cpu", "memory", "ephemeral-storage")

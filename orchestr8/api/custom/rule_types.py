@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from orchestr8.api.cel.declared import Declared
 from orchestr8.api.cel.engine import type_problem
-from orchestr8.api.cel.schema_types import of_schema
+from orchestr8.api.cel.schema_types import schema_type
 from orchestr8.api.cel.values import Optional
 from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps, schemas_of
 from orchestr8.api.field_errors import FieldErrors
@@ -30,7 +30,7 @@ def check_rule_types(
         for index, rule in enumerate(schema.validations):
             if (rule.rule, rule.message_expression) in stored:
                 continue
-            self_type = self_type or of_schema(schema, is_root=is_root)
+            self_type = self_type or schema_type(schema, is_root=is_root)
             variables = {"self": self_type, "oldSelf": Declared(Optional.TYPE) if rule.optional_old_self else self_type}
             texts = (("rule", rule.rule, "bool"), ("messageExpression", rule.message_expression, "string"))
             for field, text, result in texts:

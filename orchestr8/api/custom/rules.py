@@ -22,7 +22,7 @@ from orchestr8.api.cel.values import NONE, Opaque, Optional
 from orchestr8.api.custom.definition import JSONSchemaProps, ValidationRule
 from orchestr8.api.custom.kind import CustomKind, to_json_value
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.api.custom.values import NEW, Checker, same
+from orchestr8.api.custom.values import NEW, SchemaChecker, same
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.metadata_rules import check_metadata, check_metadata_update
 from orchestr8.api.ratcheting import new_errors
@@ -193,7 +193,7 @@ def validate_custom(kind: CustomKind, old: CustomObject | None, new: CustomObjec
         check_metadata_update(errors, old, new)
     errors.include(new_errors(partial(_metadata_errors, kind), new, () if old is None else (old,)))
     value, before = to_json_value(new), to_json_value(old) if old is not None else NEW
-    Checker(errors, engine.matches).check(kind.schema, value, "", before, root=True)
+    SchemaChecker(errors, engine.matches).check(kind.schema, value, "", before, root=True)
     rules = _rules_of_kind(kind)
     if errors.causes or rules is None:
         return errors.causes

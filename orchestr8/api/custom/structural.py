@@ -14,7 +14,7 @@ from orchestr8.api.cel import engine
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.pruning import fill_defaults, prune, schema_of_field
 from orchestr8.api.custom.rules import REASONS, is_transition, rule_problem
-from orchestr8.api.custom.values import Checker
+from orchestr8.api.custom.values import SchemaChecker
 from orchestr8.api.field_errors import FieldErrors
 
 _TYPES = ("array", "boolean", "integer", "number", "object", "string")
@@ -175,4 +175,4 @@ def _check_default(errors: FieldErrors, schema: JSONSchemaProps, path: str) -> N
     value: Any = fill_defaults(schema, prune(schema, schema.default, unknown))
     if unknown:
         errors.invalid(f"{path}.default", schema.default, f"must not have unknown fields: {', '.join(unknown[:5])}")
-    Checker(errors, engine.matches).check(schema, value, f"{path}.default")
+    SchemaChecker(errors, engine.matches).check(schema, value, f"{path}.default")

@@ -102,7 +102,7 @@ Matches = Callable[[str, str], bool]  # (pattern, text)
 NEW: Any = msgspec.UNSET  # value of ``old`` when there was no previous value
 
 
-class Checker:
+class SchemaChecker:
     """Validates values against their schemas and collects the errors."""
 
     def __init__(self, errors: FieldErrors, matches: Matches) -> None:
@@ -136,7 +136,7 @@ class Checker:
 
     def _is_valid(self, schema: JSONSchemaProps, value: Any) -> bool:
         errors = FieldErrors()
-        Checker(errors, self._matches).check(schema, value, "")
+        SchemaChecker(errors, self._matches).check(schema, value, "")
         return not errors.causes
 
     def _has_type(self, schema: JSONSchemaProps, value: Any, path: str) -> bool:

@@ -18,7 +18,7 @@ from orchestr8.api.common_rules import (
     check_unchanged,
     check_unique,
     driver_name,
-    numbered,
+    enumerate_paths,
 )
 from orchestr8.api.devices.claims import (
     AllocationResult,
@@ -77,7 +77,7 @@ def _default_request(request: R) -> R:
 def check_class(errors: FieldErrors, device_class: DeviceClass) -> None:
     spec = device_class.spec
     _check_selectors(errors, "spec.selectors", spec.selectors)
-    for path, config in numbered(errors, "spec.config", spec.config, _MAX_ITEMS):
+    for path, config in enumerate_paths(errors, "spec.config", spec.config, _MAX_ITEMS):
         _check_opaque(errors, f"{path}.opaque", config.opaque)
     name = spec.extended_resource_name
     if name is not None and (not quantity.is_extended(name) or syntax.qualified_name(name)):
@@ -85,7 +85,7 @@ def check_class(errors: FieldErrors, device_class: DeviceClass) -> None:
 
 
 def _check_selectors(errors: FieldErrors, path: str, device_selectors: tuple[DeviceSelector, ...]) -> None:
-    for item_path, selector in numbered(errors, path, device_selectors, _MAX_ITEMS):
+    for item_path, selector in enumerate_paths(errors, path, device_selectors, _MAX_ITEMS):
         if selector.cel is None:
             errors.required(f"{item_path}.cel")
         elif not selector.cel.expression:
@@ -121,7 +121,7 @@ def check_claim(errors: FieldErrors, claim: ResourceClaim) -> None:
     _check_devices(errors, "spec.devices", claim.spec.devices)
     status = claim.status
     uids: set[str] = set()
-    for path, consumer in numbered(errors, "status.reservedFor", status.reserved_for, _MAX_CONSUMERS):
+    for path, consumer in enumerate_paths(errors, "status.reservedFor", status.reserved_for, _MAX_CONSUMERS):
         check_unique(errors, path, consumer.uid, uids)
         for field, value in (("resource", consumer.resource), ("name", consumer.name), ("uid", consumer.uid)):
             if not value:
@@ -132,7 +132,7 @@ def check_claim(errors: FieldErrors, claim: ResourceClaim) -> None:
         errors.forbidden("status.reservedFor", "may not be specified when `allocated` is not set")
     results = status.allocation.devices.results if status.allocation is not None else ()
     allocated = {(each.driver, each.pool, each.device, each.share_id) for each in results}
-    for path, device in numbered(errors, "status.devices", status.devices):
+    for path, device in enumerate_paths(errors, "status.devices", status.devices):
         if (device.driver, device.pool, device.device, device.share_id) not in allocated:
             errors.invalid(
                 path, f"{device.driver}/{device.pool}/{device.device}", "must be an allocated device in the claim"
@@ -141,12 +141,16 @@ def check_claim(errors: FieldErrors, claim: ResourceClaim) -> None:
 
 
 def _check_allocation(errors: FieldErrors, allocation: AllocationResult, requests: Collection[str]) -> None:
-    for path, result in numbered(errors, "status.allocation.devices.results", allocation.devices.results, _MAX_ITEMS):
+    for path, result in enumerate_paths(
+        errors, "status.allocation.devices.results", allocation.devices.results, _MAX_ITEMS
+    ):
         _check_request_name(errors, f"{path}.request", result.request, requests)
         check_text(errors, f"{path}.driver", result.driver, driver_name)
         check_text(errors, f"{path}.pool", result.pool, pool_name)
         check_text(errors, f"{path}.device", result.device, syntax.label)
-    for path, config in numbered(errors, "status.allocation.devices.config", allocation.devices.config, 2 * _MAX_ITEMS):
+    for path, config in enumerate_paths(
+        errors, "status.allocation.devices.config", allocation.devices.config, 2 * _MAX_ITEMS
+    ):
         errors.one_of(f"{path}.source", config.source, ("FromClaim", "FromClass"), optional=False)
         _check_opaque(errors, f"{path}.opaque", config.opaque)
 
@@ -172,12 +176,12 @@ def check_template_update(errors: FieldErrors, old: ResourceClaimTemplate, new: 
 
 def _check_devices(errors: FieldErrors, path: str, claim: DeviceClaim) -> None:
     seen: set[str] = set()
-    for item_path, request in numbered(errors, f"{path}.requests", claim.requests, _MAX_ITEMS):
+    for item_path, request in enumerate_paths(errors, f"{path}.requests", claim.requests, _MAX_ITEMS):
         check_unique(errors, item_path, request.name, seen)
         _check_request(errors, item_path, request)
     names = _request_names(claim)
-    for item_path, constraint in numbered(errors, f"{path}.constraints", claim.constraints, _MAX_ITEMS):
-        for name_path, name in numbered(errors, f"{item_path}.requests", constraint.requests, _MAX_ITEMS):
+    for item_path, constraint in enumerate_paths(errors, f"{path}.constraints", claim.constraints, _MAX_ITEMS):
+        for name_path, name in enumerate_paths(errors, f"{item_path}.requests", constraint.requests, _MAX_ITEMS):
             _check_request_name(errors, name_path, name, names)
         if constraint.distinct_attribute is None:
             check_text(errors, f"{item_path}.matchAttribute", constraint.match_attribute, full_attribute_name)
@@ -185,8 +189,8 @@ def _check_devices(errors: FieldErrors, path: str, claim: DeviceClaim) -> None:
             check_text(errors, f"{item_path}.distinctAttribute", constraint.distinct_attribute, full_attribute_name)
         else:
             errors.forbidden(item_path, "only one of matchAttribute and distinctAttribute may be set")
-    for item_path, config in numbered(errors, f"{path}.config", claim.config, _MAX_ITEMS):
-        for name_path, name in numbered(errors, f"{item_path}.requests", config.requests, _MAX_ITEMS):
+    for item_path, config in enumerate_paths(errors, f"{path}.config", claim.config, _MAX_ITEMS):
+        for name_path, name in enumerate_paths(errors, f"{item_path}.requests", config.requests, _MAX_ITEMS):
             _check_request_name(errors, name_path, name, names)
         _check_opaque(errors, f"{item_path}.opaque", config.opaque)
 
@@ -212,7 +216,7 @@ def _check_request(errors: FieldErrors, path: str, request: DeviceRequest) -> No
     if request.exactly is not None:
         _check_request_details(errors, f"{path}.exactly", request.exactly)
     seen: set[str] = set()
-    for item_path, subrequest in numbered(errors, f"{path}.firstAvailable", request.first_available, 8):
+    for item_path, subrequest in enumerate_paths(errors, f"{path}.firstAvailable", request.first_available, 8):
         check_text(errors, f"{item_path}.name", subrequest.name, syntax.label)
         check_unique(errors, item_path, subrequest.name, seen)
         _check_request_details(errors, item_path, subrequest)
@@ -227,7 +231,7 @@ def _check_request_details(errors: FieldErrors, path: str, request: ExactDeviceR
     errors.at_least(f"{path}.count", request.count, 1)
     for name, amount in (request.capacity.requests if request.capacity is not None else {}).items():
         check_amount(errors, f"{path}.capacity.requests[{name}]", amount)
-    for item_path, toleration in numbered(errors, f"{path}.tolerations", request.tolerations, 16):
+    for item_path, toleration in enumerate_paths(errors, f"{path}.tolerations", request.tolerations, 16):
         _check_toleration(errors, item_path, toleration)
 
 

@@ -20,7 +20,7 @@ _ATTRIBUTE_BYTES = 64
 _DIGEST_CHARS = 8
 
 
-def runs_claims(node: Node) -> bool:
+def supports_claims(node: Node) -> bool:
     return CLAIMS_FEATURE in node.status.declared_features
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from orchestr8.api import syntax
-from orchestr8.api.common_rules import check_text, check_unique, numbered
+from orchestr8.api.common_rules import check_text, check_unique, enumerate_paths
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.pods.container import ContainerResourceClaim
 from orchestr8.api.pods.pod import PodSpec
@@ -15,7 +15,7 @@ _SOURCES = "`resourceClaimName`, `resourceClaimTemplateName`"
 
 def check_resource_claims(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     names: set[str] = set()
-    for item_path, claim in numbered(errors, f"{path}.resourceClaims", spec.resource_claims):
+    for item_path, claim in enumerate_paths(errors, f"{path}.resourceClaims", spec.resource_claims):
         check_text(errors, f"{item_path}.name", claim.name, syntax.label)
         check_unique(errors, f"{item_path}.name", claim.name, names)
         sources = {
@@ -39,7 +39,7 @@ def _check_uses(
     errors: FieldErrors, path: str, uses: tuple[ContainerResourceClaim, ...], names: Collection[str]
 ) -> None:
     requests: dict[str, set[str | None]] = {}  # None stands for all requests of a claim
-    for item_path, use in numbered(errors, path, uses):
+    for item_path, use in enumerate_paths(errors, path, uses):
         if not use.name:
             errors.required(item_path)
         elif use.name not in names:

@@ -18,7 +18,7 @@ def claim_names(pod: Pod) -> dict[str, str]:
     return {own_name: name for own_name, name in names.items() if name is not None}
 
 
-def is_made_for(claim: ResourceClaim, pod: Pod) -> bool:
+def is_created_for(claim: ResourceClaim, pod: Pod) -> bool:
     owner = controller_of(claim)
     return owner is not None and owner.uid == pod.metadata.uid
 
@@ -41,7 +41,7 @@ def why_unusable(pod: Pod, own_name: str, claim: ResourceClaim) -> str:
         return ""
     name = claim.metadata.name
     is_own = any(each.name == own_name and not each.resource_claim_name for each in pod.spec.resource_claims)
-    if is_own and not is_made_for(claim, pod):
+    if is_own and not is_created_for(claim, pod):
         return f'resourceclaim "{name}" was not created for the pod'
     if claim.metadata.deletion_timestamp is not None:
         return f'resourceclaim "{name}" is being deleted'

@@ -17,7 +17,7 @@ from orchestr8.api.common_rules import (
     check_unchanged,
     check_unique,
     driver_name,
-    numbered,
+    enumerate_paths,
 )
 from orchestr8.api.devices.names import attribute_name, pool_name
 from orchestr8.api.devices.slices import (
@@ -57,7 +57,7 @@ def check_slice(errors: FieldErrors, resource_slice: ResourceSlice) -> None:
     has_taints_or_counters = any(device.taints or device.consumes_counters for device in spec.devices)
     most = _DEVICES_WITH_TAINTS_OR_COUNTERS if has_taints_or_counters else _DEVICES
     names: set[str] = set()
-    for path, device in numbered(errors, "spec.devices", spec.devices, most):
+    for path, device in enumerate_paths(errors, "spec.devices", spec.devices, most):
         check_unique(errors, f"{path}.name", device.name, names)
         _check_device(errors, path, device)
         if _check_nodes(errors, path, device) != bool(spec.per_device_node_selection):
@@ -70,7 +70,7 @@ def check_slice(errors: FieldErrors, resource_slice: ResourceSlice) -> None:
     if spec.devices and spec.shared_counters:
         errors.forbidden("spec.sharedCounters", "only one of devices and sharedCounters may be set")
     sets: set[str] = set()
-    for path, counter_set in numbered(errors, "spec.sharedCounters", spec.shared_counters, 8):
+    for path, counter_set in enumerate_paths(errors, "spec.sharedCounters", spec.shared_counters, 8):
         check_text(errors, f"{path}.name", counter_set.name, syntax.label)
         check_unique(errors, f"{path}.name", counter_set.name, sets)
         _check_counters(errors, f"{path}.counters", counter_set.counters)
@@ -85,7 +85,7 @@ def _check_nodes(errors: FieldErrors, path: str, owner: ResourceSliceSpec | Devi
         terms, terms_path = owner.node_selector.node_selector_terms, f"{path}.nodeSelector.nodeSelectorTerms"
         if len(terms) != 1:
             errors.invalid(terms_path, terms, "must have exactly one node selector term")
-        for term_path, term in numbered(errors, terms_path, terms):
+        for term_path, term in enumerate_paths(errors, terms_path, terms):
             check_node_term(errors, term, term_path)
     return sum(map(bool, (owner.node_name, owner.node_selector is not None, owner.all_nodes)))
 
@@ -104,9 +104,9 @@ def _check_device(errors: FieldErrors, path: str, device: Device) -> None:
         check_amount(errors, f"{path}.capacity[{name}].value", capacity.value)
         if capacity.request_policy is not None and not device.allow_multiple_allocations:
             errors.forbidden(f"{path}.capacity[{name}].requestPolicy", "allowMultipleAllocations must be true")
-    for taint_path, taint in numbered(errors, f"{path}.taints", device.taints, 16):
+    for taint_path, taint in enumerate_paths(errors, f"{path}.taints", device.taints, 16):
         _check_taint(errors, taint_path, taint)
-    for item_path, consumed in numbered(errors, f"{path}.consumesCounters", device.consumes_counters, 2):
+    for item_path, consumed in enumerate_paths(errors, f"{path}.consumesCounters", device.consumes_counters, 2):
         check_text(errors, f"{item_path}.counterSet", consumed.counter_set, syntax.label)
         _check_counters(errors, f"{item_path}.counters", consumed.counters)
     check_count(errors, f"{path}.bindingConditions", device.binding_conditions, 4)

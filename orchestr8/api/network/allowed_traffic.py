@@ -82,7 +82,7 @@ _PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}
 _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
-def is_covered(pod: Pod) -> bool:
+def is_subject_to_policies(pod: Pod) -> bool:
     return not pod.spec.host_network and not pod.has_finished
 
 
@@ -101,7 +101,7 @@ def resolve_policies(
     shared = _SharedClauses(protocols)
     for pod in sorted(pods, key=lambda each: each.metadata.uid):
         selecting = [each for each in by_namespace.get(pod.metadata.namespace, ()) if _selects(each, pod)]
-        if selecting and is_covered(pod):
+        if selecting and is_subject_to_policies(pod):
             pod_policies.append(_pod_policy(pod, selecting, shared))
     used = {
         clause.peer_set

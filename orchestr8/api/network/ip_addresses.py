@@ -11,11 +11,7 @@ from typing import Annotated
 from orchestr8.addresses import parse_address, parse_network
 from orchestr8.api import syntax
 from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.common_rules import (
-    check_text,
-    check_unchanged,
-    numbered,
-)
+from orchestr8.api.common_rules import check_text, check_unchanged, enumerate_paths
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always, empty
 from orchestr8.api.kind import STATUS, Kind
@@ -101,7 +97,7 @@ def check_ranges(errors: FieldErrors, ranges: ServiceCIDR) -> None:
     cidrs = ranges.spec.cidrs
     if not cidrs:
         errors.required("spec.cidrs", "at least one CIDR required")
-    for path, cidr in numbered(errors, "spec.cidrs", cidrs):
+    for path, cidr in enumerate_paths(errors, "spec.cidrs", cidrs):
         check_text(errors, path, cidr, _cidr_syntax)
     families = [parse_network(cidr).version for cidr in cidrs if not syntax.network(cidr)]
     if len(families) != len(set(families)):

@@ -10,7 +10,7 @@ import ipaddress
 from collections.abc import Iterator
 from typing import Annotated
 
-from orchestr8.addresses import is_of_one_host, parse_address, parse_network
+from orchestr8.addresses import is_routable_unicast, parse_address, parse_network
 from orchestr8.api import syntax
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always
@@ -102,7 +102,7 @@ DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _BALANCER = "LoadBalancer"
 
 
-def check_outside(errors: FieldErrors, service: Service) -> None:
+def check_external_access(errors: FieldErrors, service: Service) -> None:
     spec = service.spec
     errors.one_of("spec.trafficDistribution", spec.traffic_distribution, DISTRIBUTIONS)
     if spec.type == _BALANCER:
@@ -144,7 +144,7 @@ def _check_range(errors: FieldErrors, text: str, path: str, taken: list[tuple[Ra
     except ValueError as error:
         errors.invalid(path, text, f"must be FIRST-LAST or a CIDR such as 192.0.2.32/28: {error}")
         return
-    if not (is_of_one_host(first) and is_of_one_host(last)):
+    if not (is_routable_unicast(first) and is_routable_unicast(last)):
         errors.invalid(path, text, "must contain only valid host addresses")
     for (start, end), other in taken:
         if start.version == first.version and int(start) <= int(last) and int(first) <= int(end):

@@ -10,7 +10,7 @@ from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
 from orchestr8.api.kind import STATUS, Kind, proxy
 from orchestr8.api.metadata_rules import check_labels
-from orchestr8.api.network.load_balancer import check_outside
+from orchestr8.api.network.load_balancer import check_external_access
 from orchestr8.api.network.reservations import special_purpose_problem
 from orchestr8.api.network.service import (
     HEADLESS,
@@ -138,7 +138,7 @@ def check_service(errors: FieldErrors, service: Service) -> None:
     errors.one_of("spec.ipFamilyPolicy", spec.ip_family_policy, ("SingleStack", "PreferDualStack", "RequireDualStack"))
     for index, family in enumerate(spec.ip_families):
         errors.one_of(f"spec.ipFamilies[{index}]", family, ("IPv4", "IPv6"), optional=False)
-    check_outside(errors, service)
+    check_external_access(errors, service)
     _check_families(errors, spec)
     if spec.external_traffic_policy and not (spec.type in ("NodePort", "LoadBalancer") or spec.external_ips):
         errors.invalid(

@@ -22,7 +22,7 @@ def with_default_tolerations(spec: PodSpec, eviction_seconds: int) -> PodSpec:
     return change(spec, tolerations=(*spec.tolerations, *added)) if added else spec
 
 
-def waits_by_default(spec: PodSpec, eviction_seconds: int) -> bool:
+def has_default_tolerations(spec: PodSpec, eviction_seconds: int) -> bool:
     """Return whether the pod's unreachable toleration is the cluster's default rather than the user's.
 
     A pod created before ``eviction_seconds`` changed is recognised by having both tolerations exactly as we add them.

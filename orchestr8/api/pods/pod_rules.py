@@ -19,7 +19,7 @@ from orchestr8.api.pods.defaults import carry_over_pod, default_pod
 from orchestr8.api.pods.gated_pods import check_narrowed_nodes, with_nodes_of
 from orchestr8.api.pods.placement_rules import check_placement
 from orchestr8.api.pods.pod import Binding, Container, Eviction, Pod, PodSpec, PodTemplateSpec
-from orchestr8.api.pods.resize import check_policies, check_whole
+from orchestr8.api.pods.resize import check_pod_resources, check_resize_policies
 from orchestr8.api.pods.summary import pod_restarts, pod_summary
 from orchestr8.api.pods.volume_rules import check_volumes
 from orchestr8.api.storage.volume_rules import check_claim_spec
@@ -79,9 +79,9 @@ def _check_spec(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     check_placement(errors, spec, path)
     check_resource_claims(errors, spec, path)
     check_confinement(errors, spec, path)
-    check_policies(errors, spec, path)
+    check_resize_policies(errors, spec, path)
     if spec.resources is not None:
-        check_whole(errors, spec, f"{path}.resources")
+        check_pod_resources(errors, spec, f"{path}.resources")
     context = spec.security_context
     if context is not None:
         field_path = f"{path}.securityContext"

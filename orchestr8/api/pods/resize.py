@@ -47,7 +47,7 @@ def check_resize(errors: FieldErrors, old: Pod, new: Pod) -> None:
         errors.invalid("spec", qos_class(new), "Pod QOS Class may not change as a result of resizing")
 
 
-def check_policies(errors: FieldErrors, spec: PodSpec, path: str) -> None:
+def check_resize_policies(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     for field, containers in (("initContainers", spec.init_containers), ("containers", spec.containers)):
         for index, container in enumerate(containers):
             for position, policy in enumerate(container.resize_policy):
@@ -62,7 +62,7 @@ def check_policies(errors: FieldErrors, spec: PodSpec, path: str) -> None:
                     )
 
 
-def check_whole(errors: FieldErrors, spec: PodSpec, path: str) -> None:
+def check_pod_resources(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     """Check pod-level resources: only CPU, memory and huge pages, and at least the containers' total requests."""
     pod_resources = spec.resources or ResourceRequirements()
     check_resources(errors, pod_resources, path)
@@ -112,7 +112,7 @@ def _resized_containers(old: tuple[Container, ...], new: tuple[Container, ...]) 
 _EPHEMERAL = "spec.ephemeralContainers"
 
 
-def check_added(errors: FieldErrors, old: Pod, new: Pod) -> None:
+def check_ephemeral_update(errors: FieldErrors, old: Pod, new: Pod) -> None:
     """Check that a PUT or PATCH of /ephemeralcontainers only adds containers."""
     after = {container.name: container for container in new.spec.ephemeral_containers}
     for container in old.spec.ephemeral_containers:

@@ -24,7 +24,7 @@ from orchestr8.api.pods.pod import (
 )
 
 NAME = "kube-api-access"
-FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"  # where in-cluster clients expect it
+TOKEN_MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"  # where in-cluster clients expect it
 TOKEN_SECONDS = 3_600
 VOLUME_FILE_MODE = 0o644
 ROOT_CA = "kube-root-ca.crt"  # the ConfigMap that every namespace has
@@ -47,9 +47,9 @@ def with_token_volume(spec: PodSpec) -> PodSpec:
 
 
 def _with_mount(container: AnyContainer) -> AnyContainer:
-    if any(mount.mount_path.rstrip("/") == FOLDER for mount in container.volume_mounts):
+    if any(mount.mount_path.rstrip("/") == TOKEN_MOUNT_PATH for mount in container.volume_mounts):
         return container
-    mount = VolumeMount(name=NAME, mount_path=FOLDER, read_only=True)
+    mount = VolumeMount(name=NAME, mount_path=TOKEN_MOUNT_PATH, read_only=True)
     return change(container, volume_mounts=(*container.volume_mounts, mount))
 
 

@@ -36,7 +36,7 @@ def own_claim_name(pod: Pod, volume: Volume) -> str:
     return f"{pod.metadata.name}-{volume.name}"
 
 
-def is_made_for(claim: PersistentVolumeClaim, pod: Pod) -> bool:
+def is_created_for(claim: PersistentVolumeClaim, pod: Pod) -> bool:
     """Return whether the claim was created for this exact pod, rather than for an earlier pod or by a user."""
     owner = controller_of(claim)
     return owner is not None and owner.uid == pod.metadata.uid

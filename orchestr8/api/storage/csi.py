@@ -17,7 +17,7 @@ from orchestr8.api.common_rules import (
     check_unchanged,
     check_unique,
     driver_name,
-    numbered,
+    enumerate_paths,
 )
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, Time, about, always, change, empty, fill
@@ -173,7 +173,7 @@ def check_driver(errors: FieldErrors, driver: CSIDriver) -> None:
     for mode in spec.volume_lifecycle_modes:
         errors.one_of("spec.volumeLifecycleModes", mode, ("Ephemeral", "Persistent"), optional=False)
     audiences: set[str] = set()
-    for path, request in numbered(errors, "spec.tokenRequests", spec.token_requests):
+    for path, request in enumerate_paths(errors, "spec.tokenRequests", spec.token_requests):
         check_unique(errors, f"{path}.audience", request.audience, audiences)
         if request.expiration_seconds is not None and not 600 <= request.expiration_seconds <= 2**32:
             errors.invalid(f"{path}.expirationSeconds", request.expiration_seconds, "must be from 600 to 2^32 seconds")
@@ -193,7 +193,7 @@ def check_driver_update(errors: FieldErrors, old: CSIDriver, new: CSIDriver) -> 
 
 def check_node(errors: FieldErrors, node: CSINode) -> None:
     names: set[str] = set()
-    for path, driver in numbered(errors, "spec.drivers", node.spec.drivers):
+    for path, driver in enumerate_paths(errors, "spec.drivers", node.spec.drivers):
         check_text(errors, f"{path}.name", driver.name, driver_name)
         check_unique(errors, f"{path}.name", driver.name, names)
         if not driver.node_id:
@@ -202,7 +202,7 @@ def check_node(errors: FieldErrors, node: CSINode) -> None:
         if driver.allocatable is not None:
             errors.at_least(f"{path}.allocatable.count", driver.allocatable.count, 0)
         keys: set[str] = set()
-        for key_path, key in numbered(errors, f"{path}.topologyKeys", driver.topology_keys):
+        for key_path, key in enumerate_paths(errors, f"{path}.topologyKeys", driver.topology_keys):
             check_text(errors, key_path, key, syntax.qualified_name)
             check_unique(errors, key_path, key, keys)
 
@@ -210,7 +210,7 @@ def check_node(errors: FieldErrors, node: CSINode) -> None:
 def check_node_update(errors: FieldErrors, old: CSINode, new: CSINode) -> None:
     """Check that existing drivers keep their node ID and topology keys. Drivers may be added and removed."""
     before = {driver.name: driver for driver in old.spec.drivers}
-    for path, driver in numbered(errors, "spec.drivers", new.spec.drivers):
+    for path, driver in enumerate_paths(errors, "spec.drivers", new.spec.drivers):
         previous = before.get(driver.name, driver)
         check_unchanged(
             errors,

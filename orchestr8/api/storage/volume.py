@@ -22,7 +22,8 @@ PROTECTION = "kubernetes.io/pv-protection"  # finalizer that keeps a volume whil
 SELECTED_NODE = "volume.kubernetes.io/selected-node"  # claim annotation: the node of its first pod
 VOLUMES_PATH = "orchestr8.io/volumes-path"  # node annotation: the directory that holds its volumes
 NODE_FINALIZER = "orchestr8.io/folder"  # keeps a volume until its node has removed the directory
-MADE = "orchestr8.io/made"  # annotation of a local volume: its directory exists and must never be re-created
+# annotation of a local volume: its directory exists and must never be re-created
+DIRECTORY_CREATED = "orchestr8.io/made"
 BUSY = "orchestr8.io/busy"  # annotation of a volume that is being moved or restored: the deadline and the reason
 LEFT_ON = "orchestr8.io/left-on"  # annotation of a moved volume: the node that still has its old directory
 
@@ -149,7 +150,7 @@ class PersistentVolume(Object, frozen=True, kw_only=True):
     )
 
 
-def is_ours(volume: PersistentVolume) -> bool:
+def is_locally_provisioned(volume: PersistentVolume) -> bool:
     """Return whether our local provisioner manages the volume, so that a node creates and removes its directory."""
     return volume.metadata.annotations.get(PROVISIONED_BY) == PROVISIONER
 

@@ -204,7 +204,7 @@ def sources_of(spec: PersistentVolumeSpec) -> list[str]:
     ]
 
 
-def sources_of_others() -> list[str]:
+def unsupported_sources() -> list[str]:
     """Return the volume sources that Kubernetes defines but we do not support."""
     return [name for name in fields_of(PersistentVolumeSpec) if name not in _NOT_SOURCES and name not in MOUNTED]
 

@@ -27,7 +27,7 @@ from orchestr8.api.workloads.jobs import (
     SuccessPolicyRule,
 )
 
-MOST_PARALLEL_INDEXES = 100_000
+MAX_PARALLEL_INDEXES = 100_000
 _MANY_INDEXES = 100_000  # above this many completions, the list of failed indexes must be bounded
 _MAX_FAILED_INDEXES = 10_000
 _CRON_JOB_NAME_CHARS = 52  # a Job's name adds a dash and ten digits
@@ -154,7 +154,7 @@ def _check_indexed(errors: FieldErrors, spec: JobSpec, path: str) -> None:
     if spec.completions is None:
         errors.required(f"{path}.completions", "when completionMode is Indexed")
         return
-    max_parallelism = MOST_PARALLEL_INDEXES
+    max_parallelism = MAX_PARALLEL_INDEXES
     if per_index and spec.completions > _MANY_INDEXES:
         max_parallelism = _MAX_FAILED_INDEXES
         if spec.max_failed_indexes is None:

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION, NOT_OF_A_REVISION, POD_TEMPLATE_HASH
+from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION, NON_REVISION_ANNOTATIONS, POD_TEMPLATE_HASH
 from orchestr8.errors import NotFound
 
 Document = dict[str, Any]
@@ -71,8 +71,10 @@ def rollback_patch(workload: Document, revision: Revision) -> tuple[str, Any]:
     if workload["kind"] != "Deployment":
         return "strategic", {"spec": {"template": {**revision.template, "$patch": "replace"}}}
     annotations = {
-        **{name: text for name, text in _annotations(workload["metadata"]).items() if name in NOT_OF_A_REVISION},
-        **{name: text for name, text in _annotations(revision.metadata).items() if name not in NOT_OF_A_REVISION},
+        **{name: text for name, text in _annotations(workload["metadata"]).items() if name in NON_REVISION_ANNOTATIONS},
+        **{
+            name: text for name, text in _annotations(revision.metadata).items() if name not in NON_REVISION_ANNOTATIONS
+        },
     }
     return "json", [
         {"op": "replace", "path": "/spec/template", "value": revision.template},

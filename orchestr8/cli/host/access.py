@@ -34,7 +34,7 @@ def as_node(settings: WorkerSettings) -> Iterator[Cluster]:
     if identity is None or not hosts:
         raise ConfigError("this host has not joined a cluster as a worker")
     servers = [kubeconfig.server_url(host, MasterSection().api_port) for host in hosts]
-    with _connect(kubeconfig.of_identity(identity, settings.worker.name, servers)) as cluster:
+    with _connect(kubeconfig.kubeconfig_for_identity(identity, settings.worker.name, servers)) as cluster:
         yield cluster
 
 

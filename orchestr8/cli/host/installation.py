@@ -60,7 +60,7 @@ def prepare_for(roles: Collection[str], verb: str, name: str, data_dir: Path | N
     require_root(verb)
     units.require_readable_installation()
     packages.install_missing(roles)
-    checks.require_fit_host(roles, name=name, data_dir=data_dir)
+    checks.run_preflight_checks(roles, name=name, data_dir=data_dir)
     if units.active_roles():  # only an upgrade may change the version of a running role
         return
     install_binary()

@@ -108,7 +108,7 @@ def _write_live_and_merged(cluster: Cluster, placed: PlacedManifest, live: Path,
     group, _, version = placed.manifest.api_version.rpartition("/")
     parts = (group, version, placed.manifest.kind, placed.namespace, placed.item.name)
     name = ".".join(filter(None, parts)).replace("/", "_")
-    documents = differences.masked(before and _comparable(before), _comparable(applied.value))
+    documents = differences.mask_secrets(before and _comparable(before), _comparable(applied.value))
     for directory, document in zip((live, merged), documents, strict=True):
         if document is not None:
             (directory / name).write_text(yaml_values.dump(document), encoding="utf-8")

@@ -22,7 +22,7 @@ from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
 from orchestr8.master.sources.record import PREFIX as _SOURCE
-from orchestr8.pki.files import write_private_pieces
+from orchestr8.pki.files import write_private_chunks
 
 # `import` uses these lines to detect a truncated file.
 FIRST_LINE, LAST_LINE = "# orchestr8 export", "# end of the export"
@@ -67,7 +67,7 @@ def export(cluster: Cluster, file: str, no_secrets: bool, for_kubernetes: bool) 
     if file == "-":
         _print(chunks, is_private=secrets > 0)
     else:
-        write_private_pieces(Path(file), chunks)
+        write_private_chunks(Path(file), chunks)
     click.echo(f"exported {output.format_count(len(manifests), 'object')}", err=True)
     if secrets:
         count = output.format_count(secrets, "Secret")
@@ -101,7 +101,7 @@ def _documents(cluster: Cluster, no_secrets: bool) -> Iterator[Document]:
 
 def _manifest(document: Document, for_kubernetes: bool) -> Document | None:
     """Return the manifest to export for an object, or None to skip it."""
-    if "deletionTimestamp" in document["metadata"] or portable.is_made_by_cluster(document):
+    if "deletionTimestamp" in document["metadata"] or portable.is_created_by_cluster(document):
         return None
     if portable.has_run(document):
         return None

@@ -45,7 +45,7 @@ def install(roles: tuple[str, ...], unit_dir: Path) -> None:
     units.require_readable_installation()
     packages.install_missing(roles or units.ROLES)
     try:
-        checks.require_fit_host(roles or units.ROLES)
+        checks.run_preflight_checks(roles or units.ROLES)
     except Failure as failure:
         if roles:
             raise

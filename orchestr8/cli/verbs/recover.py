@@ -134,11 +134,11 @@ def _prompt_for_names(others: list[str]) -> list[str]:
 def _read_local_copy(directory: Path, settings: MasterSettings) -> SurvivingCopy:
     import trio
 
-    from orchestr8.raft.files.disk import FolderDisk
+    from orchestr8.raft.files.disk import DirectoryDisk
     from orchestr8.raft.membership.lost_quorum import read_surviving_copy
 
     async def read() -> SurvivingCopy:
-        async with FolderDisk(directory / "raft") as disk:
+        async with DirectoryDisk(directory / "raft") as disk:
             return await read_surviving_copy(_decrypted(disk, directory), settings.master.name, _addresses(settings))
 
     return trio.run(read)
@@ -148,11 +148,11 @@ def _become_only_voter(directory: Path, settings: MasterSettings, copy: Survivin
     import trio
 
     from orchestr8.config import own_rpc_address
-    from orchestr8.raft.files.disk import FolderDisk
+    from orchestr8.raft.files.disk import DirectoryDisk
     from orchestr8.raft.membership.lost_quorum import continue_as_only_voter
 
     async def rewrite_membership() -> Members:
-        async with FolderDisk(directory / "raft") as disk:
+        async with DirectoryDisk(directory / "raft") as disk:
             return await continue_as_only_voter(
                 _decrypted(disk, directory), copy, own_rpc_address(settings), lost, random.SystemRandom()
             )

@@ -109,11 +109,11 @@ def _run_local_step(*, carry_out: bool) -> None:
     with reporting_errors(api_hints=False):
         if carry_out:
             from orchestr8.release.keys import trusted_keys
-            from orchestr8.upgrade.places import Places
+            from orchestr8.upgrade.places import UpgradePaths
             from orchestr8.upgrade.switch import Switcher
             from orchestr8.upgrade.systemd import SystemdServices
 
-            Switcher(Places(), SystemdServices(), trusted_keys, click.echo).run()
+            Switcher(UpgradePaths(), SystemdServices(), trusted_keys, click.echo).run()
         else:
             from orchestr8.cli import terminal_files
             from orchestr8.cli.host import units

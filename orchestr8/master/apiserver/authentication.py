@@ -46,7 +46,7 @@ def authenticate(
     if header:
         scheme, _, token = header.partition(" ")
         if scheme == SESSION:
-            identity = verifier(" ".join((SESSION, *(session_halves(request) or ()))))
+            identity = verifier(" ".join((SESSION, *(session_credentials(request) or ()))))
         else:
             is_bearer = scheme.lower() == "bearer" and len(token.split()) == 1
             identity = verifier(token.strip()) if is_bearer else None
@@ -70,7 +70,7 @@ def is_dashboard_path(path: str) -> bool:
     return path == DASHBOARD_PATH or path.startswith(f"{DASHBOARD_PATH}/")
 
 
-def session_halves(request: Request) -> tuple[str, str] | None:
+def session_credentials(request: Request) -> tuple[str, str] | None:
     """Return the request's session key and cookie, or None if it does not use a session."""
     scheme, _, key = request.headers.get("authorization", "").partition(" ")
     if scheme != SESSION:

@@ -42,7 +42,7 @@ def check(identity: Identity, attributes: Attributes, view: View) -> None:
     if (key, wanted.namespace) in allowed:
         return
     if not is_allowed(identity, attributes, view):
-        raise Forbidden(refusal_message(identity, attributes, view))
+        raise Forbidden(denial_message(identity, attributes, view))
     nameless = msgspec.structs.replace(attributes, name="")
     if wanted.resource and any(grant.allows(nameless) for grant in grants(identity, wanted.namespace, view)):
         if len(allowed) >= _CACHE_ENTRIES:
@@ -73,7 +73,7 @@ def is_admin(identity: Identity, view: View) -> bool:
     return is_allowed(identity, Attributes(ALL, ALL, ALL), view)
 
 
-def refusal_message(identity: Identity, attributes: Attributes, view: View) -> str:
+def denial_message(identity: Identity, attributes: Attributes, view: View) -> str:
     """Explain why a request was denied, and list any of the user's bindings whose role does not exist."""
     dangling = [grant.description for grant in grants(identity, attributes.namespace, view) if grant.rules is None]
     hint = f"; these bindings refer to a missing role: {', '.join(dangling[:3])}" if dangling else ""
@@ -150,7 +150,7 @@ def grants(identity: Identity, namespace: str, view: View) -> Iterator[Grant]:
             yield from by_subject.get((kind, name, namespace), ())
 
 
-def rules_of(identity: Identity, namespace: str, view: View) -> tuple[PolicyRule, ...]:
+def effective_rules(identity: Identity, namespace: str, view: View) -> tuple[PolicyRule, ...]:
     return tuple(rule for grant in grants(identity, namespace, view) for rule in grant.rules or ())
 
 

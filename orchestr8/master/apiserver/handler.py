@@ -40,14 +40,7 @@ from orchestr8.master.apiserver.fairness.queues import RequestFlow
 from orchestr8.master.apiserver.fairness.streams import StreamLimiter, StreamReauthorizer
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.formats.metadata import requested_metadata
-from orchestr8.master.apiserver.messages import (
-    AnyResponse,
-    ClientGone,
-    Identity,
-    RelayedResponse,
-    Request,
-    Response,
-)
+from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Identity, RelayedResponse, Request, Response
 from orchestr8.master.apiserver.own_routes import OWN_API, Call
 from orchestr8.master.apiserver.paths import PathHandler
 from orchestr8.master.apiserver.routes import (
@@ -55,8 +48,8 @@ from orchestr8.master.apiserver.routes import (
     PROXY,
     ResourceTarget,
     is_custom_path,
+    request_verb,
     resource_target,
-    verb_of,
 )
 from orchestr8.master.apiserver.stale import accepts_stale, with_headers, with_staleness
 from orchestr8.master.apiserver.statuses import NO_SUBJECT, error_response
@@ -204,7 +197,7 @@ class ApiHandler:
         return resource_target(path, partial(self._catalog.find, self._deps.store.view()))
 
     async def _handle_resource(self, request: Request, target: ResourceTarget, identity: Identity) -> AnyResponse:
-        verb = verb_of(request, target)
+        verb = request_verb(request, target)
         authorization.check(identity, _attributes(target, verb, request), self._deps.store.view())
         if target.kind.group == METRICS:
             return await computed.metrics(self._deps, target, request)

@@ -24,7 +24,7 @@ Document = dict[str, Any]
 SendRequest = Callable[[str, str, str, bytes, str], Awaitable[AnyResponse]]  # same signature as Call.api
 
 
-class Refused(HttpError):
+class RequestRejected(HttpError):
     """The API rejected a request. ``causes`` lists the offending fields."""
 
     def __init__(self, response: Response) -> None:
@@ -78,7 +78,7 @@ class ObjectClient:
         """Return the object, or None if it does not exist. Raises RequestRejected."""
         try:
             return await self.request("GET", target) if target.name else None
-        except Refused as error:
+        except RequestRejected as error:
             if error.status == 404:
                 return None
             raise
@@ -101,7 +101,7 @@ class ObjectClient:
         if not isinstance(response, Response):
             raise BadRequest(f"{target.resource} are served by an aggregated server")
         if response.status >= 400:
-            raise Refused(response)
+            raise RequestRejected(response)
         quoted = (text.removeprefix("299 - ") for name, text in response.headers if name == "warning")
         self.warnings = [msgspec.json.decode(each) for each in quoted]
         document: Document = msgspec.json.decode(response.body)

@@ -96,7 +96,7 @@ def is_custom_path(path: str) -> bool:
     return parts[0] == "apis" and "." in parts[1] and not any(group == parts[1] for group, _ in kinds.group_versions())
 
 
-def verb_of(request: Request, target: ResourceTarget) -> str:
+def request_verb(request: Request, target: ResourceTarget) -> str:
     """Return the authorization verb: get, list, watch, create, update, patch, delete or deletecollection.
 
     Raises HttpError 405 if the resource does not support the method.

@@ -17,7 +17,7 @@ Message = TypeVar("Message")
 _FIRST_MESSAGE_SECONDS = 5.0
 
 
-class WorkerAnswer(Generic[Message]):
+class WorkerResponse(Generic[Message]):
     """Async iterator over a worker's messages. ``timeout`` cancels the request if the first message is late."""
 
     def __init__(self, node: str, stream: WorkerStream, shape: type[Message], timeout: trio.CancelScope) -> None:
@@ -26,7 +26,7 @@ class WorkerAnswer(Generic[Message]):
         self._shape = shape
         self._timeout = timeout
 
-    def __aiter__(self) -> WorkerAnswer[Message]:
+    def __aiter__(self) -> WorkerResponse[Message]:
         return self
 
     async def __anext__(self) -> Message:
@@ -44,12 +44,12 @@ class WorkerAnswer(Generic[Message]):
 
 
 @asynccontextmanager
-async def ask_worker(
+async def query_worker(
     sessions: Sessions, node: str, method: str, params: dict[str, Any], shape: type[Message]
-) -> AsyncIterator[WorkerAnswer[Message]]:
+) -> AsyncIterator[WorkerResponse[Message]]:
     """Open a stream to a worker for the duration of the block. Raises Unavailable or the worker's error."""
     with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as timeout:
         async with sessions.open_stream(node, method, params) as stream:
-            yield WorkerAnswer(node, stream, shape, timeout)
+            yield WorkerResponse(node, stream, shape, timeout)
     if timeout.cancelled_caught:
         raise Unavailable(f"node {node} did not respond within {_FIRST_MESSAGE_SECONDS:.0f} s")

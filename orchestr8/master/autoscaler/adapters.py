@@ -72,7 +72,7 @@ def query(view: View, metric: MetricSpec, workload: Any) -> AdapterQuery | str:
     parameters = {"metricLabelSelector" if api == "custom" else "labelSelector": selector}
     subject: tuple[str, ...] = ()
     if metric.pods is not None:
-        subject, parameters["labelSelector"] = ("pods", "*"), str(selectors.of_workload(workload.spec.selector))
+        subject, parameters["labelSelector"] = ("pods", "*"), str(selectors.from_workload(workload.spec.selector))
     elif metric.object is not None:
         described = metric.object.described_object
         if (resource := _resource(view, described)) is None:

@@ -117,7 +117,7 @@ def _reconcile(
         plan = _plan(autoscaler, target, desired, conditions, (), now, f"Current number of replicas {side}")
         return plan, history.with_replicas(desired, now.monotonic_seconds)
     up, down = scaling_rules(spec.behavior)
-    pods = view.matching(Pod, autoscaler.metadata.namespace, selectors.of_workload(target.spec.selector))
+    pods = view.matching(Pod, autoscaler.metadata.namespace, selectors.from_workload(target.spec.selector))
     tolerance = Tolerance.of(up, down)
     proposals = [
         propose_replicas(metric, pods, usage, current, tolerance, now.wall)

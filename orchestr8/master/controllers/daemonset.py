@@ -133,7 +133,7 @@ class _Reconciler:
         if self._is_rolling:
             self._update(outdated)
         if self._created and (
-            rejection := pod_admission.refusal_reason(self._template, self._set.metadata.namespace, self._view)
+            rejection := pod_admission.rejection_reason(self._template, self._set.metadata.namespace, self._view)
         ):
             self._events.append(PlannedEvent(self._set, "Warning", "FailedCreate", f"Error creating: {rejection}"))
             self._requeue_by(self._now + timedelta(seconds=_REJECTED_RETRY_SECONDS))

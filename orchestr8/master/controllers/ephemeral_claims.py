@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, owner_reference
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.volume_claims import is_made_for, own_claim_name
+from orchestr8.api.pods.volume_claims import is_created_for, own_claim_name
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimTemplate
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment
@@ -36,7 +36,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         claim = view.get(PersistentVolumeClaim, key.namespace, name)
         if claim is None:
             writes.append(Create(apply_defaults(_claim(pod, name, template))))
-        elif not is_made_for(claim, pod) and claim.metadata.deletion_timestamp is None and not pod.spec.node_name:
+        elif not is_created_for(claim, pod) and claim.metadata.deletion_timestamp is None and not pod.spec.node_name:
             message = f'PVC "{name}" was not created for the pod: delete it, or rename the pod or the volume'
             events.append(PlannedEvent(pod, "Warning", "FailedBinding", message))
     return Plan(tuple(writes), tuple(events))

@@ -197,7 +197,7 @@ class _Reconciler:
 
     def _create(self, missing: int) -> None:
         job = self._job
-        rejection = pod_admission.refusal_reason(job.spec.template, job.metadata.namespace, self._view)
+        rejection = pod_admission.rejection_reason(job.spec.template, job.metadata.namespace, self._view)
         if rejection:
             self._events.append(PlannedEvent(job, "Warning", "FailedCreate", f"Error creating: {rejection}"))
             self._wake_at.append(self._now + timedelta(seconds=_REJECTED_RETRY_SECONDS))

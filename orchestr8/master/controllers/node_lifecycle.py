@@ -26,7 +26,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus, Taint
 from orchestr8.api.meta import controller_of
-from orchestr8.api.pods.default_tolerations import waits_by_default
+from orchestr8.api.pods.default_tolerations import has_default_tolerations
 from orchestr8.api.pods.pod import Pod, Toleration
 from orchestr8.api.pods.status import PodCondition
 from orchestr8.api.status import find_condition, has_condition, replace_condition
@@ -249,7 +249,8 @@ def _seconds_left(node: Node, pod: Pod, held: bool, now: Moment, detector: Failu
         if tolerated is None or (held and taint.key in _HEALTH_TAINTS):
             continue
         if taint.key == UNREACHABLE_TAINT:
-            if waits_by_default(pod.spec, detector.eviction_seconds):  # the default toleration assumes a dead host
+            # the default toleration assumes a dead host
+            if has_default_tolerations(pod.spec, detector.eviction_seconds):
                 tolerated = max(tolerated, default_delays[UNREACHABLE_TAINT])
             elapsed = detector.silent_seconds(node.metadata.name, now) - limits.NODE_LEASE_SECONDS
         else:

@@ -46,7 +46,7 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
     replica_set: PodSet | None = view.get(_KINDS[key.kind], key.namespace, key.name)
     if replica_set is None:
         return NOTHING
-    selector = selectors.of_workload(replica_set.spec.selector)
+    selector = selectors.from_workload(replica_set.spec.selector)
     if replica_set.metadata.deletion_timestamp is not None:
         owned = [pod for pod in workload_pods.owned(view, replica_set) if selector.matches(pod.metadata.labels)]
         return Plan(tuple(_status_writes(replica_set, [pod for pod in owned if is_active(pod)], now.wall)))
@@ -57,7 +57,7 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
     retry_at = _backoff_until(pods, desired, now.wall) if missing > 0 else None
     changes: list[Write] = []
     events: tuple[PlannedEvent, ...] = ()
-    rejection = pod_admission.refusal_reason(replica_set.spec.template, key.namespace, view) if missing > 0 else ""
+    rejection = pod_admission.rejection_reason(replica_set.spec.template, key.namespace, view) if missing > 0 else ""
     if rejection:
         retry_at = now.wall + timedelta(seconds=_REJECTED_RETRY_SECONDS)
         events = (PlannedEvent(replica_set, "Warning", "FailedCreate", f"Error creating: {rejection}"),)
@@ -99,7 +99,7 @@ def all_keys(view: View) -> Iterable[Key]:
 def _potential_owners(view: View, cls: type[PodSet], orphan: Object) -> Iterator[Key]:
     if isinstance(orphan, Pod) and orphan.metadata.labels:
         for each in view.list(cls, orphan.metadata.namespace):
-            if selectors.of_workload(each.spec.selector).matches(orphan.metadata.labels):
+            if selectors.from_workload(each.spec.selector).matches(orphan.metadata.labels):
                 yield key_of(each)
 
 

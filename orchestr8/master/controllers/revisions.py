@@ -23,7 +23,7 @@ from orchestr8.api.well_known import (
     DEPLOYMENT_REVISION,
     DESIRED_REPLICAS,
     MAX_REPLICAS,
-    NOT_OF_A_REVISION,
+    NON_REVISION_ANNOTATIONS,
     POD_TEMPLATE_HASH,
     REVISION_HISTORY,
 )
@@ -108,9 +108,9 @@ def new_replica_set(deployment: Deployment, number: int, replicas: int, max_repl
 def annotated(replica_set: ReplicaSet, deployment: Deployment, number: int, max_replicas: int) -> ReplicaSet:
     """Return the set with the Deployment's annotations, the revision number and history, and the replica totals."""
     old = replica_set.metadata.annotations
-    annotations = {name: text for name, text in old.items() if name in NOT_OF_A_REVISION}
+    annotations = {name: text for name, text in old.items() if name in NON_REVISION_ANNOTATIONS}
     annotations |= {
-        name: text for name, text in deployment.metadata.annotations.items() if name not in NOT_OF_A_REVISION
+        name: text for name, text in deployment.metadata.annotations.items() if name not in NON_REVISION_ANNOTATIONS
     }
     before = revision_number(replica_set)
     if before < number:

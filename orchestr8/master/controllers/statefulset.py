@@ -202,7 +202,7 @@ class _Reconciler:
         template = self._history.template(revision)
         pod = statefulset_pods.new_pod(self._set, number, template, revision)
         claim_writes, pod = statefulset_pods.claims_for_pod(self._view, self._set, number, pod)
-        rejection = pod_admission.refusal_reason(template, self._set.metadata.namespace, self._view)
+        rejection = pod_admission.rejection_reason(template, self._set.metadata.namespace, self._view)
         if rejection := rejection or next(
             filter(None, (limit_violation(self._view, write.obj) for write in claim_writes)), ""
         ):

@@ -257,7 +257,11 @@ class _Binder:
 
     def _free_bytes(self, node: Node) -> int:
         hostname = rules.hostname_of(node)
-        ours = (each for each in self._volumes.values() if storage.is_ours(each) and storage.node_of(each) == hostname)
+        ours = (
+            each
+            for each in self._volumes.values()
+            if storage.is_locally_provisioned(each) and storage.node_of(each) == hostname
+        )
         return rules.disk_bytes(node) - sum(map(rules.capacity_bytes, ours))
 
     # -- Shared steps --
@@ -275,7 +279,7 @@ class _Binder:
         storage_class = self._classes.get(class_of(claim) or "")
         if (
             extra_bytes <= 0
-            or not storage.is_ours(volume)
+            or not storage.is_locally_provisioned(volume)
             or storage_class is None
             or not storage_class.allow_volume_expansion
         ):

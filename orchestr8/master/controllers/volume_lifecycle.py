@@ -113,7 +113,7 @@ def _reclaim(view: View, volume: PersistentVolume, now: datetime) -> Plan:
         return _finalize(view, volume)
     if volume.spec.persistent_volume_reclaim_policy != "Delete":
         return _set_phase(volume, "Released", now)
-    if not storage.is_ours(volume):
+    if not storage.is_locally_provisioned(volume):
         if storage.PROVISIONED_BY in volume.metadata.annotations:  # its provisioner deletes it once it is Released
             return _set_phase(volume, "Released", now)
         reason = (

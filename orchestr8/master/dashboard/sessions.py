@@ -23,7 +23,7 @@ from orchestr8.api.config import Namespace
 from orchestr8.dashboard_addresses import DASHBOARD_PATH
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Unauthenticated
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.authentication import SESSION, cookie_name, session_halves, with_default_group
+from orchestr8.master.apiserver.authentication import SESSION, cookie_name, session_credentials, with_default_group
 from orchestr8.master.apiserver.deps import ApiDeps, TokenVerifier
 from orchestr8.master.apiserver.messages import Identity, Request, Response
 from orchestr8.master.apiserver.own_routes import Call
@@ -97,7 +97,7 @@ class BrowserSessions:
     async def answer(self, _deps: ApiDeps, call: Call) -> Response:
         """Handle a request under /orchestr8/v1/session. Raises BadRequest, Forbidden and NotFound."""
         request, login = call.request, self._login_of(call)
-        halves = session_halves(request)
+        halves = session_credentials(request)
         match request.method, call.rest:
             case "POST", []:
                 return self._session(request, login, self._new_secret())
@@ -122,7 +122,7 @@ class BrowserSessions:
             raise Forbidden(
                 "the certificate of a master or node cannot log in to the dashboard: use a user's credentials"
             )
-        if (halves := session_halves(request)) is not None:
+        if (halves := session_credentials(request)) is not None:
             return logins.read_session(authorities, halves[1], halves[0], self._now()).login
         if token := request.headers.get("authorization", "").partition(" ")[2].strip():
             expiry, ca = bearer_tokens.read_signed(authorities.certificates, token, _Expiry)

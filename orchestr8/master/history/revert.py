@@ -148,9 +148,9 @@ def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reade
         is_placeholder = (
             (key.kind, key.name) == _DEFAULT_ACCOUNT
             and stored
-            and portable.is_made_by_cluster(msgspec.json.decode(stored.json))
+            and portable.is_created_by_cluster(msgspec.json.decode(stored.json))
         )
-        if portable.is_made_by_cluster(document) or (stored is not None and not is_placeholder):
+        if portable.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
             continue
         if not reader.sees(entry, names):
             hidden += 1

@@ -58,7 +58,7 @@ def _entry(change: Change, reason: str, before: StoredObject | None, after: Stor
 
 
 def _is_user_created(stored: StoredObject) -> bool:
-    return controller_of(stored.obj) is None and not portable.is_made_by_cluster(msgspec.json.decode(stored.json))
+    return controller_of(stored.obj) is None and not portable.is_created_by_cluster(msgspec.json.decode(stored.json))
 
 
 def _authored(obj: Object) -> tuple[Any, ...]:

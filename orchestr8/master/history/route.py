@@ -140,7 +140,7 @@ class _HistoryRequest:
 
         def texts() -> tuple[str, str]:
             before, after = (msgspec.json.decode(json) if json else None for json in (entry.before, entry.after))
-            return differences.as_texts(before, after)
+            return differences.as_yaml_pair(before, after)
 
         return dict(zip(("before", "after"), await run_in_thread_if_large(entry.size_bytes, texts), strict=True))
 
@@ -165,7 +165,9 @@ class _HistoryRequest:
             if shown_bytes < _SHOWN_BYTES and self._call.may(required_permission("get", step.names, step.key)):
                 size_bytes = len(msgspec.json.encode(step.wanted))
                 shown_bytes += size_bytes
-                texts = await run_in_thread_if_large(size_bytes, partial(differences.as_texts, step.live, step.wanted))
+                texts = await run_in_thread_if_large(
+                    size_bytes, partial(differences.as_yaml_pair, step.live, step.wanted)
+                )
                 shown["before"], shown["after"] = texts
             steps.append(shown)
         return {"plan": plan.id, "revision": plan.entry.revision, "steps": steps, "notes": plan.notes}

@@ -25,7 +25,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
 from orchestr8.master.apiserver.messages import ClientGone, Send
-from orchestr8.master.apiserver.worker_answers import WorkerAnswer, ask_worker
+from orchestr8.master.apiserver.worker_answers import WorkerResponse, query_worker
 from orchestr8.rpc.log_merge import LogMerger, MergeSource
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
@@ -184,7 +184,7 @@ class FanOut:
     async def _read_node(self, name: str, search: LogSearch, wanted_until: trio.Event, source: MergeSource) -> None:
         node = self._nodes[name]
         try:
-            request = ask_worker(self._deps.sessions, name, "pod.log_lines", msgspec.to_builtins(search), LogMessage)
+            request = query_worker(self._deps.sessions, name, "pod.log_lines", msgspec.to_builtins(search), LogMessage)
             with self._worker_streams.one(name):
                 async with request as answer:
                     async with trio.open_nursery() as nursery:
@@ -204,7 +204,7 @@ class FanOut:
             self._merger.remove(source)
 
     async def _forward_messages(
-        self, name: str, answer: WorkerAnswer[LogMessage], source: MergeSource
+        self, name: str, answer: WorkerResponse[LogMessage], source: MergeSource
     ) -> Orchestr8Error | None:
         """Forward a node's messages, and return the error that ended them, if any."""
         node = self._nodes[name]

@@ -20,13 +20,7 @@ from orchestr8.api.pods.log_lines import LogSearch
 from orchestr8.api.pods.log_terms import LEVELS, WORKLOAD_KINDS
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import (
-    AnyResponse,
-    HttpError,
-    Query,
-    SocketResponse,
-    StreamResponse,
-)
+from orchestr8.master.apiserver.messages import AnyResponse, HttpError, Query, SocketResponse, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
@@ -136,7 +130,7 @@ def _restrict_to_workload(search: LogSearch, workload: StoredObject) -> LogSearc
     kind, _, name = workload.key
     if kind == "CronJob":
         return msgspec.structs.replace(search, cron_job=name)
-    selector = selectors.of_workload(workload.obj.spec.selector)  # type: ignore[attr-defined]
+    selector = selectors.from_workload(workload.obj.spec.selector)  # type: ignore[attr-defined]
     if not selector.requirements:
         raise BadRequest(f"{kind} {name} selects no pods by label")
     return msgspec.structs.replace(search, selector=str(selector))

@@ -23,7 +23,7 @@ from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
 from orchestr8.api.cluster.runtime_class import RuntimeClass
 from orchestr8.api.cluster.settings import ClusterSettings
-from orchestr8.api.devices.node_devices import runs_claims
+from orchestr8.api.devices.node_devices import supports_claims
 from orchestr8.api.devices.pod_claims import claim_names
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Volume
@@ -34,7 +34,7 @@ from orchestr8.api.well_known import ZONE_LABEL
 from orchestr8.master import settings
 from orchestr8.master.batches import batches
 from orchestr8.master.nodes.network_policies import NodePolicySelection, PolicyPeerSets
-from orchestr8.master.nodes.reports import must_remove_folder
+from orchestr8.master.nodes.reports import must_remove_directory
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
@@ -167,7 +167,7 @@ class NodeAssignments:
         if not pod.spec.resource_claims or pod.status.start_time or pod.metadata.deletion_timestamp:
             return True
         node = view.get(Node, "", self.node)
-        return node is not None and runs_claims(node)
+        return node is not None and supports_claims(node)
 
     def _visible_data(self, view: View, key: Key) -> bytes | None:
         if key.kind in ("NetworkPolicy", "PeerSet"):
@@ -183,7 +183,7 @@ class NodeAssignments:
             return public_node(stored.json, own=key.name == self.node)
         allowed = key.kind in PUBLIC_KINDS or key in self._pods or key in self.refers_to
         if not allowed and isinstance(stored.obj, PersistentVolume):
-            allowed = must_remove_folder(view, stored.obj, self.node)
+            allowed = must_remove_directory(view, stored.obj, self.node)
         return stored.json if allowed else None
 
 

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.access.pod_certificates import (
-    ANSWERS,
+    FINAL_CONDITIONS,
     PENDING,
     PodCertificateRequest,
     PodCertificateRequestSpec,
@@ -70,7 +70,7 @@ class PodCertificateService:
                 await self._write(TransactionStep((unchanged(stored),), (Delete(key_of(stored)),)))
             stored = with_metadata(desired, uid=self._names.uid(), creation_timestamp=to_seconds(now))
             await self._write(TransactionStep((unchanged(stored),), (put(stored),)))
-        decision, status = find_condition(stored, *ANSWERS), stored.status
+        decision, status = find_condition(stored, *FINAL_CONDITIONS), stored.status
         return {
             "state": decision.type if decision is not None else PENDING,
             "message": f"{decision.reason}: {decision.message}" if decision is not None else "",

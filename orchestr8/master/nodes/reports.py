@@ -24,7 +24,7 @@ from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.volume import LEFT_ON, MADE, NODE_FINALIZER, PersistentVolume
+from orchestr8.api.storage.volume import DIRECTORY_CREATED, LEFT_ON, NODE_FINALIZER, PersistentVolume
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
 from orchestr8.master.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.events import EventReport, EventSubject
@@ -73,7 +73,7 @@ class StatusParams(msgspec.Struct, frozen=True):
     finished: Annotated[tuple[FinishedPod, ...], msgspec.Meta(max_length=limits.STATUS_BATCH_PODS)] = ()
 
 
-class RefusedReport(msgspec.Struct, frozen=True):
+class RejectedReport(msgspec.Struct, frozen=True):
     """The reason why a report was rejected.
 
     ``code`` is an error code from errors.py. On NotFound or Conflict the node discards the report; any other code means
@@ -92,7 +92,7 @@ class StatusStep(TransactionStep, frozen=True):
     status: PodStatus
 
 
-def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | RefusedReport | None:
+def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | RejectedReport | None:
     """Return the write for one report, a rejection, or None if nothing changed."""
     key = Key("Pod", report.namespace, report.name)
     try:
@@ -103,7 +103,7 @@ def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | Re
         if report.deleted and pod.metadata.deletion_timestamp is None:  # a backup was restored in the meantime
             raise Conflict(f"pod {key.namespace}/{key.name} is no longer being deleted and will be restarted")
     except Orchestr8Error as error:
-        return RefusedReport(report.uid, error.code, error.message)
+        return RejectedReport(report.uid, error.code, error.message)
     new = msgspec.structs.replace(pod, status=_merge_status(pod.status, status))
     if new.status == pod.status:
         return None
@@ -112,7 +112,7 @@ def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | Re
 
 def finished_pod_step(
     view: View, node: str, report: FinishedPod, now: dt.datetime
-) -> TransactionStep | RefusedReport | None:
+) -> TransactionStep | RejectedReport | None:
     """Return the step that removes a terminating pod, a rejection, or None if the pod is already removed."""
     key = Key("Pod", report.namespace, report.name)
     try:
@@ -122,7 +122,7 @@ def finished_pod_step(
     except NotFound:
         return None
     except Orchestr8Error as error:
-        return RefusedReport(report.uid, error.code, error.message)
+        return RejectedReport(report.uid, error.code, error.message)
     outcome = deletion.delete(pod, DeleteOptions(grace_period_seconds=0), now)
     # its containers have stopped, but finalizers block the deletion
     if isinstance(outcome, deletion.MarkedForDeletion):
@@ -166,13 +166,13 @@ class EventsParams(msgspec.Struct, frozen=True):
     events: Annotated[tuple[EventReport, ...], msgspec.Meta(max_length=_EVENTS_PER_CALL)] = ()
 
 
-def check_own(view: View, node: str, regarding: EventSubject) -> bool:
+def check_event_subject(view: View, node: str, regarding: EventSubject) -> bool:
     """Return whether an event's object still exists. Raises Forbidden if it does not belong to the node."""
     if regarding.kind == "Node" and regarding.name == node:
         return view.get(Node, "", node) is not None
     if regarding.kind == "PersistentVolume":  # the node failed to remove the volume's directory
         volume = view.get(PersistentVolume, "", regarding.name)
-        return volume is not None and volume.metadata.uid == regarding.uid and must_remove_folder(view, volume, node)
+        return volume is not None and volume.metadata.uid == regarding.uid and must_remove_directory(view, volume, node)
     if regarding.kind != "Pod":
         raise Forbidden(f"node {node} may only report events about itself and its pods, not about {regarding.kind}")
     pod = view.get(Pod, regarding.namespace, regarding.name)
@@ -183,7 +183,7 @@ def check_own(view: View, node: str, regarding: EventSubject) -> bool:
     return True
 
 
-class VolumeFolderReport(msgspec.Struct, frozen=True):
+class VolumeDirectoryReport(msgspec.Struct, frozen=True):
     """Report on one volume directory.
 
     ``what`` is "made" (the directory exists), "removed" (it was deleted) or "left" (the copy left behind by a move was
@@ -195,17 +195,17 @@ class VolumeFolderReport(msgspec.Struct, frozen=True):
     what: str
 
 
-class VolumeFolderReportsParams(msgspec.Struct, frozen=True):
+class VolumeDirectoryReportsParams(msgspec.Struct, frozen=True):
     """Parameters of ``node.volumes``."""
 
-    words: list[VolumeFolderReport]
+    words: list[VolumeDirectoryReport]
 
 
-def must_remove_folder(view: View, volume: PersistentVolume, node: str) -> bool:
+def must_remove_directory(view: View, volume: PersistentVolume, node: str) -> bool:
     return volume.metadata.annotations.get(LEFT_ON) == node or _must_delete_data(view, volume, node)
 
 
-def volume_report_step(view: View, node: str, report: VolumeFolderReport) -> TransactionStep | None:
+def volume_report_step(view: View, node: str, report: VolumeDirectoryReport) -> TransactionStep | None:
     """Return the write for one report, or None if the report is obsolete."""
     volume = view.get(PersistentVolume, "", report.name)
     if volume is None or volume.metadata.uid != report.uid:
@@ -216,8 +216,8 @@ def volume_report_step(view: View, node: str, report: VolumeFolderReport) -> Tra
         changed = with_metadata(volume, annotations=annotations)
     elif report.what == "removed" and _must_delete_data(view, volume, node):
         changed = without_finalizer(volume, NODE_FINALIZER)
-    elif report.what == "made" and MADE not in meta.annotations and _is_on_node(view, volume, node):
-        changed = with_metadata(volume, annotations={**meta.annotations, MADE: "yes"})
+    elif report.what == "made" and DIRECTORY_CREATED not in meta.annotations and _is_on_node(view, volume, node):
+        changed = with_metadata(volume, annotations={**meta.annotations, DIRECTORY_CREATED: "yes"})
     else:
         return None
     write = Delete(key_of(volume)) if is_finished(changed) else put(changed)
@@ -230,7 +230,7 @@ def _must_delete_data(view: View, volume: PersistentVolume, node: str) -> bool:
     It must if the volume is being deleted, only the node's finalizer remains, and the reclaim policy is not Retain.
     """
     meta = volume.metadata
-    if meta.deletion_timestamp is None or not storage.is_ours(volume):
+    if meta.deletion_timestamp is None or not storage.is_locally_provisioned(volume):
         return False
     if meta.finalizers != (NODE_FINALIZER,) or volume.spec.persistent_volume_reclaim_policy == "Retain":
         return False

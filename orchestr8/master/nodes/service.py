@@ -21,21 +21,14 @@ from orchestr8.api import codec, deletion
 from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.meta import DeleteOptions
 from orchestr8.clock import Clock
-from orchestr8.errors import (
-    AlreadyExists,
-    Conflict,
-    Forbidden,
-    Invalid,
-    NotFound,
-    Unavailable,
-)
+from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Unavailable
 from orchestr8.master.batches import TransactionStep, key_of, put, step_batches, transaction, unchanged
 from orchestr8.master.events import EventReport, event_write
 from orchestr8.master.nodes import registration, reports
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.loaded_images import LoadedImageService
-from orchestr8.master.nodes.reports import RefusedReport
+from orchestr8.master.nodes.reports import RejectedReport
 from orchestr8.master.nodes.sessions import Dial, WorkerSessions, node_name
 from orchestr8.master.nodes.usage import NodeUsage, UsageCache, newest_usage
 from orchestr8.master.protocols import NodeStore
@@ -48,7 +41,7 @@ _ATTEMPTS = 5
 _BATCH_ATTEMPTS = 2
 _NO_MAJORITY = "this master cannot reach a majority of masters: connect to another one"
 
-StepDecider = Callable[[View], TransactionStep | RefusedReport | None]
+StepDecider = Callable[[View], TransactionStep | RejectedReport | None]
 _CONFLICTS = (Conflict, NotFound, AlreadyExists)
 
 
@@ -214,7 +207,7 @@ class NodeService:
         request = msgspec.convert(params, reports.EventsParams)
         self._check_registered(name)
         view, now = self._store.view(), self._clock.now()
-        existing = [event for event in request.events if reports.check_own(view, name, event.regarding)]
+        existing = [event for event in request.events if reports.check_event_subject(view, name, event.regarding)]
         await self._write_all(
             [("", functools.partial(self._event_step, event=event, node=name, now=now)) for event in existing]
         )
@@ -222,7 +215,7 @@ class NodeService:
 
     async def _volumes(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         name = node_name(peer)
-        request = msgspec.convert(params, reports.VolumeFolderReportsParams)
+        request = msgspec.convert(params, reports.VolumeDirectoryReportsParams)
         self._check_registered(name)
         await self._write_all(
             [("", functools.partial(reports.volume_report_step, node=name, report=each)) for each in request.words]
@@ -236,16 +229,16 @@ class NodeService:
 
     # -- writing --------------------------------------------------------------------------------------
 
-    async def _write_all(self, deciders: Sequence[tuple[str, StepDecider]]) -> list[RefusedReport]:
+    async def _write_all(self, deciders: Sequence[tuple[str, StepDecider]]) -> list[RejectedReport]:
         """Write the step for each uid, in batches if possible and one at a time after conflicts."""
-        rejected: list[RefusedReport] = []
+        rejected: list[RejectedReport] = []
         remaining = list(deciders)
         for _ in range(_BATCH_ATTEMPTS):
             view = self._store.view()
             steps: list[tuple[tuple[str, StepDecider], TransactionStep]] = []
             for each in remaining:
                 decided = each[1](view)
-                if isinstance(decided, RefusedReport):
+                if isinstance(decided, RejectedReport):
                     rejected.append(decided)
                 elif decided is not None:
                     steps.append((each, decided))
@@ -261,12 +254,12 @@ class NodeService:
             try:
                 rejection = await self._write(decide)
             except _CONFLICTS as error:
-                rejection = RefusedReport(uid, error.code, error.message)
+                rejection = RejectedReport(uid, error.code, error.message)
             if rejection is not None:
                 rejected.append(rejection)
         return rejected
 
-    async def _write(self, decide: StepDecider) -> RefusedReport | None:
+    async def _write(self, decide: StepDecider) -> RejectedReport | None:
         """Compute a step from the current view and write it, retrying on conflicts. Raises Conflict if all fail."""
         for _ in range(_ATTEMPTS - 1):
             try:
@@ -275,14 +268,14 @@ class NodeService:
                 continue
         return await self._write_once(decide)
 
-    async def _write_once(self, decide: StepDecider) -> RefusedReport | None:
+    async def _write_once(self, decide: StepDecider) -> RejectedReport | None:
         decided = decide(self._store.view())
         if isinstance(decided, TransactionStep):
             await self._store.propose(transaction(self._names.uid(), [decided]))
             return None
         return decided
 
-    def _pod_step(self, view: View, node: str, report: reports.PodReport) -> TransactionStep | RefusedReport | None:
+    def _pod_step(self, view: View, node: str, report: reports.PodReport) -> TransactionStep | RejectedReport | None:
         decided = reports.pod_status_step(view, node, report)
         if isinstance(decided, reports.StatusStep):
             self._feeds.remember_report(node, decided.pod, decided.status)

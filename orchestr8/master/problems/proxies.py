@@ -152,7 +152,7 @@ def _unserved(view: View) -> list[Problem]:
     problems += [
         Problem(
             reason="TooMuch",
-            cause=f"{count} of its hosts and certificates are not served: {secret.NO_ROOM}",
+            cause=f"{count} of its hosts and certificates are not served: {secret.CONFIG_FULL_MESSAGE}",
             hurts=f"namespace {namespace}",
             remedy=f"orchestr8 events -n {namespace}",
             severity=FAILURE,

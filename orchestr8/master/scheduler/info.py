@@ -14,14 +14,10 @@ from typing import Protocol
 import msgspec
 
 from orchestr8.api.cluster.node import Node, Taint
-from orchestr8.api.devices.node_devices import runs_claims
+from orchestr8.api.devices.node_devices import supports_claims as runs_claims
 from orchestr8.api.images.names import normalize
 from orchestr8.api.pods.host_ports import HostPort
-from orchestr8.api.pods.pod import (
-    NodeSelectorTerm,
-    PreferredSchedulingTerm,
-    Toleration,
-)
+from orchestr8.api.pods.pod import NodeSelectorTerm, PreferredSchedulingTerm, Toleration
 from orchestr8.api.selectors import Selector
 from orchestr8.api.status import condition_status
 from orchestr8.api.storage.volume import VOLUMES_PATH, TopologySelectorTerm

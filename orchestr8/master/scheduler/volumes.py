@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, Pod
-from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_made_for
+from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, TopologySelectorTerm, class_of
@@ -127,7 +127,7 @@ class VolumeIndex:
         if claim is None:
             prefix = "waiting for ephemeral volume controller to create the " if use.own else ""
             return f'{prefix}persistentvolumeclaim "{use.claim}"' + ("" if use.own else " not found")
-        if use.own and not is_made_for(claim, pod):
+        if use.own and not is_created_for(claim, pod):
             return f'persistentvolumeclaim "{use.claim}" was not created for the pod'
         if claim.metadata.deletion_timestamp is not None:
             return f'persistentvolumeclaim "{use.claim}" is being deleted'
@@ -227,7 +227,7 @@ class VolumeIndex:
 
     def _count(self, obj: PersistentVolumeClaim | PersistentVolume | None, sign: int) -> None:
         if isinstance(obj, PersistentVolume):
-            if storage.is_ours(obj):
+            if storage.is_locally_provisioned(obj):
                 self._on_disk[storage.node_of(obj)] += sign * rules.capacity_bytes(obj)
         elif obj is not None and not obj.spec.volume_name and (node := rules.selected_node(obj)):
             self._awaiting_provisioning[node] += sign * rules.requested_bytes(obj)

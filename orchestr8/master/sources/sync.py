@@ -26,7 +26,7 @@ from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Identity
-from orchestr8.master.apiserver.object_client import Document, ObjectClient, Refused, is_autoscaled
+from orchestr8.master.apiserver.object_client import Document, ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import record
 from orchestr8.master.sources.git import Commit, ReadCommit
@@ -119,7 +119,7 @@ class Synchronizer:
         try:
             target = ResourceTarget(kinds.by_class(Secret), source.namespace, source.spec.secret)
             data = (await self._client.request("GET", target)).get("data") or {}
-        except Refused as refusal:
+        except RequestRejected as refusal:
             raise SourceFailure(
                 refusal.message, "orchestr8 source add --help  # shows how to create the Secret"
             ) from refusal
@@ -165,7 +165,7 @@ class Synchronizer:
                 continue
             try:
                 change = await self._apply(each, before)
-            except (Refused, BadRequest) as refusal:
+            except (RequestRejected, BadRequest) as refusal:
                 errors.append(f"{each.where}: {refusal.message}")
                 continue
             stored = self._deps.store.view().stored(*each.target.key)
@@ -189,7 +189,7 @@ class Synchronizer:
         target, document, manager = resolved.target, resolved.document, f"orchestr8-source/{self._source.full_name}"
         try:
             await self._client.apply(target, document, manager, force=False)
-        except Refused as refusal:
+        except RequestRejected as refusal:
             if refusal.status != 409 or not refusal.causes:
                 raise
             causes = refusal.causes
@@ -228,7 +228,7 @@ class Synchronizer:
             options = {"propagationPolicy": "Background", "preconditions": {"uid": stored.obj.metadata.uid}}
             try:
                 await self._client.request("DELETE", target, options)
-            except Refused as refusal:
+            except RequestRejected as refusal:
                 if refusal.status != 404:
                     errors.append(refusal.message)
                     failed.add(each)

@@ -39,7 +39,7 @@ _ISOLATED_SECONDS = 3.0
 _CONTACT_SECONDS = 5.0
 
 
-class KeyFolder(Protocol):
+class TrustStorage(Protocol):
     """A master's trust data on its host (tls.py). Both methods raise OSError."""
 
     @property
@@ -83,7 +83,7 @@ class TrustKeeper:
         trust: Trust,
         store: ReplicatedStore,
         others: OtherMasters,
-        storage: KeyFolder | None,
+        storage: TrustStorage | None,
         clock: Clock,
         names: NameGenerator,
     ) -> None:

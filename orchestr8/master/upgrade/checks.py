@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from orchestr8.master.upgrade.decide import Observation, has_arrived, level_obstacle, quorum_obstacle
+from orchestr8.master.upgrade.decide import Observation, is_upgraded, level_obstacle, quorum_obstacle
 from orchestr8.master.upgrade.record import AWAY, DONE, WAITING, HostStep, Upgrade
 from orchestr8.release.manifest import ReleaseManifest, version_order
 from orchestr8.upgrade.messages import MASTER, HostReport
@@ -21,7 +21,7 @@ def with_steps(upgrade: Upgrade, observation: Observation) -> Upgrade:
     """Return the upgrade with one step for every master and node, each in its host's current state."""
 
     def state(report: HostReport | None, is_there: bool) -> str:
-        if report is not None and has_arrived(upgrade, report):
+        if report is not None and is_upgraded(upgrade, report):
             return DONE
         return WAITING if is_there else AWAY
 
@@ -66,7 +66,7 @@ def continuing_obstacles(upgrade: Upgrade, observation: Observation) -> list[str
     """Return the reasons why a rollback cannot start, or an upgrade or rollback cannot be resumed."""
 
     def obstacle(report: HostReport) -> str:
-        if has_arrived(upgrade, report):
+        if is_upgraded(upgrade, report):
             return ""
         if report.obstacle:
             return _cannot_upgrade_message(report)

@@ -35,7 +35,7 @@ from orchestr8.upgrade.messages import MASTER, WORKER, HostReport, RootRequest
 SETTLE_SECONDS = 5.0  # how long a new version must be continuously healthy
 AWAY_SECONDS = 30.0  # longer than a restart; after this, the upgrade continues without the host
 COPY_SECONDS = 900.0
-PUT_BACK_SECONDS = 60.0  # added to the host's own timeout, so that it can report why it failed
+ROLLBACK_GRACE_SECONDS = 60.0  # added to the host's own timeout, so that it can report why it failed
 _COPIES_AT_ONCE = 4
 
 
@@ -104,7 +104,7 @@ def after_restore(upgrade: Upgrade) -> Upgrade:
     )
 
 
-def has_arrived(upgrade: Upgrade, report: HostReport) -> bool:
+def is_upgraded(upgrade: Upgrade, report: HostReport) -> bool:
     """Return whether the upgrade is complete on that host. Only a rollback lowers a version."""
     beyond = not upgrade.rollback and version_order(report.version) > version_order(upgrade.version)
     return (report.version == upgrade.version or beyond) and not report.on_trial
@@ -165,7 +165,7 @@ def _advance_step(upgrade: Upgrade, step: HostStep, host: HostState) -> HostStep
     if report is None or not host.healthy:
         is_away = step.state != SWITCHING and host.steady_seconds >= AWAY_SECONDS
         return replace(step, state=AWAY) if is_away else step
-    if has_arrived(upgrade, report):
+    if is_upgraded(upgrade, report):
         return replace(step, state=DONE)
     if step.state == SWITCHING:
         return step
@@ -186,7 +186,7 @@ def _failure(upgrade: Upgrade, step: HostStep, host: HostState) -> str:
         return (
             f"the file was not unpacked within {COPY_SECONDS:.0f} s: on that host, see journalctl -u orchestr8-upgrade"
         )
-    if step.state == SWITCHING and host.step_seconds > upgrade.timeout_seconds + PUT_BACK_SECONDS:
+    if step.state == SWITCHING and host.step_seconds > upgrade.timeout_seconds + ROLLBACK_GRACE_SECONDS:
         return (
             f"it did not become healthy within {upgrade.timeout_seconds} s, and will roll back automatically: on "
             "that host, see journalctl -u orchestr8-upgrade"

@@ -15,8 +15,17 @@ from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.upgrade.decide import Copy, HostState, Observation
 from orchestr8.master.upgrade.record import Target
 from orchestr8.raft.store import ReplicatedStore
-from orchestr8.upgrade.inbox import HostEnd
-from orchestr8.upgrade.messages import MASTER, STREAM, WORKER, AskReport, HostReport, Question, ReadPiece, WritePiece
+from orchestr8.upgrade.inbox import UpgradeHost
+from orchestr8.upgrade.messages import (
+    MASTER,
+    STREAM,
+    WORKER,
+    HostReport,
+    Question,
+    ReadPiece,
+    ReportRequest,
+    WritePiece,
+)
 
 _RESPONSE_TIMEOUT_SECONDS = 60.0
 _REPORT_SECONDS = 5.0
@@ -27,7 +36,7 @@ _TOO_OLD = HostReport(version="", obstacle="its version has no `orchestr8 upgrad
 class ClusterHosts:
     """Client for all hosts of the cluster. ``own`` is this master's own host."""
 
-    def __init__(self, store: ReplicatedStore, sessions: WorkerSessions, own: HostEnd) -> None:
+    def __init__(self, store: ReplicatedStore, sessions: WorkerSessions, own: UpgradeHost) -> None:
         self.own = own
         self._store = store
         self._sessions = sessions
@@ -63,7 +72,7 @@ class ClusterHosts:
         async def ask(target: Target) -> None:
             with trio.move_on_after(_REPORT_SECONDS):
                 try:
-                    reports[target] = msgspec.convert(await self.ask(target, AskReport()), HostReport)
+                    reports[target] = msgspec.convert(await self.ask(target, ReportRequest()), HostReport)
                 except (NotFound, Forbidden):
                     reports[target] = _TOO_OLD
                 except (Orchestr8Error, msgspec.ValidationError):

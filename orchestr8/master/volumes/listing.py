@@ -72,7 +72,7 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list
     nodes, pods = view.list(Node), view.list(Pod)
     rows = []
     for volume in view.list(PersistentVolume):
-        node = rules.node_holding(volume, nodes) if storage.is_ours(volume) else None
+        node = rules.node_holding(volume, nodes) if storage.is_locally_provisioned(volume) else None
         reported = used.get(node.metadata.name, {}) if node is not None else {}
         reference = volume.spec.claim_ref
         claim, namespace = (reference.name or "", reference.namespace or "") if reference is not None else ("", "")
@@ -97,7 +97,7 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list
 
 
 def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list[NodeDiskRow]:
-    ours = [volume for volume in view.list(PersistentVolume) if storage.is_ours(volume)]
+    ours = [volume for volume in view.list(PersistentVolume) if storage.is_locally_provisioned(volume)]
     rows = []
     for node in view.list(Node):
         reported = used.get(node.metadata.name, {})
@@ -128,7 +128,7 @@ def find(view: View, namespace: str, name: str) -> BoundClaim:
             f'persistentvolumeclaim "{name}" has no volume yet: one is provisioned when a pod first uses it'
         )
     node = rules.node_holding(volume, view.list(Node))
-    if not storage.is_ours(volume):
+    if not storage.is_locally_provisioned(volume):
         raise BadRequest(
             f'persistentvolumeclaim "{name}" is not on a disk that orchestr8 manages (volume '
             f"{volume.metadata.name}): use the tools of its storage system"
@@ -163,7 +163,11 @@ def check_target(view: View, bound: BoundClaim, name: str) -> Node:
     if not rules.disk_bytes(node):
         raise BadRequest(f"node {name} does not support volumes because its version is too old: upgrade it")
     hostname = rules.hostname_of(node)
-    ours = (each for each in view.list(PersistentVolume) if storage.is_ours(each) and storage.node_of(each) == hostname)
+    ours = (
+        each
+        for each in view.list(PersistentVolume)
+        if storage.is_locally_provisioned(each) and storage.node_of(each) == hostname
+    )
     free = rules.disk_bytes(node) - sum(map(rules.capacity_bytes, ours))
     if free < rules.capacity_bytes(bound.volume):
         raise BadRequest(f"node {name} does not have enough free space for the volume: see `orchestr8 volume list`")
@@ -215,7 +219,7 @@ def move_step(
         local=LocalVolumeSource(path=f"{to.metadata.annotations[storage.VOLUMES_PATH]}/{current.metadata.name}/data"),
         node_affinity=VolumeNodeAffinity(required=NodeSelector(node_selector_terms=(term,))),
     )
-    added_annotations = {storage.LEFT_ON: source.metadata.name, storage.MADE: "yes"}
+    added_annotations = {storage.LEFT_ON: source.metadata.name, storage.DIRECTORY_CREATED: "yes"}
     changed = _without_lock(msgspec.structs.replace(current, spec=spec))
     step = _put(with_metadata(changed, annotations={**changed.metadata.annotations, **added_annotations}))
     current_claim = view.get(PersistentVolumeClaim, claim.metadata.namespace, claim.metadata.name)

@@ -17,7 +17,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Identity
-from orchestr8.master.apiserver.object_client import ObjectClient, Refused, is_autoscaled
+from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.disruption import budgets_for, current_status
 from orchestr8.master.controllers.node_lifecycle import is_mass_failure
@@ -117,7 +117,7 @@ async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: 
             try:
                 eviction = {"apiVersion": "policy/v1", "kind": "Eviction"}
                 await client.request("POST", ResourceTarget(kinds.by_class(Pod), namespace, name, "eviction"), eviction)
-            except Refused as refusal:
+            except RequestRejected as refusal:
                 reason = "" if refusal.status == 404 else refusal.message
                 if refusal.status == 429 and budgets:
                     reason = rejections[budgets] = f"budget {', '.join('/'.join(each) for each in budgets)}"

@@ -93,7 +93,7 @@ class SyncFailed(OSError):
     """
 
 
-class FolderDisk:
+class DirectoryDisk:
     """A ``Disk`` backed by a real directory, which is created with mode 0700. Files have mode 0600.
 
     Use it as an async context manager.
@@ -104,7 +104,7 @@ class FolderDisk:
         self._open: tuple[str, int] | None = None  # the file that append writes to
         self._threads = {"append": WorkerThread("raft-journal"), "bulk": WorkerThread("raft-files")}
 
-    async def __aenter__(self) -> FolderDisk:
+    async def __aenter__(self) -> DirectoryDisk:
         for thread in self._threads.values():
             thread.start()
         await self._threads["bulk"].run(lambda: self._directory.mkdir(mode=0o700, parents=True, exist_ok=True))

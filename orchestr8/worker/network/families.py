@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from orchestr8.addresses import is_of_one_host, parse_address, parse_network
+from orchestr8.addresses import is_routable_unicast, parse_address, parse_network
 
 FAMILIES = (4, 6)
 
@@ -40,7 +40,7 @@ def valid_address(text: str) -> str:
         parsed = parse_address(text)
     except ValueError:
         return ""
-    return str(parsed) if is_of_one_host(parsed) and text != "255.255.255.255" else ""
+    return str(parsed) if is_routable_unicast(parsed) and text != "255.255.255.255" else ""
 
 
 def valid_network(text: str) -> str:

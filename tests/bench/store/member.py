@@ -20,7 +20,7 @@ import trio
 
 from orchestr8.pki import files, tls_contexts
 from orchestr8.pki.encryption_keys import EncryptionKeys
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.membership.members import RaftSettings
 from orchestr8.raft.opening import open_store
@@ -33,7 +33,7 @@ from tests.bench.store.pipes import NAMESPACE
 from tests.cluster.raft.master import obey, tell
 
 
-class CountingDisk(FolderDisk):
+class CountingDisk(DirectoryDisk):
     """``syncs``: how often the journal was made safe."""
 
     syncs = 0

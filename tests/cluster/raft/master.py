@@ -31,7 +31,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import OutcomeUnknown, TooManyRequests, Unavailable
 from orchestr8.pki import files, tls_contexts
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.membership.members import RaftSettings, RemoveMember
 from orchestr8.raft.membership.rejoin import run_and_reopen
 from orchestr8.raft.opening import open_store
@@ -151,7 +151,7 @@ async def main(folder: Path, name: str, members: dict[str, str], seed: str) -> N
     async def live() -> None:
         settings, service = RaftSettings(name, members), RpcService()
         async with (
-            FolderDisk(folder / "raft") as disk,
+            DirectoryDisk(folder / "raft") as disk,
             open_store(settings, network, disk, random.SystemRandom(), service) as store,
         ):
             async with trio.open_nursery() as nursery:

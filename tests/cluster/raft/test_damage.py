@@ -16,7 +16,7 @@ import trio
 
 from orchestr8.errors import ConfigError, CorruptState
 from orchestr8.raft.files import journal, snapshot
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.recovery import IDENTITY, RecoveredMaster, recover
 from orchestr8.raft.membership import members
 from tests.cluster.raft.masters import Masters, masters, wait_for
@@ -45,7 +45,7 @@ def _recover(folder: Path) -> tuple[RecoveredMaster, list[str]]:
     """Recover the folder as a starting master does, and return what it logs."""
 
     async def start() -> RecoveredMaster:
-        async with FolderDisk(folder) as disk:
+        async with DirectoryDisk(folder) as disk:
             return await recover(disk, "m1", members.founding_members(_FOUNDERS))
 
     with structlog.testing.capture_logs() as logs:
@@ -144,7 +144,7 @@ def _write_snapshot(folder: Path) -> str:
     head = snapshot.SnapshotHead(log.last_index, term, recovered.founding.members)
 
     async def write() -> None:
-        async with FolderDisk(folder) as disk:
+        async with DirectoryDisk(folder) as disk:
             await disk.replace(head.name, snapshot.encode(head, recovered.state.dump()))
 
     trio.run(write)

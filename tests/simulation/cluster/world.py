@@ -38,7 +38,7 @@ from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate
 from orchestr8.store.command import Key
 from orchestr8.supervise import Lifetime
-from orchestr8.upgrade.inbox import HostEnd, host_service
+from orchestr8.upgrade.inbox import UpgradeHost, host_service
 from orchestr8.worker.agent.agent import run_on
 from orchestr8.worker.agent.context import AgentSettings
 from tests.fakes.host import FakeHost
@@ -260,7 +260,7 @@ class World:
     def __init__(self, seed: int, nursery: trio.Nursery, masters: int, workers: int) -> None:
         self.seed = seed
         self.instruments: Callable[[str], Instruments | None] = lambda name: None  # by host, for `doctor`
-        self.inbox: Callable[[str, str], HostEnd | None] = lambda role, name: None  # for `upgrade`
+        self.inbox: Callable[[str, str], UpgradeHost | None] = lambda role, name: None  # for `upgrade`
         self.deliver: Deliver | None = None  # for notifications
         self.random = Random(seed)
         self.nursery = nursery

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from orchestr8 import limits
 from orchestr8.api import codec
 from orchestr8.api.access.rbac import GROUP, PolicyRule
-from orchestr8.api.access.rules import Attributes, RuleIndex, allows, uncovered
+from orchestr8.api.access.rules import Attributes, RuleIndex, allows, find_uncovered
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.validation import validate_create, validate_update
 from orchestr8.errors import Forbidden
@@ -177,7 +177,7 @@ def test_what_exceeds_ones_own_rules_is_found_as_by_looking_at_every_single_thin
     wanted: list[PolicyRule], held: list[PolicyRule]
 ) -> None:
     beyond = [one for one in single(wanted) if not any(covers(each, one) for each in held)]
-    assert bool(uncovered(wanted, held)) is bool(beyond)
+    assert bool(find_uncovered(wanted, held)) is bool(beyond)
 
 
 ASKED = st.one_of(
@@ -204,13 +204,15 @@ def test_many_rules_allow_what_each_of_them_allows(
 
 
 def test_what_exceeds_is_told_in_words() -> None:
-    assert uncovered([rule("get delete", "jobs", "batch", "a")], [rule("get", "*", "*")]) == "delete jobs.batch 'a'"
-    assert uncovered([rule(urls="/api/* /metrics")], [rule(urls="/api/*")]) == "get /metrics"
-    assert uncovered([rule(urls="/api/*")], [rule(urls="/api/v1/*")]) == "get /api/*"
+    assert (
+        find_uncovered([rule("get delete", "jobs", "batch", "a")], [rule("get", "*", "*")]) == "delete jobs.batch 'a'"
+    )
+    assert find_uncovered([rule(urls="/api/* /metrics")], [rule(urls="/api/*")]) == "get /metrics"
+    assert find_uncovered([rule(urls="/api/*")], [rule(urls="/api/v1/*")]) == "get /api/*"
 
 
 def test_a_star_among_names_is_the_name_of_an_object() -> None:
-    assert uncovered([rule("get", "pods", "core", "a")], [rule("get", "pods", "", "*")]) == "get pods 'a'"
+    assert find_uncovered([rule("get", "pods", "core", "a")], [rule("get", "pods", "", "*")]) == "get pods 'a'"
 
 
 def test_many_rules_are_compared_with_many_in_a_time_that_grows_with_their_number() -> None:
@@ -219,7 +221,7 @@ def test_many_rules_are_compared_with_many_in_a_time_that_grows_with_their_numbe
         seconds = []
         for _ in range(3):  # the least of three: what else the machine does only ever adds
             began = time.process_time()
-            assert uncovered(rules, rules) == ""
+            assert find_uncovered(rules, rules) == ""
             seconds.append(time.process_time() - began)
         return min(seconds)
 
@@ -229,8 +231,8 @@ def test_many_rules_are_compared_with_many_in_a_time_that_grows_with_their_numbe
 def test_rules_that_would_take_too_long_to_compare_are_refused() -> None:
     many = " ".join(map(str, range(1000)))
     long = rule(many, many, many, many)
-    assert uncovered([long], [rule("*", "*", "*")]) == "", "nothing tells the cases apart"
+    assert find_uncovered([long], [rule("*", "*", "*")]) == "", "nothing tells the cases apart"
     single_rights = [rule(str(number), str(number), str(number), str(number)) for number in range(50)]
     with pytest.raises(Forbidden, match="several smaller roles"):
-        uncovered([long], [rule("*", "*", "*", "none"), *single_rights])
+        find_uncovered([long], [rule("*", "*", "*", "none"), *single_rights])
     assert limits.ROLE_CASES < 50**4

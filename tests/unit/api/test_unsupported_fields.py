@@ -10,7 +10,7 @@ from orchestr8.api import codec
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.pods.pod import Container, PodSpec, Volume
 from orchestr8.api.shape import Shape, fields_of
-from orchestr8.api.unsupported_fields import NOT_RUN_POD, find_unsupported
+from orchestr8.api.unsupported_fields import UNSUPPORTED_POD_FIELDS, find_unsupported
 
 CONTAINER = {"name": "c", "image": "i:1"}
 
@@ -102,7 +102,7 @@ def test_a_service_may_have_every_protocol() -> None:
 
 
 def test_every_rule_names_a_field_that_exists() -> None:
-    for rule in NOT_RUN_POD:
+    for rule in UNSUPPORTED_POD_FIELDS:
         shape = Shape(form="object", cls=PodSpec)
         for step in rule.path.replace("[]", ".[]").split("."):
             if step == "[]":
@@ -132,7 +132,9 @@ def test_storage_that_is_not_made_or_mounted_is_refused(kind: str, spec: dict[st
 
 
 def test_every_source_of_a_volume_is_mounted_or_refused() -> None:
-    refused = {rule.path.removeprefix("volumes[].") for rule in NOT_RUN_POD if rule.path.startswith("volumes[].")}
+    refused = {
+        rule.path.removeprefix("volumes[].") for rule in UNSUPPORTED_POD_FIELDS if rule.path.startswith("volumes[].")
+    }
     mounted = {"name", "emptyDir", "hostPath", "configMap", "secret", "downwardAPI", "projected", "nfs"}
     mounted |= {"persistentVolumeClaim", "ephemeral", "image"}
     assert set(fields_of(Volume)) <= refused | mounted
@@ -213,7 +215,7 @@ RUN_CONTAINER = {
 def test_every_field_is_run_or_in_the_table(cls: Any, prefix: str, run: set[str]) -> None:
     listed = {
         rule.path.removeprefix(prefix).split(".")[0].split("[")[0]
-        for rule in NOT_RUN_POD
+        for rule in UNSUPPORTED_POD_FIELDS
         if rule.path.startswith(prefix)
     }
     assert set(fields_of(cls)) == run | (listed & set(fields_of(cls)))

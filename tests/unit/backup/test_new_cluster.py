@@ -14,7 +14,7 @@ from orchestr8.backup.new_cluster import NewCluster
 from orchestr8.errors import BadRequest, Conflict, CorruptState
 from orchestr8.pki import ca, files
 from orchestr8.pki.encryption_keys import EncryptionKeys
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.recovery import recover
 from orchestr8.raft.membership.members import INVITED, Members, founding_members
@@ -53,7 +53,7 @@ def content(folder: Path) -> dict[str, bytes]:
 
 async def members_of(folder: Path, name: str = "m2") -> Members:
     """Return the members as a starting master finds them, after checking the restored objects."""
-    async with FolderDisk(folder / "raft") as disk:
+    async with DirectoryDisk(folder / "raft") as disk:
         keys = EncryptionKeys(folder / "pki", random.Random(1))
         recovered = await recover(EncryptedDisk(disk, keys), name, founding_members(MEMBERS))
     assert recovered.state.count == build.state().count

@@ -18,7 +18,7 @@ import wsproto
 from wsproto.events import BytesMessage
 
 from orchestr8.api import kinds
-from orchestr8.api.apply.applying import merged
+from orchestr8.api.apply.applying import merge_config
 from orchestr8.api.apply.layout import layout_of
 from orchestr8.api.patch import APPLY_PATCH, apply_patch
 from orchestr8.pki import ca, certificates, tls_contexts
@@ -85,7 +85,7 @@ class ApiServer:
             return 201, self.put(full, body)
         if method == "PATCH" and content_type == APPLY_PATCH:
             live = self.objects.get(path)
-            changed = merged(layout_of(kinds.by_name(body["kind"]).cls), live or {}, body)
+            changed = merge_config(layout_of(kinds.by_name(body["kind"]).cls), live or {}, body)
             return 200 if live else 201, live if changed == live else self.put(path, changed)
         if method == "PATCH" and path in self.objects:
             live = self.objects[path]

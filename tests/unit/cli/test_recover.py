@@ -15,7 +15,7 @@ from orchestr8.cli.main import main
 from orchestr8.cli.verbs import recover as verb
 from orchestr8.master.state_lock import exclusive_state
 from orchestr8.pki import ca, files
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.recovery import recover
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.founding import Founding
@@ -53,7 +53,7 @@ class Host:
         return CliRunner().invoke(main, argv, input=typed, catch_exceptions=False)
 
     async def _found(self, state: State) -> None:
-        async with FolderDisk(self.data / "raft") as disk:
+        async with DirectoryDisk(self.data / "raft") as disk:
             await foundings.prepare(disk, Founding(id="", members=founding_members(MEMBERS), index=50, term=3), state)
             await foundings.complete(disk, "m1")
 
@@ -61,7 +61,7 @@ class Host:
         """The epoch, the voters, and whether what was there is kept."""
 
         async def read() -> tuple[int, tuple[str, ...], bool]:
-            async with FolderDisk(self.data / "raft") as disk:
+            async with DirectoryDisk(self.data / "raft") as disk:
                 recovered = await recover(disk, "m1", founding_members(MEMBERS))
                 kept = recovered.state.view().stored("ConfigMap", "default", "kept") is not None
                 return recovered.founding.members.epoch, recovered.founding.members.voters, kept
@@ -143,7 +143,7 @@ def test_a_lost_master_that_answers_is_not_lost(host: Host, monkeypatch: pytest.
 
 def test_a_replaced_master_refuses_until_its_record_is_deleted(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     async def record() -> None:
-        async with FolderDisk(host.data / "raft") as disk:
+        async with DirectoryDisk(host.data / "raft") as disk:
             await save_replacement(disk, Replacement("m2", 1))
 
     monkeypatch.setattr(verb, "reachable_masters", lambda addresses: [])

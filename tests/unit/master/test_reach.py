@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from orchestr8.api.meta import LabelSelector, with_metadata
 from orchestr8.api.network.policy import IPBlock, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort
 from orchestr8.errors import BadRequest
-from orchestr8.master.reach import OutsideAddresses, Peers, neighbourhood_of, reach_of
+from orchestr8.master.reach import OutsideAddresses, Peers, compute_reach, load_neighbourhood
 from tests.cluster.policy.test_truth_table import CASES
 from tests.unit.worker.network.policy.test_policies import anything
 from tests.unit.worker.network.policy.two_nodes import NAMES, SPACES, TwoNodes, namespace, pod, policy
@@ -21,7 +21,7 @@ NINE = [
 
 
 def _reach(view, namespace, name, is_visible, step=lambda: None):
-    return reach_of(neighbourhood_of(view, namespace, name, is_visible), step)
+    return compute_reach(load_neighbourhood(view, namespace, name, is_visible), step)
 
 
 def _is_open(ports, protocol, port):

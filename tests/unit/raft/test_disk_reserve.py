@@ -10,7 +10,7 @@ from trio.testing import MockClock
 
 from orchestr8 import limits
 from orchestr8.errors import StorageFull
-from orchestr8.raft.files.disk import DiskSpace, FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk, DiskSpace
 from orchestr8.raft.health.disk_reserve import RESERVE, ReserveDecision, decide, reserve_bytes
 from orchestr8.raft.health.stats import SyncLatency
 from orchestr8.store.command import Delete, Key, Txn
@@ -223,7 +223,7 @@ def test_the_recent_past_is_a_minute_and_too_little_says_nothing() -> None:
 
 
 async def test_the_real_disk_really_takes_what_it_reserves(tmp_path: Path) -> None:
-    async with FolderDisk(tmp_path / "raft") as disk:
+    async with DirectoryDisk(tmp_path / "raft") as disk:
         await disk.allocate(RESERVE, 1 << 20)
         assert (tmp_path / "raft" / RESERVE).stat().st_blocks * 512 >= 1 << 20
         space = await disk.space()

@@ -123,5 +123,5 @@ def test_the_gate_keeps_out_what_is_above_the_level(command: Txn | StageChunk, l
 
 
 def test_the_leaders_own_work_does_not_ask_for_the_next_level() -> None:
-    assert write_refusals.is_users(encode_batch([new_kind("1")])[1:])
-    assert not write_refusals.is_users(encode_batch([msgspec.structs.replace(new_kind("1"), claim=3)])[1:])
+    assert write_refusals.is_user_command(encode_batch([new_kind("1")])[1:])
+    assert not write_refusals.is_user_command(encode_batch([msgspec.structs.replace(new_kind("1"), claim=3)])[1:])

@@ -14,7 +14,7 @@ from orchestr8.errors import ConfigError, CorruptState
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.raft.files import disk as disks
 from orchestr8.raft.files import snapshot
-from orchestr8.raft.files.disk import FolderDisk, SyncFailed
+from orchestr8.raft.files.disk import DirectoryDisk, SyncFailed
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.journal import Journal
 from orchestr8.raft.files.recovery import create_next_segment, recover
@@ -146,7 +146,7 @@ async def test_a_missing_snapshot_is_refused_when_the_journal_needs_it(autojump_
 async def test_the_real_disk_keeps_what_was_appended_replaced_and_renamed(tmp_path: Path, encrypted: bool) -> None:
     keys = EncryptionKeys(tmp_path, Random(1))
     keys.ensure_generation(1)
-    async with FolderDisk(tmp_path / "raft") as folder:
+    async with DirectoryDisk(tmp_path / "raft") as folder:
         disk = EncryptedDisk(folder, keys) if encrypted else folder
         await disk.replace("wal-1", [b"head", b"er"])
         await disk.append("wal-1", 6, b"block")
@@ -165,7 +165,7 @@ async def test_the_real_disk_keeps_what_was_appended_replaced_and_renamed(tmp_pa
 
 
 async def test_the_real_disk_reports_an_error_of_the_system(tmp_path: Path) -> None:
-    async with FolderDisk(tmp_path) as disk:
+    async with DirectoryDisk(tmp_path) as disk:
         with pytest.raises(FileNotFoundError):
             await disk.read("wal-1")
 
@@ -174,7 +174,7 @@ async def test_a_failed_fsync_is_told_apart_from_a_full_disk(tmp_path: Path, mon
     def fails(_descriptor: int) -> None:
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 
-    async with FolderDisk(tmp_path) as disk:
+    async with DirectoryDisk(tmp_path) as disk:
         monkeypatch.setattr(disks.os, "fdatasync", fails)
         with pytest.raises(SyncFailed, match="can no longer be trusted"):
             await disk.append("wal-1", 0, b"x")

@@ -17,8 +17,8 @@ from orchestr8.release.keys import SigningKey
 from orchestr8.release.versions import Versions
 from orchestr8.upgrade import inbox
 from orchestr8.upgrade.inbox import Inbox
-from orchestr8.upgrade.messages import AskReport, HostReport, Question, ReadPiece, RootRequest, WritePiece
-from orchestr8.upgrade.places import Places
+from orchestr8.upgrade.messages import HostReport, Question, ReadPiece, ReportRequest, RootRequest, WritePiece
+from orchestr8.upgrade.places import UpgradePaths
 from orchestr8.upgrade.switch import Switcher
 from tests.fakes.releases import TRUSTED, small_release
 
@@ -36,7 +36,7 @@ class Host:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.versions = Versions(folder / "lib", folder / "bin/orchestr8")
-        self.places = Places(folder / "state", folder / "run", self.versions)
+        self.places = UpgradePaths(folder / "state", folder / "run", self.versions)
         for role in ("master", "worker"):
             (folder / "state" / role).mkdir(parents=True)
             (folder / "run" / role).mkdir(parents=True)
@@ -51,7 +51,7 @@ class Host:
         return trio.run(Inbox("master", self.places).answer, question)
 
     def report(self) -> HostReport:
-        return msgspec.convert(self.ask(AskReport()), HostReport)
+        return msgspec.convert(self.ask(ReportRequest()), HostReport)
 
     def send(self, version: str = NEW, named: str = "", **options: object) -> bytes:
         content = small_release(self.folder / "new", version, **options).read_bytes()

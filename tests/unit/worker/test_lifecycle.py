@@ -35,7 +35,7 @@ async def test_without_systemd_a_mark_says_it(tmp_path: Path) -> None:
     assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere)
     lifecycle.mark_shutdown(tmp_path)
     assert await lifecycle.is_host_shutting_down(tmp_path, nowhere)
-    with lifecycle.only_worker(tmp_path):
+    with lifecycle.worker_lock(tmp_path):
         assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere), "the mark of the last boot is forgotten"
 
 
@@ -46,8 +46,8 @@ async def test_a_systemd_that_does_not_answer_stops_no_pods(tmp_path: Path, monk
 
 def test_a_second_worker_is_refused_and_the_first_is_known_by_its_pid(tmp_path: Path) -> None:
     assert lifecycle.running_pid(tmp_path) == 0
-    with lifecycle.only_worker(tmp_path):
+    with lifecycle.worker_lock(tmp_path):
         assert lifecycle.running_pid(tmp_path) == os.getpid()
-        with pytest.raises(ConfigError, match="a worker is already running in"), lifecycle.only_worker(tmp_path):
+        with pytest.raises(ConfigError, match="a worker is already running in"), lifecycle.worker_lock(tmp_path):
             raise AssertionError("two of them")
     assert lifecycle.running_pid(tmp_path) == 0

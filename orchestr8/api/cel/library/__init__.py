@@ -77,7 +77,7 @@ def declared(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overlo
     others = tuple(DYN if each == "null_type" else each for each in types)
     return tuple(
         overload
-        for overload in fitting(name, is_method, others)
+        for overload in matching_overloads(name, is_method, others)
         if all(
             one != "null_type" or accepted & {one, DYN} or any(map(is_nullable, accepted))
             for one, accepted in zip(types, overload.parameters, strict=True)
@@ -86,7 +86,7 @@ def declared(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overlo
 
 
 @lru_cache(4_096)
-def fitting(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overload, ...]:
+def matching_overloads(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overload, ...]:
     """Return the overloads that match arguments of these types."""
     return tuple(
         overload

@@ -52,7 +52,7 @@ def _formatted(verb: str, precision: int, value: Any) -> str:
 
 
 def _text(value: Any) -> str:
-    cost.charge(1 + cost.of_value(value))
+    cost.charge(1 + cost.traversal_cost(value))
     match value:
         case None:
             return "null"

@@ -30,7 +30,7 @@ def sorted_by(pairs: list[tuple[Any, Any]]) -> list[Any]:
         raise ValueError("list elements must have the same type")
     for key, _ in pairs:
         compare(key, key)  # raises if the type is not ordered
-        cost.charge(cost.of_value(key))
+        cost.charge(cost.traversal_cost(key))
     return [item for _, item in sorted(pairs, key=itemgetter(0))]
 
 

@@ -17,7 +17,7 @@ _PATTERN_CHARS_PER_UNIT = 4
 
 
 @lru_cache(256)
-def compiled(pattern: str) -> Any:
+def compile_pattern(pattern: str) -> Any:
     """Compile a pattern for searching UTF-8 bytes. Raises ValueError."""
     try:
         return re2.compile(pattern.encode(), _OPTIONS)
@@ -29,7 +29,7 @@ def compiled(pattern: str) -> Any:
 
 def _find_all(text: str, pattern: str, count: int = -1) -> list[str]:
     cost.charge_text((len(text) + 1) * (len(pattern) // _PATTERN_CHARS_PER_UNIT))
-    search, data = compiled(pattern).search, text.encode()
+    search, data = compile_pattern(pattern).search, text.encode()
     found: list[str] = []
     position, last_end = 0, -1
     while len(found) != count and position <= len(data) and (match := search(data, position)) is not None:

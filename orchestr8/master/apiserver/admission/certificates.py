@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.addresses import is_of_one_host
+from orchestr8.addresses import is_routable_unicast
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
@@ -110,4 +110,4 @@ def _is_host_address(address: str, services: Iterable[IPv4Network | IPv6Network]
         parsed = ip_address(address)
     except ValueError:
         return False  # a DNS name can resolve to anything
-    return is_of_one_host(parsed) and not any(parsed in network for network in services)
+    return is_routable_unicast(parsed) and not any(parsed in network for network in services)

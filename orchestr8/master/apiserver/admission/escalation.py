@@ -12,9 +12,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from orchestr8.api.access.rbac import GROUP, ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding
-from orchestr8.api.access.rules import Attributes, uncovered
+from orchestr8.api.access.rules import Attributes, find_uncovered
 from orchestr8.errors import Forbidden, NotFound
-from orchestr8.master.apiserver.authorization import is_allowed, role_rules, rules_of
+from orchestr8.master.apiserver.authorization import effective_rules, is_allowed, role_rules
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.controllers.default_roles import ROLES
 
@@ -55,9 +55,9 @@ async def _check_grant(
         return
     if granted is None:
         raise NotFound(f'{plural}.{GROUP} "{name}" not found')
-    own_rules = rules_of(identity, namespace, view)
+    own_rules = effective_rules(identity, namespace, view)
     if missing := await run_in_thread_if_large(
-        (len(granted) + len(own_rules)) * _RULE_BYTES, partial(uncovered, granted, own_rules)
+        (len(granted) + len(own_rules)) * _RULE_BYTES, partial(find_uncovered, granted, own_rules)
     ):
         raise Forbidden(
             f'{request.target.resource} "{request.name}" is forbidden: it would grant permissions that user '

@@ -21,7 +21,7 @@ from orchestr8.api.unsupported_fields import find_unsupported
 from orchestr8.errors import Cause
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
-from orchestr8.master.pod_admission import has_previous_version, refuses_unsupported
+from orchestr8.master.pod_admission import has_previous_version, rejects_unsupported
 
 _CLAIMS_TOO_EARLY = Cause(
     "spec.resourceClaims",
@@ -40,7 +40,7 @@ def check_unsupported(request: AdmissionRequest) -> tuple[str, ...]:
     if request.view.level < kinds.LEVEL and _changes_claims(request):
         raise_invalid(request.target, request.name, (_CLAIMS_TOO_EARLY,))
     warnings, errors = find_unsupported(request.new)
-    if errors and refuses_unsupported(request.view):
+    if errors and rejects_unsupported(request.view):
         _reject_new_errors(request, lambda obj: find_unsupported(obj)[1])
     return (*warnings, *(f"{each.field}: {each.message.removeprefix('Forbidden: ')}" for each in errors))
 

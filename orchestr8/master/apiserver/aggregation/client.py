@@ -34,9 +34,9 @@ from orchestr8.pki.files import TlsIdentity
 AGGREGATOR = Identity("system:kube-aggregator", ("system:masters",))
 # Limits per master and APIService. Each request uses a stream to the server's worker, and logs and exec need streams
 # too.
-REQUESTS_AT_ONCE = 16
-WATCHES_AT_ONCE = 160  # includes WebSockets: three for each of 50 nodes, plus some for controllers
-assert REQUESTS_AT_ONCE + WATCHES_AT_ONCE < limits.RPC_STREAMS_PER_CONNECTION
+MAX_CONCURRENT_REQUESTS = 16
+MAX_CONCURRENT_WATCHES = 160  # includes WebSockets: three for each of 50 nodes, plus some for controllers
+assert MAX_CONCURRENT_REQUESTS + MAX_CONCURRENT_WATCHES < limits.RPC_STREAMS_PER_CONNECTION
 _TIMEOUT_SECONDS = 60.0  # Kubernetes' request timeout
 _MAX_RESPONSE_BYTES = 16 * limits.MIB  # prometheus-adapter lists every metric as a resource
 _CACHED_CONTEXTS = 32
@@ -87,7 +87,7 @@ class ExtensionClient:
         spec, name = api_service.spec, api_service.metadata.name
         service = spec.service
         assert service is not None
-        limit = WATCHES_AT_ONCE if watch else REQUESTS_AT_ONCE
+        limit = MAX_CONCURRENT_WATCHES if watch else MAX_CONCURRENT_REQUESTS
         limiter = self._limiters.setdefault((name, watch), trio.CapacityLimiter(limit))
         if watch and not limiter.available_tokens:
             raise TooManyRequests(f"this master forwards at most {limit} watches and WebSockets to {name}: close some")

@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.aggregation.requests import attributes, remote_s
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import discover
 from orchestr8.master.apiserver.messages import RelayedResponse, Request, Response
-from orchestr8.master.apiserver.verbs.proxy.headers import asks_to_switch
+from orchestr8.master.apiserver.verbs.proxy.headers import is_upgrade_request
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.controllers.api_services import group_version
@@ -78,7 +78,7 @@ class Aggregator:
             raise unavailable(
                 f"service unavailable: run `kubectl describe apiservice {api_service.metadata.name}` for details"
             )
-        is_long_running = asks_to_switch(request) or needed.verb == "watch" or request.query.flag("follow")
+        is_long_running = is_upgrade_request(request) or needed.verb == "watch" or request.query.flag("follow")
         return RelayedResponse(partial(self._client.forward, api_service, request, watch=is_long_running))
 
     async def _remote_versions(self) -> tuple[RemoteVersion, ...]:

@@ -45,7 +45,7 @@ from orchestr8.master.apiserver.transport.streaming import StreamWriter
 from orchestr8.master.apiserver.transport.websocket import RawSocket, serve_socket
 
 _TOO_LARGE_MESSAGE = f"the body is longer than {limits.HTTP_BODY_BYTES} bytes"
-Taker = Callable[[int], None]
+ReserveBytes = Callable[[int], None]
 
 
 class ConnectionServer(Protocol):
@@ -181,7 +181,7 @@ class HttpConnection:
         if not earliest <= self._idle_at < math.inf:
             self._scope.deadline = self._idle_at = earliest + 1
 
-    async def _read(self, reserve: Taker) -> Request | None:
+    async def _read(self, reserve: ReserveBytes) -> Request | None:
         """Parse a request whose first bytes h11 has already received. Return None if the client disconnects."""
         head = await self._next_event(trio.current_time() + limits.HTTP_HEADER_SECONDS)
         if not isinstance(head, h11.Request):
@@ -201,7 +201,7 @@ class HttpConnection:
             self._on_authenticated()
             self._on_authenticated = None
 
-    async def _read_body(self, head: h11.Request, reserve: Taker | None) -> bytes:
+    async def _read_body(self, head: h11.Request, reserve: ReserveBytes | None) -> bytes:
         """Read the body. If ``reserve`` is None, discard it."""
         length = next((value for name, value in head.headers if name == b"content-length"), b"0")
         if int(length) > limits.HTTP_BODY_BYTES:

@@ -19,7 +19,7 @@ from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Response, json_response
-from orchestr8.master.apiserver.object_client import Document, ObjectClient, Refused
+from orchestr8.master.apiserver.object_client import Document, ObjectClient, RequestRejected
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget, resource_target
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
@@ -82,7 +82,7 @@ async def _replace(
         try:
             whole = with_server_part(document, live)
             return before, await client.request("PUT", target, whole, fieldValidation="Strict", **options)
-        except Refused as error:
+        except RequestRejected as error:
             if error.status != 409:
                 raise
     raise Conflict(f'{target.resource} "{target.name}" was changed by another client since you opened it')

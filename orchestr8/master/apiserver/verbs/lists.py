@@ -28,7 +28,7 @@ from orchestr8.master.apiserver.formats.metadata import requested_metadata
 from orchestr8.master.apiserver.messages import AnyResponse, Query, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.selection import (
-    BEGINNING,
+    START_POSITION,
     ObjectSelection,
     catch_up,
     parse_revision,
@@ -139,7 +139,7 @@ def _snapshot(view: View, position: _ContinueToken, now_seconds: int) -> View:
 
 
 async def _page(deps: ApiDeps, view: View, selected: ObjectSelection, query: Query) -> ListPage:
-    revision, after, expires_at = view.revision, BEGINNING, 0
+    revision, after, expires_at = view.revision, START_POSITION, 0
     if token := query.text("continue"):
         position = _parse_token(token)
         after, expires_at = (position.namespace, position.name), position.expires_at

@@ -41,9 +41,9 @@ from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.options import (
     WriteOptions,
     delete_options,
+    request_field_manager,
     warning_headers,
     write_options,
-    writer_of,
 )
 from orchestr8.master.apiserver.verbs.selection import catch_up, parse_revision, parse_selection
 from orchestr8.master.apiserver.verbs.writes import REMOVED, ChargedWrite, Removed, Written
@@ -109,7 +109,7 @@ class ObjectHandler:
         """Create an object. The ClusterSettings always exist, so creating them sets their initial values."""
         options = write_options(request.query)
         body = await bodies.read(request)
-        writer = writer_of(target, request, self._deps.clock.now())
+        writer = request_field_manager(target, request, self._deps.clock.now())
 
         def read() -> tuple[Any, Any, list[str]]:
             obj, unknown = local_conversion.read_request_object(target, bodies.as_object(body.value))
@@ -177,7 +177,7 @@ class ObjectHandler:
 
     async def _apply(self, target: ResourceTarget, request: Request, options: WriteOptions) -> Response:
         """Handle server-side apply, which creates the object if it does not exist."""
-        writer = writer_of(target, request, self._deps.clock.now())
+        writer = request_field_manager(target, request, self._deps.clock.now())
         force = request.query.flag("force")
         body = await bodies.read_config(request.body)
         config = bodies.as_object(body.value)
@@ -288,7 +288,7 @@ class ObjectHandler:
         propose: Callable[[Object], Awaitable[Object]],
     ) -> Response:
         chain = self.admission(target, request.identity, dry_run=options.dry_run)
-        writer = writer_of(target, request, chain.context.now)
+        writer = request_field_manager(target, request, chain.context.now)
         admission_warnings: set[str] = set()
         deleted: list[Object] = []  # the object's final state, if this write deletes it
 

@@ -37,7 +37,7 @@ class WriteOptions(msgspec.Struct, frozen=True):
         if errors and self.validation == "Strict":
             raise BadRequest(
                 f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: '
-                f"strict decoding error: {codec.joined(errors)}"
+                f"strict decoding error: {codec.join_errors(errors)}"
             )
         return errors if self.validation == "Warn" else []
 
@@ -56,7 +56,7 @@ class WriteOptions(msgspec.Struct, frozen=True):
         return list(body.repeated_lines) if self.validation == "Warn" else []
 
 
-def writer_of(target: ResourceTarget, request: Request, now: dt.datetime) -> FieldManager:
+def request_field_manager(target: ResourceTarget, request: Request, now: dt.datetime) -> FieldManager:
     """Return the field manager: ``fieldManager``, or by default the client name from the user agent.
 
     Raises Invalid for conflicting options.

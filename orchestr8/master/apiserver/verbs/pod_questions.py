@@ -20,7 +20,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.problems.cluster import explain_pod, pod_problem
-from orchestr8.master.reach import neighbourhood_of, reach_of
+from orchestr8.master.reach import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
 from orchestr8.problems import problem_json
 
@@ -56,8 +56,10 @@ async def reach(deps: ApiDeps, call: Call) -> Response:
     def is_visible(other: str) -> bool:
         return all(map(call.may, _peer_permissions(other)))
 
-    neighbourhood = neighbourhood_of(deps.store.view(), namespace, name, is_visible)
-    result = msgspec.to_builtins(await run_within_cpu_limit(partial(reach_of, neighbourhood), "the NetworkPolicies"))
+    neighbourhood = load_neighbourhood(deps.store.view(), namespace, name, is_visible)
+    result = msgspec.to_builtins(
+        await run_within_cpu_limit(partial(compute_reach, neighbourhood), "the NetworkPolicies")
+    )
     return json_response({**result, "allNamespaces": is_visible("")})
 
 

@@ -30,7 +30,7 @@ from orchestr8.api.access.reviews import (
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import Invalid
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.authorization import requesting_node, rules_of
+from orchestr8.master.apiserver.authorization import effective_rules, requesting_node
 from orchestr8.master.apiserver.formats import bodies
 from orchestr8.master.apiserver.messages import Identity, Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -86,13 +86,13 @@ def _access_status(
         attributes = Attributes(verb=non_resource.verb or "", path=non_resource.path or "")
     reason = authorization.reason_allowed(identity, attributes, view)
     return SubjectAccessReviewStatus(
-        allowed=bool(reason), reason=reason or authorization.refusal_message(identity, attributes, view)
+        allowed=bool(reason), reason=reason or authorization.denial_message(identity, attributes, view)
     )
 
 
 def _rules_status(identity: Identity, namespace: str, view: View) -> SubjectRulesReviewStatus:
     """List the identity's rules. A node's access to its own objects is not expressed as a rule."""
-    rules_held = rules_of(identity, namespace, view)
+    rules_held = effective_rules(identity, namespace, view)
     return SubjectRulesReviewStatus(
         incomplete=bool(requesting_node(identity)),
         resource_rules=tuple(

@@ -23,7 +23,7 @@ from orchestr8.store.command import Key
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
-BEGINNING = ("", "")  # sorts before every (namespace, name)
+START_POSITION = ("", "")  # sorts before every (namespace, name)
 _BATCH_OBJECTS = 500  # objects to check before yielding to other tasks
 
 
@@ -72,7 +72,7 @@ class ObjectSelection:
 
     async def select(self, deps: ApiDeps, view: View) -> list[StoredObject]:
         """Return all selected objects; see ``page``."""
-        selected, _ = await self.page(deps, view, BEGINNING, sys.maxsize)
+        selected, _ = await self.page(deps, view, START_POSITION, sys.maxsize)
         return selected
 
     async def page(

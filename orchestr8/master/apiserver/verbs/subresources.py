@@ -33,7 +33,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import success_response
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.objects import ObjectHandler, patch_type
-from orchestr8.master.apiserver.verbs.options import warning_headers, write_options, writer_of
+from orchestr8.master.apiserver.verbs.options import request_field_manager, warning_headers, write_options
 from orchestr8.master.apiserver.versions.conversion import to_requested_version
 from orchestr8.master.controllers import disruption
 from orchestr8.master.controllers.disruption import with_disruption_target
@@ -59,7 +59,7 @@ class SubresourceHandler:
         """
         options = write_options(request.query)
         content_type = patch_type(request, target.kind) if request.method == "PATCH" else ""
-        writer, force = writer_of(target, request, self._deps.clock.now()), request.query.flag("force")
+        writer, force = request_field_manager(target, request, self._deps.clock.now()), request.query.flag("force")
         if content_type == patches.APPLY_PATCH:
             body = await bodies.read_config(request.body)
         else:
@@ -174,7 +174,7 @@ def scale_of(workload: Any) -> Scale:
         workload.metadata,
         desired=workload.spec.replicas or 0,
         current=workload.status.replicas or 0,
-        selector=str(selectors.of_workload(workload.spec.selector)) or None,
+        selector=str(selectors.from_workload(workload.spec.selector)) or None,
     )
 
 

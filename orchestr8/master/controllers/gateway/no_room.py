@@ -7,7 +7,7 @@ from typing import Any
 
 from orchestr8.master.controllers.gateway.objects import Parsed
 from orchestr8.master.controllers.gateway.survey import SurveyedGateway, survey
-from orchestr8.master.controllers.proxy.secret import NO_ROOM
+from orchestr8.master.controllers.proxy.secret import CONFIG_FULL_MESSAGE
 from orchestr8.master.controllers.routes.room import ConfigEntry
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
@@ -21,7 +21,7 @@ def config_full_events(view: View, left_out: Collection[ConfigEntry]) -> Iterato
             if ConfigEntry(owner.namespace, name) in left_out:
                 omitted.setdefault(owner, name or "any host")
     for owner, name in omitted.items():
-        yield PlannedEvent(owner.obj, "Warning", "TooMuch", f"{name} is not served: {NO_ROOM}")
+        yield PlannedEvent(owner.obj, "Warning", "TooMuch", f"{name} is not served: {CONFIG_FULL_MESSAGE}")
 
 
 def _hosts_and_secrets(gateway: SurveyedGateway) -> Iterator[tuple[Parsed[Any], str]]:

@@ -205,7 +205,7 @@ def _warning_events(view: View, served: Iterable[Ingress], left_out: Collection[
         named = [*named_hosts(ingress), *(f"{namespace}/{tls.secret_name}" for tls in ingress.spec.tls)]
         if lost := [each for each in named if ConfigEntry(namespace, each) in left_out]:
             yield PlannedEvent(
-                ingress, "Warning", "TooMuch", f"{lost[0] or 'any host'} is not served: {secret.NO_ROOM}"
+                ingress, "Warning", "TooMuch", f"{lost[0] or 'any host'} is not served: {secret.CONFIG_FULL_MESSAGE}"
             )
         for reason, texts in (("NotServed", unserved), ("AnnotationIgnored", desired.ignored)):
             yield from (PlannedEvent(ingress, "Warning", reason, text) for text in texts.get(name, ())[:_EVENTS_MAX])

@@ -27,7 +27,7 @@ from orchestr8.store.view import View
 
 CONFIG_BYTES_MAX = 768 * KIB  # 1 MiB in base64, which masters of every version can write
 VERSION_KEY, ARCHIVE_KEY = "version", "routes.tar.gz"
-NO_ROOM = (
+CONFIG_FULL_MESSAGE = (
     f"the proxy configuration is full ({CONFIG_BYTES_MAX // KIB} KiB) and this namespace exceeds its share: use "
     "fewer certificates, hosts or rules"
 )

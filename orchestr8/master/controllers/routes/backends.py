@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
-from orchestr8.addresses import is_of_one_host, parse_address
+from orchestr8.addresses import is_routable_unicast, parse_address
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.config import ConfigMap
 from orchestr8.api.network.reservations import API_SERVICE
@@ -91,7 +91,7 @@ def _is_local(text: str) -> bool:
         address = parse_address(text)
     except ValueError:
         return text.rpartition(".")[2].isdecimal()  # resolvers treat 127.1 as an IP address
-    return not is_of_one_host(getattr(address, "ipv4_mapped", None) or address)
+    return not is_routable_unicast(getattr(address, "ipv4_mapped", None) or address)
 
 
 def _cluster_hosts(view: View) -> set[str]:

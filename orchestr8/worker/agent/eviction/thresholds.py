@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from orchestr8.api import durations, quantity
-from orchestr8.api.cluster.node_settings import DEFAULT_AT_MOST_BYTES, DEFAULT_EVICTION_HARD, NodeSettings
+from orchestr8.api.cluster.node_settings import DEFAULT_EVICTION_HARD, DEFAULT_THRESHOLD_CAP_BYTES, NodeSettings
 from orchestr8.worker.agent.host.base import HostMeasurement
 
 MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
@@ -131,7 +131,7 @@ def thresholds(settings: NodeSettings) -> tuple[Threshold, ...]:
 def _thresholds(settings: NodeSettings) -> Iterator[Threshold]:
     reclaim: Mapping[str, str] = settings.eviction_minimum_reclaim
     for signal, text in _hard_amounts(settings).items():
-        at_most = 0 if signal in settings.eviction_hard else DEFAULT_AT_MOST_BYTES.get(signal, 0)
+        at_most = 0 if signal in settings.eviction_hard else DEFAULT_THRESHOLD_CAP_BYTES.get(signal, 0)
         for each in (signal, ALLOCATABLE) if signal == _HOST_MEMORY else (signal,):
             yield Threshold(signal=each, amount=text, hard=True, reclaim=reclaim.get(signal, "0"), at_most=at_most)
     for signal, text in settings.eviction_soft.items():

@@ -58,11 +58,11 @@ def volume_directory_tasks(
         is_here = storage.node_of(volume) == hostname
         if meta.annotations.get(storage.LEFT_ON) == node and not is_here:
             remove.append(VolumeReport(meta.name, meta.uid, "left"))
-        elif not storage.is_ours(volume) or not is_here:
+        elif not storage.is_locally_provisioned(volume) or not is_here:
             continue
         elif meta.deletion_timestamp is not None and meta.finalizers == (storage.NODE_FINALIZER,):
             remove.append(VolumeReport(meta.name, meta.uid, "removed"))
-        elif meta.name in directories and storage.MADE not in meta.annotations:
+        elif meta.name in directories and storage.DIRECTORY_CREATED not in meta.annotations:
             unreported.append(VolumeReport(meta.name, meta.uid, "made"))
     return VolumeDirectoryTasks(remove=tuple(remove), report=tuple(unreported))
 

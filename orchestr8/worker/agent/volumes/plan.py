@@ -18,7 +18,7 @@ from orchestr8.api.access.trust_bundles import ClusterTrustBundle
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.pods import host_paths
 from orchestr8.api.pods.pod import HostPathVolumeSource, NFSVolumeSource, Pod, Volume
-from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_made_for, uses_claim
+from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
@@ -145,7 +145,7 @@ def created_volumes(pod: Pod, assignments: VolumeLookup) -> set[str]:
             return volume.host_path is None and volume.nfs is None and volume.image is None
         claim = claimed[volume.name]
         bound = assignments.volume(claim.spec.volume_name or "") if claim is not None else None
-        return bound is not None and bound.spec.local is not None and storage.is_ours(bound)
+        return bound is not None and bound.spec.local is not None and storage.is_locally_provisioned(bound)
 
     return {volume.name for volume in pod.spec.volumes if is_created(volume)}
 
@@ -215,7 +215,7 @@ def _plan_claim(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Co
     claim = assignments.claim(namespace, name)
     if claim is None:
         raise VolumePending(f'persistentvolumeclaim "{name}" not found')
-    if use.own and not is_made_for(claim, pod):
+    if use.own and not is_created_for(claim, pod):
         raise VolumeFailed(f'persistentvolumeclaim "{name}" was not created for the pod')
     if claim.status.phase != "Bound" or not claim.spec.volume_name:
         raise VolumePending(f'persistentvolumeclaim "{name}" is not bound to a volume yet')
@@ -249,8 +249,8 @@ def _plan_persistent_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNe
         return HostPath(name=use.volume, path=spec.host_path.path, kind=spec.host_path.type or "")
     if spec.local is None:
         raise VolumeFailed(f'persistentvolume "{volume.metadata.name}" has an unsupported volume source')
-    if storage.is_ours(volume):
-        made = storage.MADE in volume.metadata.annotations
+    if storage.is_locally_provisioned(volume):
+        made = storage.DIRECTORY_CREATED in volume.metadata.annotations
         name, uid = volume.metadata.name, volume.metadata.uid
         return ProvisionedDirectory(name=use.volume, volume=name, uid=uid, made=made, read_only=use.read_only)
     return LocalVolumeDirectory(name=use.volume, path=host_paths.normalized(spec.local.path), read_only=use.read_only)

@@ -15,7 +15,7 @@ from functools import lru_cache
 
 import msgspec
 
-from orchestr8.addresses import is_of_one_host, parse_address
+from orchestr8.addresses import is_routable_unicast, parse_address
 from orchestr8.api.network import service as api
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.worker.network.base import Backend
@@ -103,7 +103,7 @@ def is_unicast(text: str, family: str) -> bool:
         return False
     if f"IPv{address.version}" != family or str(address) != text:
         return False
-    return is_of_one_host(address) and text != "255.255.255.255"
+    return is_routable_unicast(address) and text != "255.255.255.255"
 
 
 def _preferred(ready: Endpoints, node: LocalNode) -> Endpoints:

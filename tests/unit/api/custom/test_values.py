@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.cel.engine import matches
-from orchestr8.api.custom.values import NEW, Checker
+from orchestr8.api.custom.values import NEW, SchemaChecker
 from orchestr8.api.field_errors import FieldErrors
 from tests.unit.api.custom.schemas import schema
 
@@ -14,7 +14,7 @@ A, B = {"type": "integer"}, {"type": "string"}
 
 def complaints(fields: dict[str, Any], value: Any, old: Any = NEW) -> list[str]:
     errors = FieldErrors()
-    Checker(errors, matches).check(schema(**fields), value, "x", old)
+    SchemaChecker(errors, matches).check(schema(**fields), value, "x", old)
     return [f"{cause.field}: {cause.message}" for cause in errors.causes]
 
 

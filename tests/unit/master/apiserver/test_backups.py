@@ -139,7 +139,7 @@ async def test_a_disk_that_fails_is_told_and_not_taken_for_a_bug(
         raise OSError(28, "No space left on device")
 
     async with serving(tmp_path) as client:
-        monkeypatch.setattr(folder.BackupFolder, "receive", full)
+        monkeypatch.setattr(folder.BackupDirectory, "receive", full)
         code, answer = await client.ask("PUT", f"{PATH}/uploads/abc", b"data", "offset=0")
         assert code == 503 and "No space left" in answer["message"]
         await client.ask("POST", PATH)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import HttpError, Query, Request
-from orchestr8.master.apiserver.routes import resource_target, verb_of
+from orchestr8.master.apiserver.routes import request_verb, resource_target
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS
 
@@ -98,10 +98,10 @@ def test_the_verb_of_a_method(method: str, path: str, query: str, verb: str | No
     request = Request(method, path, Query.parse(query))
     if verb is None:
         with pytest.raises(HttpError) as refused:
-            verb_of(request, target)
+            request_verb(request, target)
         assert refused.value.status == 405
     else:
-        assert verb_of(request, target) == verb
+        assert request_verb(request, target) == verb
 
 
 async def test_health_and_readiness(api: Api) -> None:

@@ -9,7 +9,7 @@ from orchestr8.errors import Unavailable
 from orchestr8.master.history.recorder import History
 from orchestr8.master.protocols import MasterStreams
 from orchestr8.pki.encryption_keys import EncryptionKeys
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.store.state import State
 from tests.unit.master.history.cluster import HistoryApi
@@ -27,7 +27,7 @@ def keys(tmp_path):
 
 @asynccontextmanager
 async def running(api, folder, keys, others=ALONE):
-    async with FolderDisk(folder / "history") as plain, trio.open_nursery() as nursery:
+    async with DirectoryDisk(folder / "history") as plain, trio.open_nursery() as nursery:
         disk = EncryptedDisk(plain, keys)
         history = History(api.store, api.deps.clock, disk)
         nursery.start_soon(history.run, others)

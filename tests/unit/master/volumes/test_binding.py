@@ -118,7 +118,7 @@ def test_once_the_node_is_chosen_a_folder_there_is_made_and_pinned_to_it() -> No
     name = bound_to(made)
     stored_volume = made.view.get(PersistentVolume, "", name)
     assert name == f"pvc-{made.get(PersistentVolumeClaim, 'data').metadata.uid}"
-    assert storage.node_of(stored_volume) == "w2" and storage.is_ours(stored_volume)
+    assert storage.node_of(stored_volume) == "w2" and storage.is_locally_provisioned(stored_volume)
     assert stored_volume.spec.local.path == f"/var/lib/o8/volumes/{name}/data"
     assert (
         stored_volume.spec.capacity == {"storage": "3Gi"}

@@ -14,7 +14,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.controllers import volume_binding, volume_lifecycle
 from orchestr8.master.nodes import reports as node_volumes
-from orchestr8.master.nodes.reports import VolumeFolderReport
+from orchestr8.master.nodes.reports import VolumeDirectoryReport
 from orchestr8.store.command import Key, Txn
 from orchestr8.store.plan import Remove
 from tests.unit.master.controllers.cluster import World, key
@@ -110,13 +110,13 @@ def test_a_folder_of_a_deleted_claim_goes_when_its_node_has_removed_it() -> None
     made = ours()
     (left,) = volumes(made).values()
     assert left.metadata.deletion_timestamp is not None and left.metadata.finalizers == (storage.NODE_FINALIZER,)
-    assert node_volumes.must_remove_folder(made.view, left, "w1") and not node_volumes.must_remove_folder(
+    assert node_volumes.must_remove_directory(made.view, left, "w1") and not node_volumes.must_remove_directory(
         made.view, left, "w2"
     )
     name, uid = left.metadata.name, left.metadata.uid
-    assert node_volumes.volume_report_step(made.view, "w2", VolumeFolderReport(name, uid, "removed")) is None
-    assert node_volumes.volume_report_step(made.view, "w1", VolumeFolderReport(name, "another", "removed")) is None
-    said = node_volumes.volume_report_step(made.view, "w1", VolumeFolderReport(name, uid, "removed"))
+    assert node_volumes.volume_report_step(made.view, "w2", VolumeDirectoryReport(name, uid, "removed")) is None
+    assert node_volumes.volume_report_step(made.view, "w1", VolumeDirectoryReport(name, "another", "removed")) is None
+    said = node_volumes.volume_report_step(made.view, "w1", VolumeDirectoryReport(name, uid, "removed"))
     assert said is not None
     made.apply(Txn("", said.compares, said.writes))
     assert volumes(made) == {}
@@ -126,7 +126,7 @@ def test_with_policy_retain_volume_and_data_stay_until_the_volume_is_deleted_and
     made = ours("Retain")
     (left,) = volumes(made).values()
     assert left.status.phase == "Released"
-    assert not node_volumes.must_remove_folder(made.view, left, "w1")
+    assert not node_volumes.must_remove_directory(made.view, left, "w1")
     delete(made, left)
     settle(made)
     assert volumes(made) == {}

@@ -69,7 +69,10 @@ def test_a_moved_volume_changes_its_node_path_and_hold_in_one_write() -> None:
     write(made, listing.move_step(made.view, bound.volume, bound.claim, "move-1", bound.node, to))
     now = bound_claim(made)
     assert now.node.metadata.name == "w2" and busy(made) == ""
-    assert now.volume.metadata.annotations[storage.LEFT_ON] == "w1" and storage.MADE in now.volume.metadata.annotations
+    assert (
+        now.volume.metadata.annotations[storage.LEFT_ON] == "w1"
+        and storage.DIRECTORY_CREATED in now.volume.metadata.annotations
+    )
     assert now.claim.metadata.annotations[storage.SELECTED_NODE] == "w2"
     assert listing.is_on(made.view, bound.volume, to)
 

@@ -16,7 +16,7 @@ import msgspec
 
 from orchestr8.api.admission.policies import MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, Mutation
 from orchestr8.api.admission.webhooks import POLICY_VARIABLES
-from orchestr8.api.apply.applying import merged
+from orchestr8.api.apply.applying import merge_config
 from orchestr8.api.apply.field_sets import paths
 from orchestr8.api.apply.layout import Layout
 from orchestr8.api.cel.engine import EvaluationFailed, compile_object
@@ -97,7 +97,7 @@ def _apply_mutation(mutation: Mutation, review: AdmissionReview, variables: dict
         else:
             layout = layout_for(review.target)
             _check_no_atomic_parts(layout, change)
-            value = merged(layout, before, change)
+            value = merge_config(layout, before, change)
         new, unknown = local_conversion.decode_object(kind, value)
     except (Orchestr8Error, msgspec.MsgspecError) as error:
         raise EvaluationFailed(getattr(error, "message", str(error))) from error

@@ -23,13 +23,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import (
-    TEXT,
-    Relay,
-    RelayedResponse,
-    Request,
-    Response,
-)
+from orchestr8.master.apiserver.messages import TEXT, Relay, RelayedResponse, Request, Response
 from orchestr8.master.apiserver.pod_connections import PodStream, start_tls
 from orchestr8.master.apiserver.routes import ResourceTarget, split_proxy_path
 from orchestr8.master.apiserver.verbs import writes
@@ -67,7 +61,7 @@ class ProxyHandler:
         prefix, path = map(proxy_headers.quote_path, split_proxy_path(request.path))
         query = f"?{request.query.raw}" if request.query.raw else ""
         # Without the trailing slash, relative links would point outside the pod.
-        if not path and request.method in ("GET", "HEAD") and not proxy_headers.asks_to_switch(request):
+        if not path and request.method in ("GET", "HEAD") and not proxy_headers.is_upgrade_request(request):
             return Response(301, content_type=TEXT, headers=(("location", f"{prefix}/{query}"),))
         head = h11.Request(
             method=request.method,

@@ -82,13 +82,13 @@ def pod_request_headers(request: Request, host: str) -> Iterator[tuple[str, str]
     if forwarded_for:
         yield "x-forwarded-for", ", ".join(forwarded_for)
     yield "x-forwarded-uri", quote_path(request.path)
-    if asks_to_switch(request):
+    if is_upgrade_request(request):
         yield from (("connection", "Upgrade"), ("upgrade", headers["upgrade"]))
     else:
         yield "connection", "close"
 
 
-def asks_to_switch(request: Request) -> bool:
+def is_upgrade_request(request: Request) -> bool:
     """Return whether the client requests an upgrade to WebSocket or SPDY."""
     return request.upgrade or request.spdy
 

@@ -19,12 +19,7 @@ from orchestr8.api.meta import Status, StatusCause, StatusDetails
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
-from orchestr8.master.apiserver.messages import (
-    ClientGone,
-    ClientSocket,
-    Request,
-    SocketResponse,
-)
+from orchestr8.master.apiserver.messages import ClientGone, ClientSocket, Request, SocketResponse
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.apiserver.verbs import writes
@@ -33,8 +28,8 @@ from orchestr8.master.apiserver.verbs.streams.pods import (
     check_not_completed,
     check_started,
     choose_subprotocol,
-    container_of,
     node_of,
+    select_container,
 )
 from orchestr8.master.apiserver.verbs.streams.spdy_streams import SpdyChannels
 
@@ -60,7 +55,7 @@ async def execute(deps: ApiDeps, target: ResourceTarget, request: Request) -> So
     command = request.query.values("command")
     if not command:
         raise BadRequest("you must specify at least 1 command for the container")
-    container = container_of(pod, request.query.text("container"))
+    container = select_container(pod, request.query.text("container"))
     params = {
         "uid": pod.metadata.uid,
         "container": container,
@@ -76,7 +71,7 @@ async def attach(deps: ApiDeps, target: ResourceTarget, request: Request) -> Soc
     """Attach to the container's main process. Raises the same errors as ``execute``."""
     pod = (await writes.find_stored(deps, target)).obj
     assert isinstance(pod, Pod)
-    container, node = container_of(pod, request.query.text("container")), node_of(pod)
+    container, node = select_container(pod, request.query.text("container")), node_of(pod)
     params = {"uid": pod.metadata.uid, "container": container, **_requested_channels(request, True)}
     check_not_completed(pod, "attach to")
     check_started(pod, container)

@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.streams.base64_messages import decoded
-from orchestr8.master.apiserver.verbs.streams.pods import check_started, choose_subprotocol, container_of, node_of
+from orchestr8.master.apiserver.verbs.streams.pods import check_started, choose_subprotocol, node_of, select_container
 
 _SUBPROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io")
 
@@ -33,7 +33,7 @@ async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> Strea
     query = request.query
     pod = (await writes.find_stored(deps, target, stale=accepts_stale(request))).obj
     assert isinstance(pod, Pod)
-    container, node = container_of(pod, query.text("container")), node_of(pod)
+    container, node = select_container(pod, query.text("container")), node_of(pod)
     if query.text("sinceSeconds") and query.text("sinceTime"):
         raise BadRequest("at most one of sinceTime and sinceSeconds may be given")
     previous = query.flag("previous")

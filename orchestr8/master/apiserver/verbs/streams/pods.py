@@ -10,7 +10,7 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.messages import HttpError, Request
 
 
-def container_of(pod: Pod, requested: str) -> str:
+def select_container(pod: Pod, requested: str) -> str:
     """Return the requested container, or the default container if ``requested`` is empty. Raises BadRequest."""
     spec = pod.spec
     names = [container.name for container in spec.all_containers]

@@ -18,7 +18,7 @@ import msgspec
 from orchestr8.errors import RemoteProtocolError
 
 PROTOCOL_ERROR, REFUSED_STREAM, CANCEL = 1, 3, 5  # status codes of RST_STREAM
-PIECE_BYTES = 16 * 1024
+DATA_CHUNK_BYTES = 16 * 1024
 
 _FIN = 0x01
 _SYN_STREAM, _SYN_REPLY, _RST_STREAM, _SETTINGS, _PING, _GOAWAY, _HEADERS, _WINDOW_UPDATE = 1, 2, 3, 4, 6, 7, 8, 9
@@ -81,7 +81,7 @@ class SpdyReader:
             if self._remaining:
                 if not self._buffer:
                     return
-                chunk = bytes(self._buffer[: min(self._remaining, PIECE_BYTES)])
+                chunk = bytes(self._buffer[: min(self._remaining, DATA_CHUNK_BYTES)])
                 del self._buffer[: len(chunk)]
                 self._remaining -= len(chunk)
                 yield Data(self._stream, chunk, last=self._last and not self._remaining)

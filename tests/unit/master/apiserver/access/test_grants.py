@@ -14,7 +14,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.config import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.authorization import is_admin, is_allowed, refusal_message
+from orchestr8.master.apiserver.authorization import denial_message, is_admin, is_allowed
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.store.command import Delete, Key, Put, Txn, encode_batch
 from tests.unit.master.apiserver.fakes import state_with
@@ -170,5 +170,5 @@ def test_whoever_has_all_rights_by_a_binding_is_an_administrator() -> None:
 
 
 def test_a_refusal_tells_of_bindings_whose_role_is_not_there() -> None:
-    message = refusal_message(VERA, LIST, state_with(binding("veiw")).view())
+    message = denial_message(VERA, LIST, state_with(binding("veiw")).view())
     assert message.endswith('; these bindings refer to a missing role: ClusterRoleBinding "b" of ClusterRole "veiw"')

@@ -17,7 +17,7 @@ from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.status import find_condition
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.aggregation.availability import check_availability
-from orchestr8.master.apiserver.aggregation.client import WATCHES_AT_ONCE, ExtensionClient
+from orchestr8.master.apiserver.aggregation.client import MAX_CONCURRENT_WATCHES, ExtensionClient
 from orchestr8.master.apiserver.aggregation.requests import attributes
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
@@ -188,7 +188,7 @@ async def test_watches_are_bounded_and_leave_room_for_other_requests(api: Api, a
 
     async with aggregating(api) as pods, trio.open_nursery() as nursery:
         pods.serve = serve
-        for _ in range(WATCHES_AT_ONCE):
+        for _ in range(MAX_CONCURRENT_WATCHES):
             nursery.start_soon(call, api, "GET", f"{THINGS}?watch=true")
         await trio.sleep(100)  # longer than any other request may take
         assert (await call(api, "GET", f"{THINGS}?watch=true")).status == 429

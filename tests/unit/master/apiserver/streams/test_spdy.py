@@ -31,13 +31,13 @@ def test_data_comes_out_whole_however_it_was_cut(pieces: list[bytes], cut: int) 
     writer, reader = SpdyWriter(), SpdyReader()
     wire = b"".join(writer.data(3, piece) for piece in pieces) + writer.data(3, b"", last=True)
     events = [event for at in range(0, len(wire), cut) for event in reader.feed(wire[at : at + cut])]
-    assert all(isinstance(event, Data) and len(event.data) <= spdy.PIECE_BYTES for event in events)
+    assert all(isinstance(event, Data) and len(event.data) <= spdy.DATA_CHUNK_BYTES for event in events)
     assert b"".join(event.data for event in events if isinstance(event, Data)) == b"".join(pieces)
     assert [event.last for event in events if isinstance(event, Data)][-1] is True
 
 
 def test_the_end_of_a_long_frame_ends_the_half_only_with_its_last_piece() -> None:
-    data = bytes(3 * spdy.PIECE_BYTES)
+    data = bytes(3 * spdy.DATA_CHUNK_BYTES)
     assert [
         event.last for event in SpdyReader().feed(SpdyWriter().data(5, data, last=True)) if isinstance(event, Data)
     ] == [

@@ -101,7 +101,7 @@ async def test_the_masters_hear_that_a_folder_was_made_until_they_show_that_they
         await w.cluster.until(lambda: ("pv", "made") in w.cluster.volume_words)
         await trio.sleep(70)
         assert w.cluster.volume_words.count(("pv", "made")) > 1
-        w.cluster.put(volume("w1", storage.MADE))
+        w.cluster.put(volume("w1", storage.DIRECTORY_CREATED))
         await trio.sleep(1)
         said = len(w.cluster.volume_words)
         await trio.sleep(100)
@@ -110,7 +110,7 @@ async def test_the_masters_hear_that_a_folder_was_made_until_they_show_that_they
 
 async def test_a_folder_that_is_lost_holds_the_pod_and_says_so(autojump_clock: MockClock) -> None:
     async with world() as w:
-        for each in (BOUND, volume("w1", storage.MADE), user()):
+        for each in (BOUND, volume("w1", storage.DIRECTORY_CREATED), user()):
             w.cluster.put(each)
         await w.cluster.until(lambda: any("is missing from this node's disk" in words for _, words in w.cluster.events))
         assert on(w).data == {}
@@ -131,7 +131,7 @@ NODE = "w1"
     ("assigned_volume", "remove", "say"),
     [
         (volume(), [], ["made"]),
-        (volume("w1", storage.MADE), [], []),
+        (volume("w1", storage.DIRECTORY_CREATED), [], []),
         (volume("w2"), [], []),
         (volume(finalizers=(storage.NODE_FINALIZER,), deleted=True), ["removed"], []),
         (volume(finalizers=(storage.PROTECTION, storage.NODE_FINALIZER), deleted=True), [], ["made"]),

@@ -226,7 +226,7 @@ def mine(volume: PersistentVolume, *marks: str) -> PersistentVolume:
             plan.ProvisionedDirectory(name="v", volume="pv", uid="", made=False, read_only=False),
         ),
         (
-            mine(of(local=LocalVolumeSource(path="/x")), storage.MADE),
+            mine(of(local=LocalVolumeSource(path="/x")), storage.DIRECTORY_CREATED),
             plan.ProvisionedDirectory(name="v", volume="pv", uid="", made=True, read_only=False),
         ),
         (
