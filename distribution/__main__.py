@@ -11,9 +11,8 @@ import click
 
 from distribution import contents, deb, downloads, one_file, signing
 from distribution.workshop import SOURCE, BuildError, Cache
-from orchestr8 import build_info
 from orchestr8.errors import Orchestr8Error
-from orchestr8.release import file
+from orchestr8.release import build_info, file
 from orchestr8.release.keys import SigningKey, key_id
 from orchestr8.release.manifest import own_architecture
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from distribution.bundled import Component
 from distribution.workshop import sha256
-from orchestr8 import build_info
+from orchestr8.release import build_info
 from orchestr8.release.file import Release
 
 

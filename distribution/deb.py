@@ -14,8 +14,8 @@ from pathlib import Path
 from distribution.bundled import LICENSES
 from distribution.downloads import DEBIAN_ARCHITECTURES
 from distribution.workshop import run
-from orchestr8.cli import manual
 from orchestr8.cli.main import main
+from orchestr8.cli.shell import manual
 from orchestr8.cli.verbs import completion
 from orchestr8.doctor.model import PACKAGES
 from orchestr8.release import tree

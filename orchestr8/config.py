@@ -21,8 +21,8 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.errors import ConfigError
-from orchestr8.names import host_name, host_port
-from orchestr8.settings_sources import ENVIRONMENT_PREFIX, Settings, load, read_file
+from orchestr8.util.names import host_name, host_port
+from orchestr8.util.settings_sources import ENVIRONMENT_PREFIX, Settings, load, read_file
 
 CONFIG_DIR = Path("/etc/orchestr8")
 STATE_DIR = Path("/var/lib/orchestr8")

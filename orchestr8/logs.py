@@ -15,7 +15,7 @@ from typing import Any
 
 import structlog
 
-from orchestr8.terminal_text import sanitized, with_colours
+from orchestr8.util.terminal_text import sanitized, with_colours
 
 SAME_MESSAGE_PER_MINUTE = 10
 _VALUE_CHARS_MAX = 4_000

@@ -20,8 +20,8 @@ from orchestr8.master.main import run_master
 from orchestr8.pki import authorities, ca, certificates, files, kubeconfig, revocations
 from orchestr8.pki.kubeconfig import MergedKubeconfig
 from orchestr8.pki.trust import Trust
-from orchestr8.settings_sources import as_toml
 from orchestr8.supervise import Lifetime
+from orchestr8.util.settings_sources import as_toml
 from orchestr8.worker.main import run_worker
 from orchestr8.worker.network import host_address
 

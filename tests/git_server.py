@@ -10,7 +10,7 @@ import threading
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from orchestr8.api import yaml_values
+from orchestr8.manifests import yaml_values
 from orchestr8.pki import ca, certificates
 
 

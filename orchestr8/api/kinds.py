@@ -11,10 +11,10 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any
 
-from orchestr8.api import api_services, config, events
 from orchestr8.api.access import certificates, pod_certificates, rbac, reviews, trust_bundles
 from orchestr8.api.admission import policy_rules, webhooks
 from orchestr8.api.cluster import (
+    api_services,
     component_status,
     flow_control_rules,
     limit_range,
@@ -26,17 +26,18 @@ from orchestr8.api.cluster import (
     settings,
     storage_migration,
 )
+from orchestr8.api.core import configuration, events
 from orchestr8.api.custom import definition_rules
 from orchestr8.api.custom.object import CustomObject, is_custom, kind_name
 from orchestr8.api.devices import claim_rules, slice_rules
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.images import loaded_image
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.machinery.selectors import FieldTerm, matches_fields
 from orchestr8.api.meta import DeleteOptions, Object
 from orchestr8.api.network import endpoints, ingress, ip_addresses, policy, service_rules
 from orchestr8.api.network.policy import PeerSet
 from orchestr8.api.pods import pod_rules
-from orchestr8.api.selectors import FieldTerm, matches_fields
 from orchestr8.api.storage import attachment, csi, volume_kinds
 from orchestr8.api.workloads import (
     autoscaling_rules,
@@ -51,7 +52,7 @@ from orchestr8.api.workloads import (
 from orchestr8.errors import BadRequest, NotFound
 
 KINDS: tuple[Kind, ...] = (
-    *config.KINDS,
+    *configuration.KINDS,
     *pod_rules.KINDS,
     *events.KINDS,
     *replica_rules.KINDS,

@@ -21,11 +21,11 @@ from orchestr8.backup import folder, schedule
 from orchestr8.backup.folder import BackupDirectory
 from orchestr8.backup.protocols import BackupLocation, CopyStatus, CopyTarget, TargetFailed
 from orchestr8.backup.s3 import S3Target
-from orchestr8.clock import Clock
 from orchestr8.config import BackupSection, s3_credentials
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.pki.files import write_private_chunks
+from orchestr8.util.clock import Clock
 
 _CHUNK_BYTES = 1 << 20
 

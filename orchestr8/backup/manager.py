@@ -25,14 +25,14 @@ from orchestr8.backup.folder import BackupDirectory, BackupEntry, LastVerified
 from orchestr8.backup.protocols import BackupLocation, BackupStore, CopyStatus
 from orchestr8.backup.recovery_keys import RecoveryKey, RecoveryKeySync
 from orchestr8.backup.schedule import OLD_AFTER
-from orchestr8.clock import Clock
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import Problem
 from orchestr8.store.snapshot import StateDump
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -25,17 +25,17 @@ from pathlib import Path
 
 import trio
 
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.backup.protocols import BackupStore
-from orchestr8.clock import Clock
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.names import NameGenerator
 from orchestr8.pki.files import write_private
 from orchestr8.store.command import ABSENT, PRESENT, Compare, Key, Put, Txn
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 FILE = "recovery.key"
 KEY_BYTES = 32

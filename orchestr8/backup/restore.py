@@ -24,9 +24,9 @@ from orchestr8.backup.protocols import BackupStore
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.names import NameGenerator
 from orchestr8.raft.write_refusals import PAUSING
 from orchestr8.store.command import StageChunk, SwapState
+from orchestr8.util.names import NameGenerator
 
 _STEP_SECONDS = 30.0
 _ATTEMPTS = 3

@@ -21,13 +21,13 @@ from urllib.parse import urlsplit
 import click
 
 from orchestr8.cli.failures import CHECK_FAILED, Failure, failure, file_failure
-from orchestr8.cli.http import ApiClient, StaleAnswer
 from orchestr8.cli.options import CLUSTER_OPTIONS, option_value, with_cluster_options
+from orchestr8.cli.transport.http import ApiClient, StaleAnswer
 from orchestr8.client import access, resources
 from orchestr8.client.access import Access
 from orchestr8.client.resources import Catalogue, Resource, with_query
 from orchestr8.errors import BadRequest, Orchestr8Error
-from orchestr8.names import host_port
+from orchestr8.util.names import host_port
 
 _DISCOVERY_SECONDS = 600
 _LAST_SERVER_SECONDS = 60
@@ -258,12 +258,12 @@ def with_cluster(command: F) -> F:
 def print_page_address(cluster: Cluster) -> None:
     """Print the dashboard link for the current command, if it has one and stdout is a terminal."""
     if sys.stdout.isatty():
-        from orchestr8.cli import pages  # imported late: scripts never need it
+        from orchestr8.cli.display import dashboard_pages  # imported late: scripts never need it
 
         context = click.get_current_context()
         applied = [(each.resource, each.namespace, each.name) for each in cluster.applied]
-        address = pages.address_of(context, cluster.api.server, cluster.namespace, cluster.find, applied)
-        if address and pages.is_human_readable(context):
+        address = dashboard_pages.address_of(context, cluster.api.server, cluster.namespace, cluster.find, applied)
+        if address and dashboard_pages.is_human_readable(context):
             click.echo(f"\nIn the dashboard: {address}")
 
 

@@ -10,9 +10,9 @@ from typing import IO, Any
 import click
 
 from orchestr8 import errors
-from orchestr8.cli import advice
+from orchestr8.cli.display import advice
 from orchestr8.errors import Invalid, NotFound, Orchestr8Error
-from orchestr8.terminal_text import styled
+from orchestr8.util.terminal_text import styled
 
 FAILED = 1
 NOT_FOUND = 3
@@ -54,7 +54,7 @@ _EXIT_CODES_AND_HINTS: dict[str, tuple[int, str]] = {
     errors.OutcomeUnknown.code: (8, "the change may have been applied: check with `orchestr8 get` before retrying"),
     errors.BadRequest.code: (FAILED, ""),
     errors.Invalid.code: (INVALID_MANIFEST, ""),
-    "InvalidManifest": (INVALID_MANIFEST, ""),  # api/manifest_text.py
+    "InvalidManifest": (INVALID_MANIFEST, ""),  # manifests/manifest_text.py
     errors.LimitExceeded.code: (FAILED, ""),
     errors.StorageFull.code: (FAILED, ""),
     errors.ConfigError.code: (2, ""),

@@ -11,7 +11,7 @@ import click
 
 from orchestr8 import __version__
 from orchestr8.cli.options import normalize_arguments, with_cluster_options
-from orchestr8.terminal_text import guard_terminals
+from orchestr8.util.terminal_text import guard_terminals
 
 _INTERRUPTED = 130
 _PIPE_CLOSED = 141  # the reader of our output has exited (`| head`)
@@ -209,9 +209,9 @@ def run() -> NoReturn:
 
 
 def _complete_for_shell() -> int:
-    from orchestr8.cli import shells
+    from orchestr8.cli.shell import completion
 
-    return shells.answer(main)
+    return completion.answer(main)
 
 
 def _run_command() -> int:

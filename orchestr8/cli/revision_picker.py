@@ -9,10 +9,10 @@ from urllib.parse import quote
 import click
 
 from orchestr8.api.workloads.revision_list import Revision
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.rollouts import revisions_of
+from orchestr8.cli.objects.rollouts import revisions_of
 from orchestr8.errors import Forbidden, NotFound
 
 Row = dict[str, Any]
@@ -69,7 +69,7 @@ def _has_terminal() -> bool:
 
 def print_template_diff(workload: dict[str, Any], revision: Revision) -> None:
     """Print the diff between the current pod template and that of a revision."""
-    from orchestr8.api import yaml_values
+    from orchestr8.manifests import yaml_values
 
     current, target = (yaml_values.dump(each) for each in (workload["spec"]["template"], revision.template))
     output.print_difference(current, target, "current", f"revision {revision.number}")

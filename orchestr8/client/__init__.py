@@ -17,7 +17,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from orchestr8.api.config import ConfigMap, Secret
+    from orchestr8.api.core.configuration import ConfigMap, Secret
     from orchestr8.api.meta import LabelSelector, ObjectMeta
     from orchestr8.api.pods.pod import Container, Pod, PodSpec
     from orchestr8.client.access import Access

@@ -19,10 +19,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
-from orchestr8 import text_files
-from orchestr8.api import base64_text
+from orchestr8.api.encoding import base64_text
 from orchestr8.client import plain_yaml
 from orchestr8.errors import ConfigError
+from orchestr8.util import text_files
 
 # Duplicated from pki/kubeconfig.py, so that clients do not import the CA code.
 EXTENSION = "orchestr8.io/servers"
@@ -200,7 +200,7 @@ def _read(path: Path) -> dict[str, Any]:
 
 
 def _read_any_yaml(path: Path, text: str) -> dict[str, Any]:
-    from orchestr8.api import yaml_values
+    from orchestr8.manifests import yaml_values
 
     try:
         documents = yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=_last_of_each_key)

@@ -1,4 +1,4 @@
-"""Loading of manifests from files, directories and URLs. api/manifest_text.py parses them."""
+"""Loading of manifests from files, directories and URLs. manifests/manifest_text.py parses them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-from orchestr8.api.manifest_text import FILE_BYTES, SUFFIXES, Manifest, ManifestError, parse, value
+from orchestr8.manifests.manifest_text import FILE_BYTES, SUFFIXES, Manifest, ManifestError, parse, value
 
 __all__ = ["FILE_BYTES", "Manifest", "ManifestError", "parse", "read", "value"]
 

@@ -16,7 +16,7 @@ from contextlib import ExitStack, suppress
 from urllib.parse import SplitResult, unquote_to_bytes
 
 from orchestr8.client.access import PROXY_PORTS, Access, parse_proxy_url, ssl_context
-from orchestr8.names import host_port
+from orchestr8.util.names import host_port
 
 _HEAD_BYTES = 16 * 1024
 _RELAY_BYTES = 64 * 1024  # more than a TLS record, so that no decrypted data waits where select cannot see it

@@ -21,7 +21,8 @@ from anyio.abc import SocketStream, UNIXSocketStream
 from anyio.streams.tls import TLSStream
 
 from orchestr8 import limits
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.client.access import Access, load, ssl_context
 from orchestr8.client.connection import JSON, LOST, Connection

@@ -14,7 +14,7 @@ from typing import Any
 from orchestr8.api import kinds
 from orchestr8.api.apply.last_applied import last_applied, with_last_applied
 from orchestr8.api.fields import ApiStruct
-from orchestr8.api.shape import FieldInfo, Shape, fields_of
+from orchestr8.api.machinery.shape import FieldInfo, Shape, fields_of
 
 Object = dict[str, Any]
 

@@ -6,9 +6,10 @@ import re
 import signal
 from typing import Any
 
-from orchestr8.api import quantity, syntax
 from orchestr8.api.images import names as image_names
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.confinement import is_safe_sysctl
+from orchestr8.api.validation import syntax
 from orchestr8.compose import values
 from orchestr8.compose.objects import Notes, Object, filled, object_name
 from orchestr8.compose.project import Service

@@ -14,13 +14,13 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from orchestr8 import text_files
-from orchestr8.api.yaml_values import YamlError
 from orchestr8.client.manifests import FILE_BYTES, ManifestError
 from orchestr8.compose import keys, shapes, yaml_file
 from orchestr8.compose.shapes import KeyProblem
 from orchestr8.compose.variables import interpolate, parse_env_file
 from orchestr8.compose.yaml_file import Document
+from orchestr8.manifests.yaml_values import YamlError
+from orchestr8.util import text_files
 
 Model = dict[str, Any]
 VARIABLES = "x-variables"  # on a service, secret or config: the variables of the project that defines it

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
-from orchestr8.api import syntax
 from orchestr8.api.network.reservations import HostReservations
+from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import DNS_ALIASES
 from orchestr8.compose import values
 from orchestr8.compose.objects import Notes, Object, filled, label_value, labels, new_object, object_name

@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Any
 
-from orchestr8.api import syntax
+from orchestr8.api.validation import syntax
 
 Object = dict[str, Any]
 PROJECT_LABEL = "compose.orchestr8.io/project"

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from orchestr8.api import quantity, syntax
+from orchestr8.api.machinery import quantity
+from orchestr8.api.validation import syntax
 from orchestr8.compose import keys, values
 from orchestr8.compose.files import IS_RELATIVE, VARIABLES
 from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name

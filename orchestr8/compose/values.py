@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from orchestr8.api import durations
+from orchestr8.api.machinery import durations
 
 Fields = dict[str, Any]
 _FLAGS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(("false", "no", "n", "off"), False)

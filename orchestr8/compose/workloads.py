@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from orchestr8.api import syntax
+from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
 from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name
 from orchestr8.compose.project import Project, Service

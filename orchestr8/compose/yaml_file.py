@@ -12,8 +12,8 @@ from typing import Any
 
 import yaml
 
-from orchestr8.api import yaml_values
-from orchestr8.api.yaml_values import YamlError
+from orchestr8.manifests import yaml_values
+from orchestr8.manifests.yaml_values import YamlError
 
 KeyPath = tuple[str, ...]
 _DEPTH, _VALUES = 64, 200_000

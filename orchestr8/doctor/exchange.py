@@ -15,7 +15,6 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.config import MasterSection, WorkerSection
 from orchestr8.doctor import ports
 from orchestr8.doctor.host import check_host
@@ -24,6 +23,7 @@ from orchestr8.doctor.pairs import ahead_seconds
 from orchestr8.doctor.report import HostAnswer
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.util.clock import Clock
 
 METHOD = "host.check"
 _FIRST_MESSAGE_SECONDS = 8.0

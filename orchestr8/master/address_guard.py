@@ -15,11 +15,11 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.addresses import Address, Network, is_routable_unicast, parse_address, parse_network
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.store.view import View
+from orchestr8.util.addresses import Address, Network, is_routable_unicast, parse_address, parse_network
 
 _CLUSTER_HOST = "an address of one of the cluster's hosts"
 # "This network" (0.0.0.0/8), and cloud metadata services that are not link-local.

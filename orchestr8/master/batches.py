@@ -13,7 +13,8 @@ from typing import TypeVar
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Txn
 

@@ -18,7 +18,6 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.backup.manager import BackupManager, backup_problems, backup_summary
-from orchestr8.clock import Clock
 from orchestr8.doctor.model import DROPPED
 from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
 from orchestr8.doctor.ports import api_port, knock
@@ -34,6 +33,7 @@ from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.problems import Problem, RecentStatus
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.util.clock import Clock
 
 CLOCK_METHOD = "master.clock"
 OWN_PROBLEMS_METHOD = "master.problems"

@@ -7,7 +7,6 @@ import random
 from dataclasses import dataclass
 
 from orchestr8.backup.protocols import BackupLocation
-from orchestr8.clock import Clock
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.master.acme.client import WebClient
 from orchestr8.master.audit_log import AuditLog
@@ -17,11 +16,12 @@ from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.trust.keeper import TrustStorage
-from orchestr8.names import NameGenerator
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.rpc.network import Network
 from orchestr8.upgrade.inbox import UpgradeHost
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,6 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.clock import Clock
 from orchestr8.doctor import exchange, ports
 from orchestr8.doctor.exchange import METHOD, Instruments
 from orchestr8.doctor.model import Examination, PortOfHost
@@ -23,6 +22,7 @@ from orchestr8.problems import Problem
 from orchestr8.raft.membership.members import INVITED
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import RpcService
+from orchestr8.util.clock import Clock
 
 _LOCAL_TIMEOUT_SECONDS = 45.0
 

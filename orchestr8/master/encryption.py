@@ -21,7 +21,7 @@ from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 from orchestr8.store.view import View
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 ENCRYPTION_METHOD = "master.encryption"
 _POLL_SECONDS = 2.0

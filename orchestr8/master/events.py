@@ -14,16 +14,16 @@ from datetime import datetime
 
 import msgspec
 
-from orchestr8.api import codec
-from orchestr8.api.config import Namespace
-from orchestr8.api.events import Event, EventSource
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.events import Event, EventSource
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta, ObjectReference
-from orchestr8.clock import to_seconds
 from orchestr8.master.batches import TransactionStep, put, transaction, unchanged
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import NameGenerator
 
 MESSAGE_CHARS = 1_024  # Kubernetes' limit on the length of an event message
 # Where one of our controllers replaces two in Kubernetes, maps (controller, kind) to the second controller's name.

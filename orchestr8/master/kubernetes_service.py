@@ -16,7 +16,7 @@ import msgspec
 import structlog
 import trio
 
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import (
     SERVICE_NAME,
@@ -32,18 +32,18 @@ from orchestr8.api.network.service import (
     ServiceSpec,
     SliceEndpointPort,
 )
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.controllers.endpoint_mirroring import SKIP_MIRROR
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.dns_service import missing_dns_service
-from orchestr8.names import NameGenerator
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Update, Write
 from orchestr8.store.view import View
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
+from orchestr8.util.wakeup import next_tick
 
 NAMESPACE, NAME = "default", "kubernetes"
 _POLL_SECONDS = 2.0

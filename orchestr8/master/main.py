@@ -21,7 +21,6 @@ import trio
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.protocols import BackupLocation
-from orchestr8.clock import Clock
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Unauthenticated, Unavailable
@@ -63,7 +62,6 @@ from orchestr8.master.trust.tls import MasterTls
 from orchestr8.master.upgrade.driver import drive_upgrades
 from orchestr8.master.upgrade.endpoints import UpgradeHandler
 from orchestr8.master.upgrade.hosts import ClusterHosts
-from orchestr8.names import host_port, system_name_generator
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.pki.join_tokens import BootstrapTokens
@@ -82,7 +80,9 @@ from orchestr8.rpc.service import RpcService
 from orchestr8.supervise import Lifetime
 from orchestr8.upgrade.inbox import Inbox, host_service
 from orchestr8.upgrade.messages import MASTER
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import host_port, system_name_generator
+from orchestr8.util.wakeup import next_tick
 
 _QUORUM_WAIT_SECONDS = 10.0  # how long readiness waits for a quorum; the first master must not wait forever
 _STATUS_LINE_SECONDS = 5.0

@@ -18,7 +18,7 @@ from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.health.stats import RaftStatus
 from orchestr8.raft.membership.members import INVITED, AddMember, MemberChange, Members, MoveMember
 from orchestr8.raft.store import ReplicatedStore
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 _TIMEOUT_SECONDS = 1.0  # return the list without replication figures rather than late
 _POLL_SECONDS = 5.0  # fallback only; changes are noticed immediately

@@ -17,15 +17,15 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.priority import PREEMPTION_POLICIES, SYSTEM_CLASSES, PriorityClass
 from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
 from orchestr8.api.cluster.security_settings import HARDENED
-from orchestr8.api.config import Namespace, ServiceAccount
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.core.configuration import Namespace, ServiceAccount
 from orchestr8.api.fields import change
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.metadata_rules import template_problem
 from orchestr8.api.pods import host_paths, pod_security
 from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec, PodTemplateSpec
+from orchestr8.api.validation.metadata_rules import template_problem
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master import service_accounts, settings
 from orchestr8.master.namespace_limits import limit_ranges

@@ -13,8 +13,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from orchestr8.addresses import parse_address, parse_network
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.network.allowed_traffic import (
     AllowedTraffic,
     PodPolicy,
@@ -28,6 +27,7 @@ from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.nodes.network_policies import is_peer, labels_of_namespace, peer_ports, pod_ips
 from orchestr8.master.problems.cluster import top_owner
 from orchestr8.store.view import View
+from orchestr8.util.addresses import parse_address, parse_network
 
 Ports = tuple[PortRange, ...]
 Verdict = tuple[Ports, str]  # the open ports and, if there are none, the side that blocks traffic

@@ -16,18 +16,16 @@ import msgspec
 
 from orchestr8.api.access.reviews import BoundObjectReference, TokenRequestSpec, TokenRequestStatus
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Secret, ServiceAccount
+from orchestr8.api.core.configuration import Secret, ServiceAccount
 from orchestr8.api.meta import Object
-from orchestr8.api.mirror_pods import mirrored_uid
+from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.pods.token_volume import with_token_volume
-from orchestr8.clock import Clock, to_seconds
 from orchestr8.errors import Cause, Conflict, Forbidden, Invalid, NotFound, Unauthenticated
 from orchestr8.master import settings
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.protocols import NodeStore
-from orchestr8.names import NameGenerator
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.bearer_tokens import ServiceAccountToken, TokenObject
@@ -35,6 +33,8 @@ from orchestr8.pki.ca import Authority
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock, to_seconds
+from orchestr8.util.names import NameGenerator
 
 LIFETIME_SECONDS, LIFETIME_SECONDS_MIN, LIFETIME_SECONDS_MAX = 3_600, 600, 2**32
 # A token bound to a terminating object stays valid for this long after the object's grace period.

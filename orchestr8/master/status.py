@@ -16,12 +16,12 @@ from typing import Any
 import msgspec
 
 from orchestr8 import __version__, limits
-from orchestr8.api import quantity
 from orchestr8.api.cluster.network_settings import DIRECT, ROUTES, VXLAN, WIREGUARD, NodeOverlay
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import ClusterSettings
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
 from orchestr8.master import settings, store_health
 from orchestr8.master.controllers.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage

@@ -14,20 +14,21 @@ from datetime import timedelta
 
 import trio
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
 from orchestr8.api.cluster.storage_migration import FAILED, RUNNING, SUCCEEDED, StorageVersionMigration
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.kind import CustomKind, kinds_of
+from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change, fill
+from orchestr8.api.machinery.conditions import find_condition, has_condition, replace_condition, transition_time
 from orchestr8.api.meta import Condition
-from orchestr8.api.status import find_condition, has_condition, replace_condition, transition_time
-from orchestr8.clock import to_seconds
 from orchestr8.errors import Conflict, Expired, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.versions.conversion import convert
 from orchestr8.master.batches import TransactionStep, put, step_batches, transaction, unchanged
 from orchestr8.master.protocols import TransactionProposer
 from orchestr8.store.command import Compare, Key, Put
+from orchestr8.util.clock import to_seconds
 
 _TOPIC = Key("StorageVersionMigration", "", "")
 _PAGE_OBJECTS = 100

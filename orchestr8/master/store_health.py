@@ -13,15 +13,15 @@ import structlog
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.batches import transaction
 from orchestr8.master.events import EventReport, EventSubject, event_write
 from orchestr8.master.problems.masters import OLD_COPY_OF_DISK, STATE_DIFFERS, old_copy, state_differs, writes_lost
-from orchestr8.names import NameGenerator
 from orchestr8.raft.health.stats import BOUNDS_SECONDS, AuditStatus, RaftStatus, StaleDisk, StoreStats
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 _EVENT_RETRY_SECONDS = 5.0
 

@@ -14,8 +14,8 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import selectors
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from orchestr8.api import quantity, selectors
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import quantity, selectors
 from orchestr8.api.meta import ObjectReference
 from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.pods.pod import NodeSelectorTerm

@@ -17,8 +17,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.config import proxy_environment
-from orchestr8.names import host_port
 from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, ProxyError, select_proxy
+from orchestr8.util.names import host_port
 
 _RESPONSE_HEAD_BYTES = 16 * limits.KIB
 _NEXT_ADDRESS_SECONDS = 5.0  # timeout for a tunnel if the server has more addresses to try

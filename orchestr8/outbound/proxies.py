@@ -11,9 +11,9 @@ import re
 from dataclasses import dataclass, field
 from urllib.parse import unquote_to_bytes, urlsplit
 
-from orchestr8.addresses import Address, parse_address, parse_network
 from orchestr8.config import ProxyEnvironment
-from orchestr8.names import host_port
+from orchestr8.util.addresses import Address, parse_address, parse_network
+from orchestr8.util.names import host_port
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
 

@@ -24,10 +24,9 @@ from typing import Any, Protocol
 import msgspec
 import trio
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Secret
-from orchestr8.clock import Clock
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.encoding import codec
 from orchestr8.errors import (
     BadRequest,
     Conflict,
@@ -39,13 +38,14 @@ from orchestr8.errors import (
     Unavailable,
 )
 from orchestr8.logs import get_logger
-from orchestr8.names import NameGenerator
 from orchestr8.pki import ca, certificates, join_tokens
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Result, Txn
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 EXPIRED_STILL_RENEWED = dt.timedelta(days=365)  # a node that was off for less than this recovers automatically
 _SPEND_ATTEMPTS = 5

@@ -21,7 +21,6 @@ from typing import Any, TypeVar
 import msgspec
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.errors import (
     DeadlineExceeded,
     OutcomeUnknown,
@@ -38,6 +37,7 @@ from orchestr8.pki.files import TlsIdentity, load_identity, save_identity
 from orchestr8.pki.join_tokens import JoinToken
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import TlsNetwork
+from orchestr8.util.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)

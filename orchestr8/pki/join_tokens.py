@@ -22,7 +22,7 @@ from pathlib import Path
 
 import msgspec
 
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET
 from orchestr8.errors import BadRequest, Unauthenticated

@@ -25,8 +25,8 @@ import yaml
 
 from orchestr8.config import MasterSettings, home_kubeconfigs, listed_kubeconfigs
 from orchestr8.errors import BadRequest, ConfigError
-from orchestr8.names import host_port
 from orchestr8.pki import ca, certificates, files
+from orchestr8.util.names import host_port
 
 EXTENSION = "orchestr8.io/servers"
 NAME = "orchestr8"

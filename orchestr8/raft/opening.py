@@ -19,7 +19,6 @@ from random import Random
 import structlog
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.errors import ConfigError, CorruptState, Orchestr8Error
 from orchestr8.raft import peer_sender, proposer, snapshots
 from orchestr8.raft.core.replica import Replica
@@ -36,7 +35,8 @@ from orchestr8.raft.store import CHANGE, ReplicatedStore
 from orchestr8.raft.transport import LEVEL, PeerTransport
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcService
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import next_tick
 
 COMMIT_INDEX_FILE = "committed"
 _COMMIT_INDEX = struct.Struct("<8sQI")  # id of the log, index, CRC of both

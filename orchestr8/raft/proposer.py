@@ -35,7 +35,7 @@ from orchestr8.raft.transport import PeerTransport
 from orchestr8.raft.waits import NO_LIMIT, Answer, TimeLimit, Waits
 from orchestr8.rpc.service import RpcPeer
 from orchestr8.store.command import Result, decode_command
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 
 PROPOSE = "raft.propose"
 BARRIER = "raft.barrier"

@@ -17,7 +17,6 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.errors import (
     DeadlineExceeded,
     MasterReplaced,
@@ -50,6 +49,7 @@ from orchestr8.rpc.service import RpcPeer
 from orchestr8.store.command import Key, LeaderClaim, Result, StageChunk, SwapState, Txn, encode_command
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
 
 CHANGE = "raft.change"
 _RETRY_SECONDS = 0.25  # upper bound; a change of leader or connection triggers a retry immediately

@@ -14,7 +14,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.errors import BadRequest, Conflict, OlderMasters, Orchestr8Error, StorageFull, Unavailable
 from orchestr8.store.command import Command, Put, Result, StageChunk, SwapState, Txn, decode_command
 

@@ -24,7 +24,7 @@ from orchestr8.rpc.protocol import RpcProtocol
 from orchestr8.rpc.service import Handlers, RpcPeer, RpcService
 from orchestr8.rpc.streams import Stream
 from orchestr8.rpc.tls import TlsStream
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 _READ_BYTES = 64 * limits.KIB
 _CLOSE_TIMEOUT_SECONDS = 1.0  # time allowed for sending the final frame and closing the transport

@@ -19,7 +19,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.pods.log_lines import LogLine
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 
 _LINE_OVERHEAD_BYTES = 200  # timestamp and names, so that empty lines count towards the buffer too
 

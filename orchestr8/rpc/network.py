@@ -20,10 +20,10 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import ConfigError, Unauthenticated, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.names import host_port
 from orchestr8.rpc import tls_errors
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer
 from orchestr8.rpc.tls import TlsStream
+from orchestr8.util.names import host_port
 
 _log = get_logger()
 

@@ -12,8 +12,8 @@ import socket
 import trio
 
 from orchestr8 import limits
-from orchestr8.addresses import is_routable_unicast
 from orchestr8.api.cluster.node import Node
+from orchestr8.util.addresses import is_routable_unicast
 
 _RETRY_SECONDS = 0.4  # one lost packet does not mean that the host is down
 _PORT = 7443  # open in the firewalls of masters; other hosts refuse the connection, which also counts

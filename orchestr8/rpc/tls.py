@@ -15,8 +15,8 @@ from typing import Any
 
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.rpc.service import PeerCertificate
+from orchestr8.util.clock import Clock
 
 _READ_BYTES = 64 * 1024
 _CHUNK_BYTES = 64 * 1024  # Bytes encrypted per call. OpenSSL's buffer never shrinks while the connection is open.

@@ -20,8 +20,9 @@ from collections import deque
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
 from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import BadRequest, Invalid, NotFound
 from orchestr8.store.command import Key

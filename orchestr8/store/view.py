@@ -22,7 +22,7 @@ from typing import TypeVar
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import Object
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod

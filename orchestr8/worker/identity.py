@@ -9,12 +9,12 @@ from pathlib import Path
 
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.pki import certificates, files, join, tls_contexts
 from orchestr8.pki.files import TlsIdentity
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.service import PeerCertificate
+from orchestr8.util.clock import Clock
 
 
 class WorkerIdentity:

@@ -14,7 +14,6 @@ from pathlib import Path
 import trio
 
 from orchestr8 import __version__
-from orchestr8.clock import Clock
 from orchestr8.config import WorkerSettings
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import ConfigError
@@ -23,6 +22,7 @@ from orchestr8.rpc.network import split_address
 from orchestr8.supervise import Lifetime
 from orchestr8.upgrade.inbox import Inbox, host_service
 from orchestr8.upgrade.messages import WORKER
+from orchestr8.util.clock import Clock
 from orchestr8.worker import lifecycle, requirements
 from orchestr8.worker.agent.agent import run_agent
 from orchestr8.worker.agent.context import AgentSettings

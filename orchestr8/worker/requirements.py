@@ -9,8 +9,8 @@ from pathlib import Path
 
 from orchestr8.doctor import facts, host_checks
 from orchestr8.errors import ConfigError
-from orchestr8.names import host_name
 from orchestr8.problems import FAILURE
+from orchestr8.util.names import host_name
 
 
 def check(*, own_podman: bool = True, cgroups: Path = facts.CGROUPS) -> None:

@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, cast
 
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
-from orchestr8.exposition import Histogram
+from orchestr8.util.clock import Clock
+from orchestr8.util.exposition import Histogram
 from orchestr8.worker.runtime.base import Runtime
 
 # The same bucket bounds as the kubelet's, so that both kinds of nodes can be aggregated.

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from playwright.sync_api import Browser
 
-from orchestr8.cli.http import MERGE, ApiClient
+from orchestr8.cli.transport.http import MERGE, ApiClient
 from orchestr8.client import access
 from tests.bench import machine
 from tests.bench.figures import Figure, Series

@@ -13,7 +13,7 @@ import tracemalloc
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.store.command import Key, Put, Txn
 from tests.unit.master.history.cluster import HistoryApi, deployment
 

@@ -16,8 +16,8 @@ from pathlib import Path
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeCondition, NodeStatus, NodeSystemInfo
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unavailable
 from orchestr8.pki import ca, certificates, files, tls_contexts

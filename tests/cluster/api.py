@@ -19,7 +19,7 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from orchestr8.client import access
-from orchestr8.names import host_port
+from orchestr8.util.names import host_port
 from tests.cluster.lab.inside import Inside
 
 T = TypeVar("T")

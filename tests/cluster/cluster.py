@@ -20,7 +20,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from orchestr8.names import host_port
+from orchestr8.util.names import host_port
 from tests.cluster.api import NODES, Api, is_ready, until
 from tests.cluster.lab import Host, HostProcess, Lab, LabFailed
 from tests.cluster.lab.inside import Inside

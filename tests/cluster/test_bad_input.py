@@ -15,7 +15,7 @@ import msgpack
 import pytest
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.pki import ca, certificates, join_tokens
 from tests.cluster.api import CONFIG_MAPS, NODES, Refused, is_ready, until
 from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, Cluster

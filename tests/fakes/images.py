@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.names import NameGenerator
+from orchestr8.util.names import NameGenerator
 from orchestr8.worker.runtime.image_store import (
     DiskUse,
     Image,

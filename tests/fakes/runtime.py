@@ -15,8 +15,8 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
-from orchestr8.names import NameGenerator
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 from orchestr8.worker.runtime.base import (
     EXIT_CODE_UNKNOWN,
     LABEL_CONTAINER_ATTEMPT,

@@ -7,7 +7,7 @@ by defaults and rules, which the other tests here compare.
 from __future__ import annotations
 
 from orchestr8.api import kinds
-from orchestr8.api.shape import fields_of, reachable
+from orchestr8.api.machinery.shape import fields_of, reachable
 from tests.kubernetes.yardstick import Kubernetes
 from tests.unit.api.test_official_schemas import official
 

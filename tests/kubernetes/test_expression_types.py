@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from orchestr8.api import codec
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.validation import validate_create, validate_update
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.validation.objects import validate_create, validate_update
 from tests.kubernetes.yardstick import Yardstick
 from tests.unit.api.valid_objects import GOOD
 from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, definition, version

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from tests.kubernetes.yardstick import MERGE, Yardstick, collection_path, unknown_differences
 from tests.unit.api.valid_objects import changed_json
 from tests.unit.master.apiserver.local_api import Api

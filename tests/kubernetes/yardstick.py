@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.client import access
 from tests.kubernetes.known_differences import is_known
 from tests.kubernetes.server import Server

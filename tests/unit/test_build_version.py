@@ -12,7 +12,7 @@ import pytest
 from packaging.version import Version
 
 import hatch_build
-from orchestr8 import build_info
+from orchestr8.release import build_info
 
 RELEASED = Version("0.1.0")
 SEMANTIC = re.compile(r"\d+\.\d+\.\d+(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?")

@@ -13,8 +13,9 @@ import msgspec
 import pytest
 import yaml
 
-from orchestr8.api import codec, validation
 from orchestr8.api.cluster.settings import DEFAULTS
+from orchestr8.api.encoding import codec
+from orchestr8.api.validation import objects
 from orchestr8.cli.main import main
 from orchestr8.config import MasterSettings, WorkerSettings
 
@@ -78,7 +79,7 @@ def test_every_object_of_the_manual_is_valid(text: str) -> None:
     value = CLUSTER_SETTINGS | yaml.safe_load(text)
     obj, unknown = codec.read(value["kind"], value)
     assert unknown == []
-    complaints = [str(each) for each in validation.validate_create(obj)]
+    complaints = [str(each) for each in objects.validate_create(obj)]
     assert [each for each in complaints if "..." not in each] == [], "dots stand for what is left out"
 
 

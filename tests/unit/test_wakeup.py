@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 
 async def test_tasks_that_began_at_any_time_wake_together_and_never_later_than_their_period(autojump_clock) -> None:

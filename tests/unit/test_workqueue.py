@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from orchestr8.workqueue import Generation, WorkQueue
+from orchestr8.util.workqueue import Generation, WorkQueue
 
 
 def test_what_is_asked_during_the_work_is_pending_after_it() -> None:

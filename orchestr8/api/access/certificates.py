@@ -5,13 +5,13 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age, duration
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, empty
-from orchestr8.api.kind import STATUS, Kind, Subresource
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age, duration
+from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.machinery.kind import STATUS, Kind, Subresource
 from orchestr8.api.meta import Object, ObjectMeta
-from orchestr8.api.status import find_condition
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 GROUP = "certificates.k8s.io"
 

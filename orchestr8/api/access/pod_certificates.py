@@ -9,16 +9,16 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import syntax
 from orchestr8.api.access.trust_bundles import signer_name
-from orchestr8.api.columns import NAME, Cell, Column
-from orchestr8.api.common_rules import check_conditions, check_text, check_unchanged, enumerate_paths
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, change, empty, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import NAME, Cell, Column
+from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, Object, ObjectMeta
-from orchestr8.api.metadata_rules import check_annotations
-from orchestr8.api.status import find_condition
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import check_conditions, check_text, check_unchanged, enumerate_paths
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_annotations
 
 PENDING, ISSUED = "Pending", "Issued"
 FINAL_CONDITIONS = (ISSUED, "Denied", "Failed")

@@ -8,13 +8,13 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated, ClassVar
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, CREATED_AT, NAME, Cell, Column, age, name_and_creation
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always, change, empty, fill
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.columns import AGE, CREATED_AT, NAME, Cell, Column, age, name_and_creation
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
-from orchestr8.api.metadata_rules import check_selector
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
 
 GROUP = "rbac.authorization.k8s.io"
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"  # "false" preserves edits to a default role

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int64, Time, about, always, empty
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelectorRequirement, Object, ObjectMeta
+from orchestr8.api.validation.field_errors import FieldErrors
 
 
 class FieldSelectorAttributes(ApiStruct, frozen=True, kw_only=True):

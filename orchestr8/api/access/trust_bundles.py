@@ -9,17 +9,13 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import NAME, NONE, Cell, Column
-from orchestr8.api.common_rules import (
-    check_length,
-    check_text,
-    check_unchanged,
-)
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always, empty
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.columns import NAME, NONE, Cell, Column
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import check_length, check_text, check_unchanged
+from orchestr8.api.validation.field_errors import FieldErrors
 
 _BUNDLE_BYTES = 1_048_576
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from typing import TypeVar
 
-from orchestr8.api import syntax
 from orchestr8.api.admission.policies import (
     MatchResources,
     MutatingAdmissionPolicy,
@@ -25,9 +24,10 @@ from orchestr8.api.admission.webhooks import (
     default_rules,
 )
 from orchestr8.api.cel.engine import compile_expression, compile_object
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.kind import STATUS, Kind
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 P = TypeVar("P", ValidatingAdmissionPolicy, MutatingAdmissionPolicy)
 B = TypeVar("B", ValidatingAdmissionPolicyBinding, MutatingAdmissionPolicyBinding)

@@ -11,7 +11,7 @@ from orchestr8.api.admission.policies import MutatingAdmissionPolicy, Validating
 from orchestr8.api.admission.webhooks import POLICY_VARIABLES
 from orchestr8.api.cel.declared import ANYTHING, Declared
 from orchestr8.api.cel.engine import type_problem
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.validation.field_errors import FieldErrors
 
 Policy = ValidatingAdmissionPolicy | MutatingAdmissionPolicy
 _STRING_FIELDS = ("name", "namespace", "__namespace__", "operation", "requestSubResource", "subResource", "uid")

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated, Any, TypeVar
 from urllib.parse import urlsplit
 
-from orchestr8.api import syntax
 from orchestr8.api.cel.engine import Expression, compile_expression
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, about, always, change, empty, fill
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelector, Object
-from orchestr8.api.metadata_rules import check_selector
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
 from orchestr8.errors import BadRequest
 
 GROUP = "admissionregistration.k8s.io"

@@ -11,10 +11,11 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from orchestr8.api import base64_text, quantity
 from orchestr8.api.apply.field_sets import ITSELF, Fields
+from orchestr8.api.encoding import base64_text
 from orchestr8.api.fields import ApiStruct
-from orchestr8.api.shape import FieldInfo, Shape, is_atomic, members
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.shape import FieldInfo, Shape, is_atomic, members
 
 _encode = msgspec.json.Encoder(order="sorted").encode
 

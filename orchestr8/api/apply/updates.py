@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from orchestr8.api import codec
 from orchestr8.api.apply import managers
 from orchestr8.api.apply.layout import Layout
 from orchestr8.api.apply.managers import Entries, FieldManager
-from orchestr8.api.kind import Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import with_metadata
 
 IDENTITY = ("name", "namespace", "uid", "resourceVersion")

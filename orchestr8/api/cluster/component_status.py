@@ -8,9 +8,9 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api.columns import NAME, Cell, Column
 from orchestr8.api.fields import ApiStruct, about, always, empty
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.columns import NAME, Cell, Column
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from orchestr8.addresses import parse_address
-from orchestr8.api import syntax
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.util.addresses import parse_address
 
 NameServer = tuple[str, int]  # address, port
 _PORT = 53

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.quantity import is_extended
+from orchestr8.api.machinery.quantity import is_extended
 
 # Comma-separated list of all extended resources that the node has ever reported. A resource stays listed after its
 # devices disappear, so that no container starts without a device that it requests.

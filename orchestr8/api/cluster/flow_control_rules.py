@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 
-from orchestr8.api import syntax
 from orchestr8.api.cluster.flow_control import (
     EXEMPT,
     FlowSchema,
@@ -16,12 +15,13 @@ from orchestr8.api.cluster.flow_control import (
     QueuingConfiguration,
     ResourcePolicyRule,
 )
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
-from orchestr8.api.common_rules import check_text, check_unique, enumerate_paths
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
-from orchestr8.api.status import find_condition
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
+from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.machinery.kind import STATUS, Kind
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import check_text, check_unique, enumerate_paths
+from orchestr8.api.validation.field_errors import FieldErrors
 
 _VERBS = ("get", "list", "create", "update", "delete", "deletecollection", "patch", "watch", "proxy")
 _PRECEDENCE_MAX = 10_000

@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 from typing import Annotated
 
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, about
 from orchestr8.api.meta import LocalObjectReference
+from orchestr8.api.validation.field_errors import FieldErrors
 
 
 class RegistrySettings(ApiStruct, frozen=True, kw_only=True):

@@ -8,13 +8,14 @@ from __future__ import annotations
 from itertools import combinations
 from typing import Annotated
 
-from orchestr8.api import quantity, syntax
-from orchestr8.api.columns import CREATED_AT, NAME, name_and_creation
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Quantity, about, always, change, empty
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.columns import CREATED_AT, NAME, name_and_creation
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.container_rules import check_quantities
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 CONTAINER, POD, CLAIM = "Container", "Pod", "PersistentVolumeClaim"
 

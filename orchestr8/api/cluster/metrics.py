@@ -8,10 +8,10 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import quantity
-from orchestr8.api.columns import NAME, Cell, Column
 from orchestr8.api.fields import ApiStruct, Quantity, Time, about, always, empty
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.columns import NAME, Cell, Column
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
 
 GROUP, VERSION = "metrics.k8s.io", "v1beta1"

@@ -10,9 +10,9 @@ from __future__ import annotations
 import ipaddress
 from typing import Annotated
 
-from orchestr8.api import syntax
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, about
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 OVERLAYS = ("auto", "wireguard", "vxlan", "routes")
 ENCRYPTIONS = ("required", "preferred", "none")

@@ -5,17 +5,17 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated, Any
 
-from orchestr8.api import syntax
 from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.network_settings import NodeOverlay
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, MicroTime, Quantity, Time, about, always, change, empty
-from orchestr8.api.kind import STATUS, Kind, proxy
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
+from orchestr8.api.machinery.conditions import find_condition, has_condition
+from orchestr8.api.machinery.kind import STATUS, Kind, proxy
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.container_rules import check_quantities
 from orchestr8.api.pods.placement_rules import EFFECTS
-from orchestr8.api.status import find_condition, has_condition
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 KUBELET_PORT = 10250
 

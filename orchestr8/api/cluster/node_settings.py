@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated
 
-from orchestr8.api import durations, quantity
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, about
+from orchestr8.api.machinery import durations, quantity
+from orchestr8.api.validation.field_errors import FieldErrors
 
 DEFAULT_EVICTION_HARD = {
     "memory.available": "100Mi",

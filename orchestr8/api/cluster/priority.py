@@ -8,11 +8,11 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import Int32, about, always, empty, fill
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
+from orchestr8.api.validation.field_errors import FieldErrors
 
 GROUP = "scheduling.k8s.io"
 HIGHEST_USER_PRIORITY = 1_000_000_000

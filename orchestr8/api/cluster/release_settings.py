@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Annotated
 
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about
+from orchestr8.api.validation.field_errors import FieldErrors
 
 _URL = re.compile(r"(?:https?://[^\s/@?#]+(?:/[^\s?#]*)?|file:///[^\s?#]*)", re.IGNORECASE)
 

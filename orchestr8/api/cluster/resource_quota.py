@@ -5,13 +5,13 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated, ClassVar
 
-from orchestr8.api import quantity
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Quantity, about, always, empty
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.container_rules import check_quantities
+from orchestr8.api.validation.field_errors import FieldErrors
 
 TERMINATING, NOT_TERMINATING = "Terminating", "NotTerminating"
 BEST_EFFORT, NOT_BEST_EFFORT = "BestEffort", "NotBestEffort"

@@ -9,15 +9,16 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import quantity, syntax
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Quantity, about, always, empty
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
-from orchestr8.api.metadata_rules import check_labels
 from orchestr8.api.pods.placement import Toleration
 from orchestr8.api.pods.placement_rules import check_toleration
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_labels
 
 GROUP = "node.k8s.io"
 HANDLERS = ("crun", "runc")  # names of Podman's default runtimes

@@ -11,8 +11,8 @@ from typing import Annotated
 import msgspec
 
 from orchestr8.api.cluster.node_settings import NO_PIDS_LIMIT, NodeSettings
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, about
+from orchestr8.api.validation.field_errors import FieldErrors
 
 KUBERNETES, HARDENED = "kubernetes", "hardened"
 DEFAULT_CAPABILITIES = (

@@ -26,12 +26,12 @@ from orchestr8.api.cluster.network_settings import (
 from orchestr8.api.cluster.node_settings import DEFAULT_EVICTION_HARD, NodeSettings, check_node_settings
 from orchestr8.api.cluster.release_settings import ReleaseSettings, check_releases
 from orchestr8.api.cluster.security_settings import KUBERNETES, SecuritySettings, check_security
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always, empty
-from orchestr8.api.kind import STATUS, Conversion, Kind
+from orchestr8.api.machinery.kind import STATUS, Conversion, Kind
+from orchestr8.api.machinery.shape import fields_of
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.load_balancer import LoadBalancerSettings, check_pools
-from orchestr8.api.shape import fields_of
+from orchestr8.api.validation.field_errors import FieldErrors
 
 GROUP = "orchestr8.io"
 NAME = "cluster"

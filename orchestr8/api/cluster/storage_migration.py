@@ -8,18 +8,14 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import NAME, Cell, Column
-from orchestr8.api.common_rules import (
-    check_conditions,
-    check_text,
-    check_unchanged,
-)
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always, empty
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import NAME, Cell, Column
+from orchestr8.api.machinery.conditions import has_condition
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, Object, ObjectMeta
-from orchestr8.api.status import has_condition
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import check_conditions, check_text, check_unchanged
+from orchestr8.api.validation.field_errors import FieldErrors
 
 RUNNING, SUCCEEDED, FAILED = "Running", "Succeeded", "Failed"
 

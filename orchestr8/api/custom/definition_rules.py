@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from orchestr8.api import jsonpath, syntax
 from orchestr8.api.admission.webhooks import check_client, check_review_versions, default_client
 from orchestr8.api.custom.definition import (
     CustomResourceConversion,
@@ -19,10 +18,12 @@ from orchestr8.api.custom.definition import (
 )
 from orchestr8.api.custom.rule_types import check_rule_types
 from orchestr8.api.custom.structural import check_schema, find
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
-from orchestr8.api.status import has_condition
+from orchestr8.api.machinery import jsonpath
+from orchestr8.api.machinery.conditions import has_condition
+from orchestr8.api.machinery.kind import STATUS, Kind
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.errors import BadRequest
 
 

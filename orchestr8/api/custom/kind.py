@@ -10,9 +10,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import jsonpath
 from orchestr8.api.admission.webhooks import WebhookClientConfig, review_version
-from orchestr8.api.columns import NAME, Column, age
 from orchestr8.api.custom.definition import (
     CustomResourceColumnDefinition,
     CustomResourceDefinition,
@@ -23,7 +21,9 @@ from orchestr8.api.custom.definition import (
     storage_version,
 )
 from orchestr8.api.custom.object import CustomObject, to_mapping, with_content
-from orchestr8.api.kind import Kind, Subresource
+from orchestr8.api.machinery import jsonpath
+from orchestr8.api.machinery.columns import NAME, Column, age
+from orchestr8.api.machinery.kind import Kind, Subresource
 from orchestr8.api.workloads.replicas import SCALE, Scale, new_scale
 
 ANY_OBJECT = JSONSchemaProps(type="object", preserve_unknown_fields=True)

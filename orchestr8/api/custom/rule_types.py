@@ -12,7 +12,7 @@ from orchestr8.api.cel.engine import type_problem
 from orchestr8.api.cel.schema_types import schema_type
 from orchestr8.api.cel.values import Optional
 from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps, schemas_of
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.validation.field_errors import FieldErrors
 
 
 def check_rule_types(

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from typing import Any
 
-from orchestr8.api import syntax
 from orchestr8.api.cel import engine
 from orchestr8.api.cel.engine import EvaluationFailed, Expression, compile_expression
 from orchestr8.api.cel.names import escaped
@@ -23,9 +22,10 @@ from orchestr8.api.custom.definition import JSONSchemaProps, ValidationRule
 from orchestr8.api.custom.kind import CustomKind, to_json_value
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.custom.values import NEW, SchemaChecker, same
-from orchestr8.api.field_errors import FieldErrors
-from orchestr8.api.metadata_rules import check_metadata, check_metadata_update
-from orchestr8.api.ratcheting import new_errors
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_metadata, check_metadata_update
+from orchestr8.api.validation.ratcheting import new_errors
 from orchestr8.errors import BadRequest, Cause
 
 VARIABLES = ("oldSelf", "self")

@@ -1,4 +1,4 @@
-"""Convert a custom kind's schema to the shapes that built-in kinds use (api/shape.py), for merging objects.
+"""Convert a custom kind's schema to the shapes that built-in kinds use (api/machinery/shape.py), for merging objects.
 
 x-kubernetes-list-type decides whether a list is atomic, a set or a map. Values that the schema does not constrain are
 free-form. Source: Kubernetes, "Server-Side Apply", section on custom resources.
@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.kind import CustomKind
+from orchestr8.api.machinery.shape import FieldInfo, Scalar, Shape, fields_of
 from orchestr8.api.meta import Object
-from orchestr8.api.shape import FieldInfo, Scalar, Shape, fields_of
 
 _SCALARS: dict[str, Scalar] = {"boolean": "boolean", "integer": "integer", "number": "number", "string": "string"}
 _FREE = Shape(form="free")

@@ -15,7 +15,7 @@ from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.pruning import fill_defaults, prune, schema_of_field
 from orchestr8.api.custom.rules import REASONS, is_transition, rule_problem
 from orchestr8.api.custom.values import SchemaChecker
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.validation.field_errors import FieldErrors
 
 _TYPES = ("array", "boolean", "integer", "number", "object", "string")
 _FORBIDDEN_FIELDS = (

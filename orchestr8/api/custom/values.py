@@ -17,11 +17,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from orchestr8.addresses import parse_address
-from orchestr8.api import canonical, syntax
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.pruning import HEAD, schema_of_field
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.encoding import canonical
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.util.addresses import parse_address
 
 _MAC = re.compile(r"[0-9A-Fa-f]{2}([:-][0-9A-Fa-f]{2}){5,7}")
 _UUID = re.compile(r"[0-9A-Fa-f]{8}-?([0-9A-Fa-f]{4}-?){3}[0-9A-Fa-f]{12}")

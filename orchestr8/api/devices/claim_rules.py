@@ -8,18 +8,7 @@ from typing import TypeVar
 
 import msgspec
 
-from orchestr8.api import quantity, syntax
 from orchestr8.api.cel.engine import compile_expression
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.common_rules import (
-    check_amount,
-    check_conditions,
-    check_text,
-    check_unchanged,
-    check_unique,
-    driver_name,
-    enumerate_paths,
-)
 from orchestr8.api.devices.claims import (
     AllocationResult,
     DeviceClaim,
@@ -35,10 +24,22 @@ from orchestr8.api.devices.claims import (
     ResourceClaimTemplate,
 )
 from orchestr8.api.devices.names import full_attribute_name, pool_name
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
-from orchestr8.api.metadata_rules import check_annotations, check_labels
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import (
+    check_amount,
+    check_conditions,
+    check_text,
+    check_unchanged,
+    check_unique,
+    driver_name,
+    enumerate_paths,
+)
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_annotations, check_labels
 from orchestr8.errors import BadRequest
 
 _MAX_ITEMS = 32  # limit for requests, selectors, constraints, configurations and allocated devices

@@ -9,8 +9,8 @@ import hashlib
 import re
 from functools import lru_cache
 
-from orchestr8.api import syntax
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.validation import syntax
 
 DRIVER = "devices.orchestr8.io"  # its pools are named after their nodes
 # A node declares this feature if its worker passes claimed devices to containers. Older workers ignore claims.

@@ -6,19 +6,6 @@ import datetime as dt
 import re
 from collections.abc import Mapping
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.common_rules import (
-    check_amount,
-    check_conditions,
-    check_count,
-    check_length,
-    check_text,
-    check_unchanged,
-    check_unique,
-    driver_name,
-    enumerate_paths,
-)
 from orchestr8.api.devices.names import attribute_name, pool_name
 from orchestr8.api.devices.slices import (
     Counter,
@@ -29,10 +16,23 @@ from orchestr8.api.devices.slices import (
     ResourceSlice,
     ResourceSliceSpec,
 )
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.pods.placement_rules import check_node_term
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import (
+    check_amount,
+    check_conditions,
+    check_count,
+    check_length,
+    check_text,
+    check_unchanged,
+    check_unique,
+    driver_name,
+    enumerate_paths,
+)
+from orchestr8.api.validation.field_errors import FieldErrors
 
 _DEVICES, _DEVICES_WITH_TAINTS_OR_COUNTERS = 128, 64
 _MAX_ENTRIES = 32  # limit for a device's attributes plus capacities, and for the counters in a set

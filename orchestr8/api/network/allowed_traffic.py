@@ -13,8 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 import msgspec
 
-from orchestr8.addresses import parse_address, parse_network
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.network.policy import (
     ALL_PEERS,
     EGRESS,
@@ -30,6 +29,7 @@ from orchestr8.api.network.policy import (
     policy_types,
 )
 from orchestr8.api.pods.pod import Pod
+from orchestr8.util.addresses import parse_address, parse_network
 
 
 class PortRange(msgspec.Struct, frozen=True, order=True):

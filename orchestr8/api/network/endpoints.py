@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import datetime as dt
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age, first_few
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age, first_few
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.network.reservations import special_purpose_problem
 from orchestr8.api.network.service import Endpoints, EndpointSlice, EndpointSubset, SliceEndpointPort
 from orchestr8.api.pods.container_rules import PROTOCOLS
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 
 def default_endpoints(endpoints: Endpoints) -> Endpoints:

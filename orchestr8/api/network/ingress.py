@@ -5,13 +5,13 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated, Any, ClassVar
 
-from orchestr8.api import syntax
 from orchestr8.api.cluster.ingress_settings import check_host
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age, first_few
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, about, always, change, empty, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age, first_few
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 GROUP = "networking.k8s.io"
 DEFAULT_CLASS = "ingressclass.kubernetes.io/is-default-class"  # annotation of an IngressClass

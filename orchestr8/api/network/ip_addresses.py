@@ -8,14 +8,14 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.addresses import parse_address, parse_network
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.common_rules import check_text, check_unchanged, enumerate_paths
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always, empty
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, Object, ObjectMeta
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import check_text, check_unchanged, enumerate_paths
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.util.addresses import parse_address, parse_network
 
 
 class ParentReference(ApiStruct, frozen=True, kw_only=True):

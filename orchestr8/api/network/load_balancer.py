@@ -10,12 +10,12 @@ import ipaddress
 from collections.abc import Iterator
 from typing import Annotated
 
-from orchestr8.addresses import is_routable_unicast, parse_address, parse_network
-from orchestr8.api import syntax
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always
-from orchestr8.api.metadata_rules import check_labels
 from orchestr8.api.network.service import Service, ServiceSpec
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_labels
+from orchestr8.util.addresses import is_routable_unicast, parse_address, parse_network
 
 CLASS_POOL = "orchestr8.io/pool"  # spec.loadBalancerClass: always use an address from a pool
 CLASS_NODES = "orchestr8.io/nodes"  # spec.loadBalancerClass: always use the nodes' addresses

@@ -16,14 +16,16 @@ from typing import Annotated, TypeVar
 
 import msgspec
 
-from orchestr8.addresses import parse_network
-from orchestr8.api import canonical, selectors, syntax
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.encoding import canonical
 from orchestr8.api.fields import ApiStruct, Int32, IntOrString, about, always, change, empty, fill
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
-from orchestr8.api.metadata_rules import check_selector
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.util.addresses import parse_network
 
 INGRESS, EGRESS = "Ingress", "Egress"
 

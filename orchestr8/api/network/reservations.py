@@ -10,12 +10,12 @@ from collections.abc import Iterable
 
 import msgspec
 
-from orchestr8.addresses import parse_address, parse_network
 from orchestr8.api.cluster.network_settings import DEFAULT_VXLAN_PORT, DEFAULT_WIREGUARD_PORT
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.network.service import EndpointSlice
+from orchestr8.util.addresses import parse_address, parse_network
 
 API_SERVICE = ("default", "kubernetes")  # namespace and name; the EndpointSlice of this name lists the masters
 _SSH, _API, _RPC = 22, 6443, 7443

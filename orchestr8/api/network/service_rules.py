@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import datetime as dt
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age, labels_text
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind, proxy
-from orchestr8.api.metadata_rules import check_labels
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age, labels_text
+from orchestr8.api.machinery.kind import STATUS, Kind, proxy
 from orchestr8.api.network.load_balancer import check_external_access
 from orchestr8.api.network.reservations import special_purpose_problem
 from orchestr8.api.network.service import (
@@ -22,6 +19,9 @@ from orchestr8.api.network.service import (
     SessionAffinityConfig,
 )
 from orchestr8.api.pods.container_rules import PROTOCOLS
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_labels
 
 AFFINITY_SECONDS = 10_800
 

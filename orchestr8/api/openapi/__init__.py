@@ -17,7 +17,7 @@ import msgspec
 from orchestr8 import __version__
 from orchestr8.api import kinds
 from orchestr8.api.custom.kind import CustomKind
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.openapi.paths import api_path, paths_of
 from orchestr8.api.openapi.schemas import custom_schemas, schemas_of
 

@@ -8,9 +8,9 @@ from orchestr8.api import kinds, meta
 from orchestr8.api.cluster.storage_migration import GroupResource
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.fields import ApiStruct
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.machinery.shape import reachable
 from orchestr8.api.pods.pod import PodTemplateSpec
-from orchestr8.api.shape import reachable
 from orchestr8.api.storage.volume import TopologySelectorTerm
 
 _META = "io.k8s.apimachinery.pkg.apis.meta.v1"

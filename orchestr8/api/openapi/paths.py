@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from orchestr8.api import meta
 from orchestr8.api.custom.kind import CustomKind
-from orchestr8.api.kind import Kind, Subresource
+from orchestr8.api.machinery.kind import Kind, Subresource
 from orchestr8.api.openapi.names import name_of, name_of_kind, reference
 from orchestr8.api.patch import CONTENT_TYPES as PATCH_TYPES
 from orchestr8.api.patch import JSON_PATCH, STRATEGIC_MERGE_PATCH

@@ -10,9 +10,9 @@ import msgspec
 from orchestr8.api import kinds, meta
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.fields import ApiStruct
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.machinery.shape import FieldInfo, Shape, fields_of, is_atomic, reachable
 from orchestr8.api.openapi.names import name_of, name_of_kind, reference
-from orchestr8.api.shape import FieldInfo, Shape, fields_of, is_atomic, reachable
 from orchestr8.api.workloads.replicas import Scale
 
 _SCALARS: dict[str, dict[str, Any]] = {

@@ -8,7 +8,7 @@ import jsonpatch
 import jsonpointer
 import msgspec
 
-from orchestr8.api.codec import check_depth
+from orchestr8.api.encoding.codec import check_depth
 from orchestr8.errors import BadRequest, Invalid
 from orchestr8.limits import HTTP_BODY_BYTES
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from orchestr8.api.fields import ApiStruct
-from orchestr8.api.shape import FieldInfo, fields_of
+from orchestr8.api.machinery.shape import FieldInfo, fields_of
 from orchestr8.errors import BadRequest
 
 _ORDER = "$setElementOrder/"

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 import signal
 
-from orchestr8.api import syntax
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.pods.pod import AppArmorProfile, Container, PodSecurityContext, PodSpec, SeccompProfile
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 SAFE_SYSCTLS = (
     "kernel.shm_rmid_forced",

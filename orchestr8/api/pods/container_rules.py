@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from orchestr8.api import quantity, syntax
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import (
     ConfigMapKeySelector,
     Container,
@@ -22,6 +21,8 @@ from orchestr8.api.pods.pod import (
     TCPSocketAction,
     VolumeMount,
 )
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 PROTOCOLS = ("TCP", "UDP", "SCTP")
 ID_MAX = 2**31 - 1

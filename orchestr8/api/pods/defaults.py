@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TypeVar
 
-from orchestr8.api import quantity
-from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.fields import change, fill
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.content_cache import cached_by_content
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import (
     Container,

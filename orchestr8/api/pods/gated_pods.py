@@ -5,9 +5,9 @@ Source: Kubernetes, "Pod Scheduling Readiness" (mutable pod scheduling directive
 
 from __future__ import annotations
 
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change
 from orchestr8.api.pods.pod import Affinity, NodeSelectorTerm, PodSpec
+from orchestr8.api.validation.field_errors import FieldErrors
 
 _TERMS = "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms"
 

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.api import syntax
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.meta import LabelSelector
-from orchestr8.api.metadata_rules import check_labels, check_selector
 from orchestr8.api.pods.pod import (
     Affinity,
     NodeSelectorRequirement,
@@ -15,6 +12,9 @@ from orchestr8.api.pods.pod import (
     Toleration,
     TopologySpreadConstraint,
 )
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_labels, check_selector
 
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 

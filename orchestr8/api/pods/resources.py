@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from orchestr8.api import quantity
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Container, Pod, PodSpec, ResourceRequirements
 
 

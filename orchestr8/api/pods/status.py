@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, Time, about, always, empty
+from orchestr8.api.machinery.conditions import FINISHED_PHASES
 from orchestr8.api.pods.container import ResourceRequirements
 from orchestr8.api.pods.device_claims import PodResourceClaimStatus
-from orchestr8.api.status import FINISHED_PHASES
 
 
 class PodCondition(ApiStruct, frozen=True, kw_only=True):

@@ -8,8 +8,8 @@ from __future__ import annotations
 import datetime as dt
 from typing import NamedTuple
 
+from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, Pod
-from orchestr8.api.status import find_condition, has_condition
 
 
 class PodSummary(NamedTuple):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from orchestr8.api import quantity, syntax
 from orchestr8.api.access.trust_projections import check_bundle_projection, check_certificate_projection
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.shape import fields_of
 from orchestr8.api.pods.container_rules import check_field_path, check_inner_path
 from orchestr8.api.pods.pod import (
     DownwardAPIVolumeFile,
@@ -16,7 +16,8 @@ from orchestr8.api.pods.pod import (
     ServiceAccountTokenProjection,
     Volume,
 )
-from orchestr8.api.shape import fields_of
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 
 HOST_PATH_TYPES = (
     "",

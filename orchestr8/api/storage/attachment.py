@@ -8,20 +8,14 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.common_rules import (
-    check_count,
-    check_length,
-    check_text,
-    check_unchanged,
-    driver_name,
-)
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, empty
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.storage.volume import PersistentVolumeSpec
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import check_count, check_length, check_text, check_unchanged, driver_name
+from orchestr8.api.validation.field_errors import FieldErrors
 
 ATTRIBUTES_PROTECTION = "kubernetes.io/vac-protection"  # finalizer that keeps a class while it is in use
 _MESSAGE_BYTES = 1_024

@@ -8,9 +8,12 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, CREATED_AT, NAME, NONE, Cell, Column, age, name_and_creation
-from orchestr8.api.common_rules import (
+from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, Time, about, always, change, empty, fill
+from orchestr8.api.machinery.columns import AGE, CREATED_AT, NAME, NONE, Cell, Column, age, name_and_creation
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.common_rules import (
     check_amount,
     check_length,
     check_text,
@@ -19,11 +22,8 @@ from orchestr8.api.common_rules import (
     driver_name,
     enumerate_paths,
 )
-from orchestr8.api.field_errors import FieldErrors
-from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, Time, about, always, change, empty, fill
-from orchestr8.api.kind import Kind
-from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
-from orchestr8.api.metadata_rules import check_selector
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
 
 UNSET = "<unset>"
 _NODE_ID_BYTES = 256

@@ -5,8 +5,8 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable
 
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Object
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim

@@ -5,12 +5,12 @@ from __future__ import annotations
 import datetime as dt
 from typing import Any
 
-from orchestr8.api import quantity
-from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
-from orchestr8.api.metadata_rules import check_selector
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
 from orchestr8.api.workloads.autoscaling import (
     CrossVersionObjectReference,
     HorizontalPodAutoscaler,

@@ -12,7 +12,7 @@ from typing import Annotated, Any, ClassVar
 import msgspec
 
 from orchestr8.api.fields import ApiStruct, Int32, Int64, Time, about, always, empty
-from orchestr8.api.kind import STATUS, Conversion, Kind
+from orchestr8.api.machinery.kind import STATUS, Conversion, Kind
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.errors import BadRequest
 

@@ -5,20 +5,15 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import selectors
-from orchestr8.api.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, labels_text, template_cells
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, Time, about, always, change, empty, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, labels_text, template_cells
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
-from orchestr8.api.workloads.template_rules import (
-    check_amount,
-    check_selected_template,
-    check_selector_update,
-    is_zero,
-)
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.workloads.template_rules import check_amount, check_selected_template, check_selector_update, is_zero
 
 
 class RollingUpdateDaemonSet(ApiStruct, frozen=True, kw_only=True):

@@ -5,13 +5,13 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, Time, about, always, empty
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, LabelSelector, Object, ObjectMeta
-from orchestr8.api.metadata_rules import check_selector
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
 from orchestr8.api.workloads.template_rules import check_amount
 
 GROUP = "policy"

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import datetime as dt
 
-from orchestr8.api import selectors
-from orchestr8.api.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, duration, template_cells
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, duration, template_cells
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, with_metadata
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.workloads.job_rules import check_cron_job, check_job, check_job_update

@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 import msgspec
 
-from orchestr8.api import syntax
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import json_name
-from orchestr8.api.metadata_rules import check_selector
+from orchestr8.api.machinery.selectors import from_object
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.pods.pod_rules import check_template
-from orchestr8.api.selectors import from_object
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
 from orchestr8.api.workloads import schedule
 from orchestr8.api.workloads.indexes import Indexes
 from orchestr8.api.workloads.jobs import (

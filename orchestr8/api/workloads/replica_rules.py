@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import datetime as dt
 
-from orchestr8.api import selectors
-from orchestr8.api.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, template_cells
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, template_cells
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.pods.defaults import default_template
+from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.workloads.replicas import (
     SCALE,
     Deployment,
@@ -18,12 +18,7 @@ from orchestr8.api.workloads.replicas import (
     ReplicaSet,
     RollingUpdateDeployment,
 )
-from orchestr8.api.workloads.template_rules import (
-    check_amount,
-    check_selected_template,
-    check_selector_update,
-    is_zero,
-)
+from orchestr8.api.workloads.template_rules import check_amount, check_selected_template, check_selector_update, is_zero
 
 
 def default_replica_set(replica_set: ReplicaSet) -> ReplicaSet:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, Time, about, always, empty
-from orchestr8.api.kind import Subresource
+from orchestr8.api.machinery.kind import Subresource
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 from orchestr8.api.pods.pod import PodTemplateSpec
+from orchestr8.api.validation.field_errors import FieldErrors
 
 
 class ReplicaSetCondition(ApiStruct, frozen=True, kw_only=True):

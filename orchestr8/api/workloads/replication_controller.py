@@ -5,14 +5,14 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api.columns import AGE, NAME, TEMPLATE, Cell, Column, age, labels_text, template_cells
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, Time, about, always, change, empty, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, TEMPLATE, Cell, Column, age, labels_text, template_cells
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, with_metadata
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.pods.pod_rules import check_template
+from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.workloads.replicas import SCALE
 from orchestr8.api.workloads.template_rules import check_selected_template
 

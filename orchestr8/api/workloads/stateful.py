@@ -7,16 +7,16 @@ from typing import Annotated, Any
 
 import msgspec
 
-from orchestr8.api import syntax
-from orchestr8.api.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, template_cells
-from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, Time, about, always, change, empty, fill
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, template_cells
+from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, controller_of
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume_rules import check_claim_spec, default_claim_spec
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.workloads.replicas import SCALE
 from orchestr8.api.workloads.template_rules import check_amount, check_selected_template, is_zero
 

@@ -7,13 +7,13 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import syntax
-from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.machinery.selectors import from_object
 from orchestr8.api.meta import LabelSelector
-from orchestr8.api.metadata_rules import check_selector
 from orchestr8.api.pods.pod import EmptyDirVolumeSource, PodTemplateSpec, Volume
 from orchestr8.api.pods.pod_rules import check_template
-from orchestr8.api.selectors import from_object
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.validation.metadata_rules import check_selector
 
 
 def check_selector_update(errors: FieldErrors, old: Any, new: Any) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.local_master import kubeconfig_document
+from orchestr8.cli.host.local_master import kubeconfig_document
 from orchestr8.config import MasterSection, MasterSettings, WorkerSettings
 from orchestr8.errors import ConfigError
 from orchestr8.pki import files, kubeconfig

@@ -20,7 +20,7 @@ from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.host import units
 from orchestr8.master import state_lock
 from orchestr8.pki import certificates, files
-from orchestr8.settings_sources import as_toml, read_file
+from orchestr8.util.settings_sources import as_toml, read_file
 from orchestr8.worker import lifecycle
 
 _DROP_IN = "15-up.toml"

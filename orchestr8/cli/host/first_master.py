@@ -9,9 +9,9 @@ from pathlib import Path
 from orchestr8 import config
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import adoption, unfinished
-from orchestr8.names import host_name
 from orchestr8.pki import files
 from orchestr8.raft.membership.founding import IDENTITY
+from orchestr8.util.names import host_name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli import checks, terminal_files
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import Failure, require_root
-from orchestr8.cli.host import packages, units
+from orchestr8.cli.host import checks, packages, units
+from orchestr8.cli.shell import installed_files
 from orchestr8.release import file, keys, tree, versions
 from orchestr8.upgrade.systemd import unit_of
 
@@ -35,7 +35,7 @@ def install_binary() -> None:
 def install_support_files() -> None:
     """Install this version's shell completion, man pages and systemd units."""
     with reporting_errors(api_hints=False):
-        terminal_files.place()
+        installed_files.place()
     click.echo("wrote completion for bash, zsh and fish, and manual pages")
     if units.has_systemd():
         for path in units.install_units():

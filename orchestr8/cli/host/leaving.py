@@ -13,18 +13,19 @@ import click
 import trio
 
 from orchestr8 import config
-from orchestr8.api.status import document_is_ready
-from orchestr8.cli import hosts, output
+from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.evictions import drain_for_removal
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, sudo_user, units
-from orchestr8.cli.local_master import local_master_settings
+from orchestr8.cli.host.local_master import local_master_settings
+from orchestr8.cli.objects.evictions import drain_for_removal
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.state_lock import exclusive_state
 from orchestr8.pki import files, kubeconfig
-from orchestr8.settings_sources import read_file
+from orchestr8.util.settings_sources import read_file
 from orchestr8.worker import lifecycle, removal
 from orchestr8.worker.agent.images import garbage_collection
 from orchestr8.worker.disk import remove_tree
@@ -81,12 +82,12 @@ def _connect_to_other_masters(cluster: Cluster, name: str) -> bool:
 
     Raises Failure if it is the last master or is needed for the quorum.
     """
-    others = [each for each in hosts.list_masters(cluster) if each["name"] != name]
+    others = [each for each in node_control.list_masters(cluster) if each["name"] != name]
     if all(each["role"] == "learner" for each in others):
         hint = "add another master first; to destroy the cluster: orchestr8 uninstall --all --force"
         raise Failure(f"{name} is the only master", hint, 4)
     cluster.use_masters(sorted(others, key=lambda each: not each["connected"]))
-    masters = hosts.list_masters(cluster)
+    masters = node_control.list_masters(cluster)
     voters = [each for each in masters if each["role"] != "learner" and each["name"] != name]
     absent = [each["name"] for each in voters if not each["connected"]]
     if 2 * len(absent) >= len(voters):
@@ -146,7 +147,7 @@ def remove_worker_from_kernel(settings: WorkerSettings) -> None:
 def _leave_as_master(cluster: Cluster, settings: MasterSettings, *, is_member: bool) -> None:
     name, directory = settings.master.name, Path(settings.master.data_dir)
     if is_member:
-        output.print_warnings(hosts.remove_master(cluster, name).get("warnings") or ())
+        output.print_warnings(node_control.remove_master(cluster, name).get("warnings") or ())
     click.echo(f"master {name} has left the cluster")
     units.disable("master")
     with exclusive_state(directory):

@@ -9,7 +9,7 @@ from collections.abc import Collection
 
 import click
 
-from orchestr8.cli import advice, output
+from orchestr8.cli.display import advice, output
 from orchestr8.doctor.model import PACKAGES
 
 _APT_SECONDS = 1800

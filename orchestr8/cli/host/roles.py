@@ -8,8 +8,9 @@ from typing import Any
 
 import click
 
-from orchestr8.api.status import document_is_ready
-from orchestr8.cli import hosts, output
+from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.cli import node_control
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, starting
 from orchestr8.config import MasterSettings, WorkerSettings
@@ -30,7 +31,7 @@ def start_master(settings: MasterSettings, *, must_vote: bool = True, restart: b
         response: dict[str, Any] = {}
 
         def pending() -> str:
-            response.update(cluster.api.get(hosts.MASTERS_PATH))
+            response.update(cluster.api.get(node_control.MASTERS_PATH))
             return new_master_wait_reason(name, response, must_vote=must_vote)
 
         _wait_until_ready("master", pending)
@@ -60,12 +61,12 @@ def new_master_wait_reason(name: str, response: Mapping[str, Any], *, must_vote:
 def _wait_until_ready(role: str, pending: Callable[[], str]) -> None:
     """Wait until ``pending`` returns "". A role that systemd is restarting at the deadline gets a second chance."""
     try:
-        hosts.wait_while(pending, _READY_SECONDS, starting.failure_hint(role))
+        node_control.wait_while(pending, _READY_SECONDS, starting.failure_hint(role))
     except Failure:
         if not starting.is_starting(role):
             raise
         starting.wait_until_active(role)
-        hosts.wait_while(pending, _READY_SECONDS, starting.failure_hint(role))
+        node_control.wait_while(pending, _READY_SECONDS, starting.failure_hint(role))
 
 
 def _disconnected_voters(response: Mapping[str, Any]) -> list[str]:

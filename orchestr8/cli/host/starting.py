@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from orchestr8.cli import advice, hosts
+from orchestr8.cli import node_control
+from orchestr8.cli.display import advice
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import units
 from orchestr8.upgrade.systemd import unit_of
@@ -59,7 +60,7 @@ def wait_until_active(role: str) -> None:
             raise Failure(f"this host is set up as a {role}, but {unit} failed to start", failure_hint(role))
         return f"{unit} is starting" if state == "starting" else ""
 
-    hosts.wait_while(pending, _START_SECONDS, failure_hint(role))
+    node_control.wait_while(pending, _START_SECONDS, failure_hint(role))
 
 
 def failure_hint(role: str) -> str:

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from orchestr8.cli import output
-from orchestr8.cli.local_master import kubeconfig_hints
+from orchestr8.cli.display import output
+from orchestr8.cli.host.local_master import kubeconfig_hints
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError
 from orchestr8.pki import kubeconfig

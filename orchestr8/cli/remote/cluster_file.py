@@ -14,7 +14,7 @@ import msgspec
 
 from orchestr8.config import HOST_NAME
 from orchestr8.errors import ConfigError
-from orchestr8.settings_sources import read_file
+from orchestr8.util.settings_sources import read_file
 
 # These patterns exclude anything that ssh, or a shell in its ProxyCommand, could treat as an option or as code.
 _USER = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}"

@@ -7,7 +7,7 @@ import json
 import re
 from dataclasses import dataclass, field
 
-from orchestr8.api.status import document_is_ready
+from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli.remote.cluster_file import WantedHost
 
 # This script works without orchestr8 on the host, and with every released version.

@@ -30,8 +30,8 @@ import click
 
 from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, UNREACHABLE, Failure
 from orchestr8.cli.remote.cluster_file import Login, SshSection
-from orchestr8.names import host_name
-from orchestr8.terminal_text import sanitized
+from orchestr8.util.names import host_name
+from orchestr8.util.terminal_text import sanitized
 
 _SSH_FAILED = 255
 _NO_SUDO = 254

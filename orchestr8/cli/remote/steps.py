@@ -20,7 +20,7 @@ from orchestr8.cli.remote.observed import ClusterState, ObservedHost
 from orchestr8.cli.remote.plan import SshStep, masters_among, without_duplicates
 from orchestr8.cli.remote.ssh import Ssh, can_prompt, is_this_host
 from orchestr8.release.file import read_manifest
-from orchestr8.terminal_text import sanitized
+from orchestr8.util.terminal_text import sanitized
 
 T = TypeVar("T")
 R = TypeVar("R")

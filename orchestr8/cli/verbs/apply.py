@@ -15,11 +15,12 @@ import click
 
 from orchestr8.api.apply.last_applied import KUBECTL, LAST_APPLIED, with_last_applied
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
-from orchestr8.cli import files, output, rollouts
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.files import PlacedManifest
-from orchestr8.cli.http import APPLY, JSON, MERGE, ApiClient, ApiResponse
+from orchestr8.cli.objects import files, rollouts
+from orchestr8.cli.objects.files import PlacedManifest
+from orchestr8.cli.transport.http import APPLY, JSON, MERGE, ApiClient, ApiResponse
 from orchestr8.client import manifests, server_side
 from orchestr8.client.manifests import Manifest, ManifestError
 from orchestr8.client.resources import with_query

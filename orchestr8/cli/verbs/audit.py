@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
-from orchestr8.cli.history import Document, local_time, newest_entries, resource_name
+from orchestr8.cli.display import output
+from orchestr8.cli.objects.history import Document, local_time, newest_entries, resource_name
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.output_formats import OutputFormat, OutputFormatType
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
 from orchestr8.errors import BadRequest
 
 _REVIEWS = "authorization.k8s.io/v1"

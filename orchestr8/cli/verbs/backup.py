@@ -16,11 +16,11 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, split_lines, with_cluster, with_cluster_opener
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import NOT_FOUND, Failure
-from orchestr8.cli.files import read_text
-from orchestr8.cli.hosts import MASTERS_PATH
+from orchestr8.cli.node_control import MASTERS_PATH
+from orchestr8.cli.objects.files import read_text
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Conflict, OutcomeUnknown, Unavailable
 

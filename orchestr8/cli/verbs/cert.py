@@ -8,11 +8,11 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.cli.local_master import CERTIFICATES, ROOT_USER, renew_own_kubeconfig
+from orchestr8.cli.host.local_master import CERTIFICATES, ROOT_USER, renew_own_kubeconfig
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict, NotFound, OutcomeUnknown, Unauthenticated, Unavailable
 

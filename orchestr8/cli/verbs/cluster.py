@@ -11,18 +11,18 @@ from typing import Any
 import click
 import msgspec
 
-from orchestr8.cli import advice
 from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.display import advice
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.cli.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
+from orchestr8.cli.host.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
 from orchestr8.cli.remote import cluster_file, plan, ssh
 from orchestr8.cli.remote.cluster_file import ClusterFile, WantedHost
 from orchestr8.cli.remote.observed import ClusterState
 from orchestr8.cli.remote.steps import Hosts
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.config import CONFIG_DIR
-from orchestr8.names import host_name
 from orchestr8.release import file, keys, tree
+from orchestr8.util.names import host_name
 
 _DEFAULT_FILE = Path("cluster.toml")
 _MAX_ROUNDS = 4  # complete the first master, start stopped masters, do the rest, then verify that nothing is left

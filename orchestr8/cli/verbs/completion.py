@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterable, Iterator
 import click
 
 from orchestr8.cli.cluster import Cluster, open_chosen_cluster
+from orchestr8.cli.objects.pods import find_pods
 from orchestr8.cli.options import option_value
-from orchestr8.cli.pods import find_pods
 from orchestr8.client import access
 from orchestr8.client.resources import TABLE_ACCEPT, Resource, with_query
 from orchestr8.errors import Orchestr8Error
 
 PROGRAM = "orchestr8"
-VARIABLE = "_ORCHESTR8_COMPLETE"  # set by the shell to request completions; handled in cli/shells.py
+VARIABLE = "_ORCHESTR8_COMPLETE"  # set by the shell to request completions; handled in cli/shell/completion.py
 
 _MAX_NAMES = 500
 Complete = Callable[[click.Context, click.Parameter, str], list[str]]

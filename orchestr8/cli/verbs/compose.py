@@ -9,10 +9,10 @@ from typing import Any
 
 import click
 
-from orchestr8.api.status import document_is_ready
-from orchestr8.cli import output
+from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
-from orchestr8.cli.compose_project import CLAIM, KINDS, ComposeUp, ProjectObjects, service_of
+from orchestr8.cli.display import output
+from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ComposeUp, ProjectObjects, service_of
 from orchestr8.cli.options import option_value, with_cluster_options
 from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.compose import convert as converter
@@ -21,7 +21,7 @@ from orchestr8.compose.objects import Object, label_value, object_name
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
 from orchestr8.errors import BadRequest, NotFound
-from orchestr8.names import host_port
+from orchestr8.util.names import host_port
 
 # Docker Compose commands that we do not implement, and their replacements.
 _REPLACEMENTS = {

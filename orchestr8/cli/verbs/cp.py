@@ -12,9 +12,9 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
-from orchestr8.cli.http import ApiClient
+from orchestr8.cli.transport.http import ApiClient
+from orchestr8.cli.transport.websocket import STATUS, STDERR, STDIN, STDOUT, Channels
 from orchestr8.cli.verbs.exec import exec_path, exit_code
-from orchestr8.cli.websocket import STATUS, STDERR, STDIN, STDOUT, Channels
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, Unavailable
 
 if sys.version_info >= (3, 12):

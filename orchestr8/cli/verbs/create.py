@@ -9,8 +9,6 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli import files
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import (
     Cluster,
     duration_seconds,
@@ -20,7 +18,9 @@ from orchestr8.cli.cluster import (
     with_cluster_opener,
 )
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.new_objects import create_object
+from orchestr8.cli.objects import files
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.new_objects import create_object
 from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.client import manifests
 from orchestr8.client.manifests import Manifest

@@ -12,13 +12,13 @@ from typing import Any
 
 import click
 
-from orchestr8 import text_files
 from orchestr8.api.well_known import DOCKER_CONFIG_JSON_SECRET, TLS_SECRET
 from orchestr8.cli.cluster import Cluster, F
-from orchestr8.cli.files import read_bytes
-from orchestr8.cli.new_objects import Document, creates, split_values
+from orchestr8.cli.objects.files import read_bytes
+from orchestr8.cli.objects.new_objects import Document, creates, split_values
 from orchestr8.cli.options import parse_pairs
 from orchestr8.errors import BadRequest
+from orchestr8.util import text_files
 
 _VARIABLE = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
 

@@ -7,9 +7,9 @@ import sys
 import click
 
 from orchestr8.cli.cluster import Cluster, F, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.new_objects import Document, creates, split_values
+from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
+from orchestr8.cli.objects.new_objects import Document, creates, split_values
 from orchestr8.cli.options import parse_map
-from orchestr8.cli.output_formats import OutputFormat, OutputFormatType
 from orchestr8.errors import BadRequest
 
 _GROUP = "rbac.authorization.k8s.io"

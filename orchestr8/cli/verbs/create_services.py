@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import click
 
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.new_objects import Document, creates, number_or_name, split_values
+from orchestr8.cli.objects.new_objects import Document, creates, number_or_name, split_values
 from orchestr8.cli.options import parse_pairs
 from orchestr8.errors import BadRequest
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef
-from orchestr8.cli.new_objects import Document, container_name_for, creates, number_or_name, split_values
+from orchestr8.cli.objects.new_objects import Document, container_name_for, creates, number_or_name, split_values
 from orchestr8.cli.options import parse_map
 from orchestr8.errors import BadRequest
 

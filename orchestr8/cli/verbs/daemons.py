@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from orchestr8.cli import advice
 from orchestr8.cli.cluster import Cluster, reporting_errors
+from orchestr8.cli.display import advice
 from orchestr8.cli.failures import TIMED_OUT, Failure, require_root
-from orchestr8.cli.local_master import (
+from orchestr8.cli.host.local_master import (
     kubeconfig_document,
     kubeconfig_hints,
     kubeconfig_option,
@@ -35,7 +35,7 @@ from orchestr8.cli.verbs.init import init
 from orchestr8.cli.verbs.recover import recover
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Orchestr8Error
-from orchestr8.names import host_name
+from orchestr8.util.names import host_name
 
 if TYPE_CHECKING:
     from orchestr8.config import MasterSettings, WorkerSettings

@@ -12,9 +12,9 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
-from orchestr8.cli.http import STRATEGIC
+from orchestr8.cli.objects.pods import Pod, wait_started
 from orchestr8.cli.options import parse_pairs
-from orchestr8.cli.pods import Pod, wait_started
+from orchestr8.cli.transport.http import STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.exec import attach_to
 from orchestr8.errors import BadRequest, Forbidden

@@ -7,11 +7,11 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.cli.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import NotFound
 

@@ -13,16 +13,16 @@ from typing import Any
 import click
 
 from orchestr8.api.apply.last_applied import LAST_APPLIED
-from orchestr8.api.status import document_is_ready
-from orchestr8.cli import output
+from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster, with_stale_option
-from orchestr8.cli.rollouts import schedule_summary
-from orchestr8.cli.selection import SelectionOptions, require_objects, with_selection_options
+from orchestr8.cli.display import output
+from orchestr8.cli.objects.rollouts import schedule_summary
+from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.top import node_lines
 from orchestr8.client.resources import with_query
 from orchestr8.errors import NotFound, Orchestr8Error
-from orchestr8.terminal_text import sanitized, styled
+from orchestr8.util.terminal_text import sanitized, styled
 
 _HIDDEN_METADATA = {
     "managedFields",
@@ -127,7 +127,7 @@ def _pod_summary(document: Object) -> str:
 
 
 def _rollout_summary(document: Object) -> str:
-    from orchestr8.cli.rollouts import rollout_progress
+    from orchestr8.cli.objects.rollouts import rollout_progress
 
     try:
         return rollout_progress(document)[1]

@@ -11,16 +11,17 @@ from typing import Any
 
 import click
 
-from orchestr8.api import differences, yaml_values
 from orchestr8.api.apply.last_applied import LAST_APPLIED
-from orchestr8.cli import files, history, output
 from orchestr8.cli.cluster import Cluster, ResourceRef, print_page_address, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure, failure
-from orchestr8.cli.files import PlacedManifest
+from orchestr8.cli.objects import files, history
+from orchestr8.cli.objects.files import PlacedManifest
 from orchestr8.cli.verbs.apply import apply_manifest
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client import manifests
 from orchestr8.errors import NotFound, Orchestr8Error
+from orchestr8.manifests import differences, yaml_values
 
 Document = dict[str, Any]
 _DIFFERENT, _NOT_COMPARED = 1, 2  # the exit codes of diff(1)

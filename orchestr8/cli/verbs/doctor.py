@@ -10,19 +10,19 @@ from collections.abc import Callable, Mapping, Sequence
 import click
 import msgspec
 
-from orchestr8.cli import output
-from orchestr8.cli.checks import print_problems
 from orchestr8.cli.cluster import Cluster, print_page_address, reporting_errors, with_cluster_opener
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output import format_count
 from orchestr8.cli.failures import CHECK_FAILED, FAILED
-from orchestr8.cli.output import format_count
-from orchestr8.cli.this_host import examine_this_host, roles_here
+from orchestr8.cli.host.checks import print_problems
+from orchestr8.cli.host.diagnosis import examine_this_host, roles_here
 from orchestr8.doctor.model import CheckResult
 from orchestr8.doctor.pairs import listed
 from orchestr8.doctor.report import DoctorReport, HostResults, PairResult, doctor_report
 from orchestr8.errors import NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.problems import CLUSTER, FAILURE, Problem, by_id, problem_json, shown
 from orchestr8.raft.membership.members import INVITED
-from orchestr8.terminal_text import sanitized
+from orchestr8.util.terminal_text import sanitized
 
 _HOSTS_PER_TABLE = 5
 _NO_MASTER = "NoMasterAnswers"

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import click
 
-from orchestr8.cli import hosts
-from orchestr8.cli.changes import ChangeSender, with_change_options
+from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.evictions import DrainRules, Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.http import STRATEGIC
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.evictions import DrainRules, Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
+from orchestr8.cli.transport.http import STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 
@@ -111,10 +111,10 @@ def drain(
         _drain(cluster, items, pod_selector, removal, sender)
         return
     for item in items:
-        hosts.check_reboot(cluster, item)
+        node_control.check_reboot(cluster, item)
         _drain(cluster, [item], pod_selector, removal, sender)
         if not sender.is_dry:
-            hosts.reboot_and_wait(cluster, item, removal.timeout_seconds or hosts.REBOOT_SECONDS)
+            node_control.reboot_and_wait(cluster, item, removal.timeout_seconds or node_control.REBOOT_SECONDS)
         sender.show(item, cluster.get(item), "rebooted and uncordoned")
 
 

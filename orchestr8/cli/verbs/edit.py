@@ -14,20 +14,20 @@ from typing import Any
 
 import click
 
-from orchestr8.api import yaml_values
-from orchestr8.cli import output
-from orchestr8.cli.changes import ChangeSender, send_change, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
 from orchestr8.cli.failures import Failure, failure
-from orchestr8.cli.files import read_bytes
-from orchestr8.cli.http import JSON_PATCH, MERGE, STRATEGIC
-from orchestr8.cli.output_formats import OutputFormat, OutputFormatType
-from orchestr8.cli.selection import SelectionOptions, with_file_selection
+from orchestr8.cli.objects.changes import ChangeSender, send_change, with_change_options
+from orchestr8.cli.objects.files import read_bytes
+from orchestr8.cli.objects.selection import SelectionOptions, with_file_selection
+from orchestr8.cli.transport.http import JSON_PATCH, MERGE, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client import manifests
 from orchestr8.client.manifests import Manifest
 from orchestr8.client.resources import Resource
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
+from orchestr8.manifests import yaml_values
 
 Document = dict[str, Any]
 Found = dict[tuple[str, str, str, str], tuple[ResourceRef, Document]]

@@ -8,11 +8,11 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.http import JSON
-from orchestr8.cli.output_formats import OutputFormat, OutputFormatType
-from orchestr8.cli.watching import follow
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
+from orchestr8.cli.transport.http import JSON
+from orchestr8.cli.transport.watching import follow
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest
 

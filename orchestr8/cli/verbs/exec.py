@@ -16,12 +16,12 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
-from orchestr8.cli.pods import Pod, container_named, find_pod, with_pod_timeout_option
+from orchestr8.cli.objects.pods import Pod, container_named, find_pod, with_pod_timeout_option
+from orchestr8.cli.transport.websocket import RESIZE, STATUS, STDERR, STDIN, STDOUT, Channels
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.websocket import RESIZE, STATUS, STDERR, STDIN, STDOUT, Channels
 from orchestr8.client.failures import from_status
 from orchestr8.client.resources import with_query
-from orchestr8.terminal_text import program_output
+from orchestr8.util.terminal_text import program_output
 
 _READ_BYTES = 32 * 1024
 

@@ -12,15 +12,15 @@ from pathlib import Path
 
 import click
 
-from orchestr8.api import portable, yaml_values
-from orchestr8.api.authored import Document
 from orchestr8.api.cluster import settings
 from orchestr8.api.storage.volume import LOCAL_CLASS
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
+from orchestr8.manifests import portable, yaml_values
+from orchestr8.manifests.authored import Document
 from orchestr8.master.sources.record import PREFIX as _SOURCE
 from orchestr8.pki.files import write_private_chunks
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.new_objects import create_object, number_or_name, with_overrides
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.new_objects import create_object, number_or_name, with_overrides
+from orchestr8.cli.objects.pods import pod_spec_of, selector_labels
+from orchestr8.cli.objects.selection import SelectionOptions, with_file_selection
 from orchestr8.cli.options import parse_map
-from orchestr8.cli.pods import pod_spec_of, selector_labels
-from orchestr8.cli.selection import SelectionOptions, with_file_selection
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 

@@ -9,13 +9,14 @@ from typing import Any, TypeVar
 
 import click
 
-from orchestr8.cli import files, output
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster, with_stale_option
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType, parse_path
 from orchestr8.cli.failures import NOT_FOUND, Failure
-from orchestr8.cli.output_formats import OutputFormat, OutputFormatType, parse_path
-from orchestr8.cli.selection import refs_in_files, require_objects
+from orchestr8.cli.objects import files
+from orchestr8.cli.objects.selection import refs_in_files, require_objects
+from orchestr8.cli.transport.watching import follow
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.watching import follow
 from orchestr8.client.resources import TABLE_ACCEPT, with_query
 from orchestr8.errors import BadRequest, NotFound
 

@@ -7,13 +7,20 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, F, ResourceRef, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.history import Document, local_time, newest_entries, one_object, request_history, warn_if_incomplete
+from orchestr8.cli.objects.history import (
+    Document,
+    local_time,
+    newest_entries,
+    one_object,
+    request_history,
+    warn_if_incomplete,
+)
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
-from orchestr8.terminal_text import sanitized
+from orchestr8.util.terminal_text import sanitized
 
 _CLUSTER = "(cluster)"
 

@@ -15,10 +15,10 @@ from urllib.parse import quote
 import click
 
 from orchestr8.api.images.names import InvalidImageName, complete, normalize
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.cli.http import MERGE
+from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.image_archive import Archive, Found, Part, unique
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, NotFound, OutcomeUnknown, Unavailable
 

@@ -12,23 +12,26 @@ from contextlib import suppress
 
 import click
 
-from orchestr8 import limits, text_files
-from orchestr8.api import codec, portable
+from orchestr8 import limits
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.definition_rules import default_definition
 from orchestr8.api.custom.kind import CustomKind, kinds_of
 from orchestr8.api.custom.rules import validate_custom
+from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
-from orchestr8.api.manifest_text import Manifest, ManifestError, parse
-from orchestr8.cli import files, output
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects import files
 from orchestr8.cli.verbs.apply import apply_manifest, wait_until_served
 from orchestr8.cli.verbs.export import FIRST_LINE, LAST_LINE
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
+from orchestr8.manifests import portable
+from orchestr8.manifests.manifest_text import Manifest, ManifestError, parse
 from orchestr8.master.apiserver.versions.local_conversion import decode_object
 from orchestr8.master.controllers.gateway import installation
+from orchestr8.util import text_files
 
 _FILE_BYTES = 4 * limits.STORE_BYTES  # YAML is larger than the JSON in a full store
 _MAX_SHOWN_ERRORS = 20

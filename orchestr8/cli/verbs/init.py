@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from orchestr8.cli import advice
 from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.display import advice
 from orchestr8.cli.failures import Failure, require_root, require_writable
-from orchestr8.cli.files import read_text
-from orchestr8.cli.local_master import kubeconfig_option, kubeconfig_path
+from orchestr8.cli.host.local_master import kubeconfig_option, kubeconfig_path
+from orchestr8.cli.objects.files import read_text
 from orchestr8.cli.verbs.join import (
     DROP_IN,
     add_worker_to_master,
@@ -25,8 +25,8 @@ from orchestr8.cli.verbs.join import (
     wants_start,
     write_own_kubeconfig,
 )
-from orchestr8.names import host_name, host_port
 from orchestr8.release.tree import running_tree
+from orchestr8.util.names import host_name, host_port
 
 if TYPE_CHECKING:
     from orchestr8.backup.new_cluster import NewCluster
@@ -215,7 +215,7 @@ def _write_adopted_worker_settings(master_name: str, master_address: str, chosen
     from orchestr8 import config
     from orchestr8.cli.host import adoption
     from orchestr8.pki import files
-    from orchestr8.settings_sources import as_toml
+    from orchestr8.util.settings_sources import as_toml
 
     worker = {
         "name": adoption.node_name() or master_name,

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli import advice, checks, output
+from orchestr8.cli.display import advice, output
 from orchestr8.cli.failures import Failure, require_root
-from orchestr8.cli.host import installation, packages, units
+from orchestr8.cli.host import checks, installation, packages, units
 from orchestr8.upgrade.systemd import unit_of
 
 

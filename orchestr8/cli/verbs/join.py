@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from orchestr8.cli import advice, output
 from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.display import advice, output
 from orchestr8.cli.failures import UNREACHABLE, Failure, require_root, require_writable
-from orchestr8.cli.files import read_text
-from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
+from orchestr8.cli.host.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
+from orchestr8.cli.objects.files import read_text
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Unavailable
-from orchestr8.names import host_name, host_port, with_port
 from orchestr8.upgrade.systemd import unit_of
+from orchestr8.util.names import host_name, host_port, with_port
 
 if TYPE_CHECKING:
     from orchestr8.config import MasterSettings
@@ -160,7 +160,7 @@ def _already_joined_error(role: str, directory: Path) -> Failure:
 
 def _resumed_name(role: str, drop_in: Path, name: str | None, own_address: str | None) -> str:
     """Return the name that this host joined with. Raises Failure if the options request a different identity."""
-    from orchestr8.settings_sources import read_file
+    from orchestr8.util.settings_sources import read_file
 
     saved = read_file(drop_in)[role]
     for option, given, key in (("--name", name and name.lower(), "name"), ("--own-address", own_address, "address")):
@@ -302,7 +302,7 @@ def _settings_toml(role: str, name: str, own_address: str | None, joined: JoinRe
 
     Without ``own_address``, the worker follows the host's address when it changes.
     """
-    from orchestr8.settings_sources import WRITTEN_BY_JOIN, WRITTEN_BY_JOIN_WITH_ADDRESS
+    from orchestr8.util.settings_sources import WRITTEN_BY_JOIN, WRITTEN_BY_JOIN_WITH_ADDRESS
 
     head = WRITTEN_BY_JOIN if own_address is None else WRITTEN_BY_JOIN_WITH_ADDRESS
     lines = [head, f"[{role}]", f"name = {json.dumps(name)}"]

@@ -9,7 +9,7 @@ import click
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.local_master import (
+from orchestr8.cli.host.local_master import (
     kubeconfig_document,
     kubeconfig_hints,
     local_authorities,

@@ -7,11 +7,11 @@ from typing import Any
 import click
 
 from orchestr8.api.well_known import CHANGE_CAUSE
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.http import MERGE
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.options import KeyValueChanges, parse_changes
-from orchestr8.cli.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 

@@ -14,13 +14,13 @@ from orchestr8.api.pods.log_terms import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 from orchestr8.cli.cluster import Cluster, duration_seconds, split_lines, with_cluster, with_stale_option
 from orchestr8.cli.failures import Failure, failure
-from orchestr8.cli.http import ApiClient
-from orchestr8.cli.merged_logs import open_merged, print_merged
-from orchestr8.cli.pods import Pod, find_pods, selector_of, with_pod_timeout_option
+from orchestr8.cli.objects.merged_logs import open_merged, print_merged
+from orchestr8.cli.objects.pods import Pod, find_pods, selector_of, with_pod_timeout_option
+from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, OlderMasters, Orchestr8Error
-from orchestr8.terminal_text import program_output
+from orchestr8.util.terminal_text import program_output
 
 MAX_LOG_STREAMS = 20
 _POLL_SECONDS = 0.3

@@ -12,12 +12,12 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.hosts import MASTERS_PATH, remove_master
-from orchestr8.cli.output import format_duration
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output import format_duration
+from orchestr8.cli.node_control import MASTERS_PATH, remove_master
 from orchestr8.cli.verbs.completion import complete_masters
-from orchestr8.names import with_port
+from orchestr8.util.names import with_port
 
 RPC_PORT = 7443
 

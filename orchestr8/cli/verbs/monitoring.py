@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from orchestr8.cli import output
+from orchestr8.cli.display import output
 from orchestr8.cli.monitoring import alerts, grafana
 
 

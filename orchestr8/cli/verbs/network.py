@@ -7,11 +7,11 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import CHECK_FAILED, Failure
-from orchestr8.cli.http import MERGE
-from orchestr8.cli.pods import find_pod
+from orchestr8.cli.objects.pods import find_pod
+from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.secrets import SETTINGS, wait_rotated
 

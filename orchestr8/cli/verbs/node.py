@@ -13,13 +13,14 @@ from typing import Any
 
 import click
 
-from orchestr8.api.status import document_is_ready
+from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
-from orchestr8.cli import hosts, output
+from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.evictions import drain_for_removal
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.http import MERGE
+from orchestr8.cli.objects.evictions import drain_for_removal
+from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.cert import revoke_name
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict, NotFound, OutcomeUnknown
@@ -57,22 +58,22 @@ def promote(cluster: Cluster, name: str, timeout: str) -> None:
     from orchestr8.cli.verbs import token
 
     seconds = duration_seconds(timeout)
-    document, masters = cluster.get(ResourceRef(cluster.find("nodes"), name)), hosts.list_masters(cluster)
-    master = hosts.master_on(document, masters)
+    document, masters = cluster.get(ResourceRef(cluster.find("nodes"), name)), node_control.list_masters(cluster)
+    master = node_control.master_on(document, masters)
     if master is not None and master["connected"]:
         name = master["name"]
     else:
         join_token, _ = token.create_token(cluster, "master", uses=1, ttl=None, name=name)
         address = token.rpc_address(cluster)
         try:
-            hosts.request_host_action(cluster, name, "start-master", address=address, token=join_token.text())
+            node_control.request_host_action(cluster, name, "start-master", address=address, token=join_token.text())
         except Conflict as error:
             hint = "to do it manually, run the output of this command on the host: orchestr8 token create --role master"
             raise Failure(f"cannot promote node {name}: {error.message}", hint, 4) from error
     hint = f"on its host: journalctl -u orchestr8-master; if it is a learner: orchestr8 master promote {name}"
-    hosts.wait_while(lambda: hosts.master_wait_reason(cluster, name, must_vote=True), seconds, hint)
+    node_control.wait_while(lambda: node_control.master_wait_reason(cluster, name, must_vote=True), seconds, hint)
     click.echo(f"master {name} is a voter")
-    output.print_warnings(cluster.api.get(hosts.MASTERS_PATH).get("warnings") or ())
+    output.print_warnings(cluster.api.get(node_control.MASTERS_PATH).get("warnings") or ())
 
 
 @node.command(epilog="\b\nExample:\n  orchestr8 node demote m3\n")
@@ -83,7 +84,7 @@ def demote(cluster: Cluster, name: str) -> None:
 
     Its pods keep running. Its copy of the cluster state and the cluster's keys are deleted.
     """
-    masters = hosts.list_masters(cluster)
+    masters = node_control.list_masters(cluster)
     document = _find_node(cluster, name, masters)
     if document is None:
         raise Conflict(
@@ -92,7 +93,7 @@ def demote(cluster: Cluster, name: str) -> None:
         )
     if not document_is_ready(document):
         raise Conflict(f"node {name} is not Ready; to remove only its master: orchestr8 master remove {name}")
-    master = hosts.master_on(document, masters)
+    master = node_control.master_on(document, masters)
     if master is None:
         click.echo(f"node {name} is not a master")
         return
@@ -115,9 +116,9 @@ def remove(cluster: Cluster, name: str, force: bool, timeout: str) -> None:
 
     Volume data stays on the host's disk.
     """
-    seconds, masters = duration_seconds(timeout), hosts.list_masters(cluster)
+    seconds, masters = duration_seconds(timeout), node_control.list_masters(cluster)
     document = _find_node(cluster, name, masters)
-    master = hosts.master_on(document or {"metadata": {"name": name}}, masters)
+    master = node_control.master_on(document or {"metadata": {"name": name}}, masters)
     if master is not None and all(each is master or each["role"] == "learner" for each in masters):
         raise Conflict(
             f"{name} is the only master; to destroy the cluster, run on its host: orchestr8 uninstall --purge --pods"
@@ -131,17 +132,17 @@ def remove(cluster: Cluster, name: str, force: bool, timeout: str) -> None:
     click.echo("to clean up its host, run there: orchestr8 uninstall --purge --pods", err=True)
 
 
-def _find_node(cluster: Cluster, name: str, masters: list[hosts.Document]) -> hosts.Document | None:
+def _find_node(cluster: Cluster, name: str, masters: list[node_control.Document]) -> node_control.Document | None:
     """Return the node with this name or on this master's host, or None if it is only a master. Raises NotFound."""
     nodes = list(cluster.list(cluster.find("nodes"), None))
     named = next((each for each in nodes if each["metadata"]["name"] == name), None)
     master = next((each for each in masters if each["name"] == name), None)
     if named is None and master is None:
         raise NotFound(f'nodes "{name}" not found')
-    return named or next((each for each in nodes if hosts.master_on(each, masters) is master), None)
+    return named or next((each for each in nodes if node_control.master_on(each, masters) is master), None)
 
 
-def _drain(cluster: Cluster, document: hosts.Document, force: bool, timeout_seconds: float) -> None:
+def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeout_seconds: float) -> None:
     """Drain a ready node. Raises Failure or Conflict before any change if pods or data would be lost."""
     item = ResourceRef(cluster.find("nodes"), document["metadata"]["name"])
     if not force and (claims := list(_claims_on(cluster, document))):
@@ -157,7 +158,7 @@ def _drain(cluster: Cluster, document: hosts.Document, force: bool, timeout_seco
     drain_for_removal(cluster, item.name, timeout_seconds, force=force)
 
 
-def _claims_on(cluster: Cluster, document: hosts.Document) -> Iterator[str]:
+def _claims_on(cluster: Cluster, document: node_control.Document) -> Iterator[str]:
     """Yield the claims whose volumes are pinned to this node."""
     metadata = document["metadata"]
     own = [(metadata.get("labels") or {}).get(HOSTNAME_LABEL, metadata["name"])]
@@ -172,10 +173,10 @@ def _claims_on(cluster: Cluster, document: hosts.Document) -> Iterator[str]:
             yield f"{spec['claimRef']['namespace']}/{spec['claimRef']['name']}"
 
 
-def _remove_master(cluster: Cluster, master: hosts.Document, ready_node: hosts.Document | None) -> None:
+def _remove_master(cluster: Cluster, master: node_control.Document, ready_node: node_control.Document | None) -> None:
     """Remove a master from the membership, and instruct the worker on its host to stop it."""
     name = master["name"]
-    response = hosts.remove_master(cluster, name)
+    response = node_control.remove_master(cluster, name)
     click.echo(f"master {name} removed")
     output.print_warnings(response.get("warnings") or ())
     cluster.use_masters(response["masters"])
@@ -184,17 +185,17 @@ def _remove_master(cluster: Cluster, master: hosts.Document, ready_node: hosts.D
 
     def pending() -> str:
         # retried, because the worker may be reconnecting to another master
-        hosts.request_host_action(cluster, ready_node["metadata"]["name"], "stop-master")
+        node_control.request_host_action(cluster, ready_node["metadata"]["name"], "stop-master")
         return ""
 
     manual_steps = "on its host: systemctl disable --now orchestr8-master; rm -r /var/lib/orchestr8/master"
     try:
-        hosts.wait_while(pending, hosts.RECONNECT_SECONDS, manual_steps)
+        node_control.wait_while(pending, node_control.RECONNECT_SECONDS, manual_steps)
     except Conflict as error:
         output.print_warnings([f"its host still has the cluster's keys ({error.message}); {manual_steps}"])
 
 
-def _remove_worker(cluster: Cluster, document: hosts.Document, timeout_seconds: float) -> None:
+def _remove_worker(cluster: Cluster, document: node_control.Document, timeout_seconds: float) -> None:
     """Stop the worker, revoke its certificate and delete its Node.
 
     A running worker with a valid certificate would register again.
@@ -209,11 +210,11 @@ def _remove_worker(cluster: Cluster, document: hosts.Document, timeout_seconds: 
     if document_is_ready(document):
         try:
             with contextlib.suppress(OutcomeUnknown):  # the worker may stop before it responds
-                hosts.request_host_action(cluster, item.name, "stop-worker")
+                node_control.request_host_action(cluster, item.name, "stop-worker")
         except Conflict as error:
             still_running = f"the worker on {item.name} is still running ({error.message})"
         else:
-            hosts.wait_while(pending, timeout_seconds, manual_steps)
+            node_control.wait_while(pending, timeout_seconds, manual_steps)
     try:
         revoke_name(cluster, f"system:node:{item.name}")
     except Conflict as error:

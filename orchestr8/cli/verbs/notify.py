@@ -7,10 +7,10 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.files import read_text
+from orchestr8.cli.objects.files import read_text
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 

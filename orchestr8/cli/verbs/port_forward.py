@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
-from orchestr8.cli.http import ApiClient
-from orchestr8.cli.pods import Pod, find_pod, port_number, with_pod_timeout_option
+from orchestr8.cli.objects.pods import Pod, find_pod, port_number, with_pod_timeout_option
+from orchestr8.cli.transport.http import ApiClient
+from orchestr8.cli.transport.websocket import Channels
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.websocket import Channels
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Orchestr8Error
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.selection import SelectionOptions
+from orchestr8.cli.objects.selection import SelectionOptions
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.rollout import undo_rollouts
 

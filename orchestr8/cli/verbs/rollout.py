@@ -10,12 +10,13 @@ from typing import Any
 import click
 
 from orchestr8.api.workloads.revision_list import Revision, revision_by_number, rollback_patch
-from orchestr8.cli import output, revision_picker
+from orchestr8.cli import revision_picker
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
-from orchestr8.cli.http import JSON_PATCH, STRATEGIC
-from orchestr8.cli.rollouts import KINDS, PodProblemFinder, revisions_of, rollout_progress
-from orchestr8.cli.selection import SelectionOptions, require_objects, with_selection_options
+from orchestr8.cli.objects.rollouts import KINDS, PodProblemFinder, revisions_of, rollout_progress
+from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
+from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, NotFound
 

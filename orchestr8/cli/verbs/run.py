@@ -7,20 +7,20 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.http import JSON_PATCH, MERGE, STRATEGIC
-from orchestr8.cli.new_objects import create_object, with_overrides
+from orchestr8.cli.display.dashboard_pages import is_human_readable
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.new_objects import create_object, with_overrides
+from orchestr8.cli.objects.pods import wait_exit_code, wait_started
 from orchestr8.cli.options import parse_map, parse_pairs
-from orchestr8.cli.pages import is_human_readable
-from orchestr8.cli.pods import wait_exit_code, wait_started
+from orchestr8.cli.transport.http import JSON_PATCH, MERGE, STRATEGIC
 from orchestr8.cli.verbs.dashboard import link_line
 from orchestr8.cli.verbs.exec import attach_to
 from orchestr8.cli.verbs.expose import service_for
 from orchestr8.client.resources import with_query
-from orchestr8.dashboard_addresses import object_page
 from orchestr8.errors import BadRequest, Orchestr8Error
-from orchestr8.terminal_text import program_output
+from orchestr8.util.dashboard_addresses import object_page
+from orchestr8.util.terminal_text import program_output
 
 Document = dict[str, Any]
 _OVERRIDES = {"merge": MERGE, "strategic": STRATEGIC, "json": JSON_PATCH}

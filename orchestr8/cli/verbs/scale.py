@@ -6,11 +6,16 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.http import MERGE
-from orchestr8.cli.new_objects import create_object
-from orchestr8.cli.selection import SelectionOptions, require_objects, with_file_selection, with_selection_options
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.new_objects import create_object
+from orchestr8.cli.objects.selection import (
+    SelectionOptions,
+    require_objects,
+    with_file_selection,
+    with_selection_options,
+)
+from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict
 
@@ -57,7 +62,7 @@ def scale(
     for item in items:
         sender.show(item, _scale(cluster, sender, item, replicas, current), f"scaled to {replicas}")
     if wait and not sender.is_dry:
-        from orchestr8.cli import rollouts
+        from orchestr8.cli.objects import rollouts
         from orchestr8.cli.verbs.rollout import wait_rolled_out
 
         for item in items:

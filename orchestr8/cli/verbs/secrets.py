@@ -8,10 +8,10 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import CHECK_FAILED, TIMED_OUT, Failure
-from orchestr8.cli.http import MERGE
+from orchestr8.cli.transport.http import MERGE
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"  # a rotation is requested by patching this object
 _POLL_SECONDS = 0.5

@@ -8,12 +8,12 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
-from orchestr8.cli.http import STRATEGIC
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.pods import pod_spec_of, pod_spec_path
+from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.options import KeyValueChanges, parse_changes, parse_map
-from orchestr8.cli.pods import pod_spec_of, pod_spec_path
-from orchestr8.cli.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.transport.http import STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, NotFound
 

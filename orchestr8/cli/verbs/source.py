@@ -9,10 +9,10 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.terminal_text import sanitized
+from orchestr8.util.terminal_text import sanitized
 
 Source = dict[str, Any]
 _SOURCES = "/orchestr8/v1/sources"

@@ -11,17 +11,17 @@ from urllib.parse import quote
 import click
 
 from orchestr8 import __version__
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener, with_stale_option
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output import format_count
+from orchestr8.cli.display.redraw import redraw_forever
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure
-from orchestr8.cli.output import format_count
-from orchestr8.cli.redraw import redraw_forever
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.masters import print_masters
 from orchestr8.cli.verbs.top import format_cpu, format_memory, format_percent
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
-from orchestr8.terminal_text import styled
+from orchestr8.util.terminal_text import styled
 
 _NO_VERSION = "not told"  # a key in the output of `version -o json`, so it must not change
 
@@ -80,7 +80,7 @@ def _is_partial(response: dict[str, Any]) -> bool:
 def _show_visible_problems(response: dict[str, Any]) -> None:
     import msgspec  # imported late: the full status does not need these
 
-    from orchestr8.cli.checks import print_problems
+    from orchestr8.cli.host.checks import print_problems
     from orchestr8.problems import Problem, shown
 
     found = format_count(response["total"], "problem") if response["total"] else "no problems"

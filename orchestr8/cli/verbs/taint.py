@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import click
 
-from orchestr8.cli.changes import ChangeSender, send_change, with_change_options
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.objects.changes import ChangeSender, send_change, with_change_options
+from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, NotFound
 

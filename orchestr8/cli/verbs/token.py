@@ -17,10 +17,10 @@ from urllib.parse import urlsplit
 import click
 
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster
-from orchestr8.cli.local_master import local_master_settings
-from orchestr8.cli.output import format_duration
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output import format_duration
+from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.errors import BadRequest, ConfigError, NotFound
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ def create_token(
     cluster: Cluster, role: str, *, uses: int, ttl: str | None, name: str = ""
 ) -> tuple[join_tokens.JoinToken, dt.timedelta]:
     """Create a token and return it with its lifetime. If ``name`` is given, only that host may use it."""
-    from orchestr8.api import codec
+    from orchestr8.api.encoding import codec
     from orchestr8.pki import ca, join_tokens
 
     if cluster.access.ca_pem is None:

@@ -8,11 +8,11 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.api import quantity
-from orchestr8.api.status import document_has_finished
-from orchestr8.cli import output
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.conditions import document_has_finished
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.usage_history import fetch_history, sparkline
+from orchestr8.cli.display import output
+from orchestr8.cli.display.usage_history import fetch_history, sparkline
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import NotFound, Orchestr8Error

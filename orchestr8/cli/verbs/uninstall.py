@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 import click
 
 from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.display.output import format_count
 from orchestr8.cli.failures import Failure, failure, require_root
 from orchestr8.cli.host import units
-from orchestr8.cli.output import format_count
 from orchestr8.errors import Orchestr8Error
 from orchestr8.release import tree, versions
 
@@ -100,8 +100,8 @@ def _leave() -> None:
 
 def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     """Remove everything. The worker is removed first, because it needs a master, which may be on this host."""
-    from orchestr8.cli import terminal_files
     from orchestr8.cli.host import leaving
+    from orchestr8.cli.shell import installed_files
     from orchestr8.worker import removal
 
     leaving.stop_worker(settings, with_pods=with_pods)
@@ -119,7 +119,7 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
         Path.exists, (Path(settings.worker.data_dir), Path(settings.worker.run_dir), *_DIRECTORIES, cache)
     ):
         _remove(directory)
-    if terminal_files.remove():
+    if installed_files.remove():
         click.echo("removed completion and manual pages")
     if units.has_user():
         units.call("userdel", units.USER)

@@ -14,8 +14,8 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster_opener
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure, require_root
 from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, OutcomeUnknown, TooManyRequests, Unavailable
 
@@ -115,19 +115,19 @@ def _run_local_step(*, carry_out: bool) -> None:
 
             Switcher(UpgradePaths(), SystemdServices(), trusted_keys, click.echo).run()
         else:
-            from orchestr8.cli import terminal_files
             from orchestr8.cli.host import units
+            from orchestr8.cli.shell import installed_files
 
             units.install_units()
             with contextlib.suppress(OSError):  # missing man pages must not fail the upgrade
-                terminal_files.place()
+                installed_files.place()
 
 
 # -- starting ----------------------------------------------------------------------------------------------
 
 
 def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> _Json:
-    from orchestr8.cli.http import JSON
+    from orchestr8.cli.transport.http import JSON
 
     content_type = "application/octet-stream" if isinstance(body, bytes) else JSON
     try:
@@ -181,7 +181,7 @@ def _require_healthy_hosts(cluster: Cluster, offline: list[str]) -> None:
     """Run doctor and raise Failure if a check fails. Offline hosts are skipped and upgraded when they return."""
     import msgspec
 
-    from orchestr8.cli.checks import print_problems
+    from orchestr8.cli.host.checks import print_problems
     from orchestr8.doctor.report import DoctorReport
     from orchestr8.problems import FAILURE, shown
 

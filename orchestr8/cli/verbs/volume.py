@@ -10,8 +10,8 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, split_lines, with_cluster
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.failures import from_status
@@ -119,7 +119,7 @@ def restore(cluster: Cluster, claim: str, file: Path, yes: bool) -> None:
     The claim's pods must be stopped. The restore is atomic: nothing changes until the whole archive has arrived with
     the correct checksum.
     """
-    from orchestr8.cli.websocket import STATUS, STDIN, Channels
+    from orchestr8.cli.transport.websocket import STATUS, STDIN, Channels
     from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck
 
     check = ArchiveCheck()

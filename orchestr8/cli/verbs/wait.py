@@ -9,12 +9,12 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import output
-from orchestr8.cli.changes import ChangeSender
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.display import output
+from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType, parse_path
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.cli.output_formats import OutputFormat, OutputFormatType, parse_path
-from orchestr8.cli.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, NotFound
 

@@ -8,16 +8,17 @@ from typing import Any
 
 import click
 
-from orchestr8.cli import files, output
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.evictions import WHATIF
+from orchestr8.cli.display import output
 from orchestr8.cli.failures import CHECK_FAILED
+from orchestr8.cli.objects import files
+from orchestr8.cli.objects.evictions import WHATIF
 from orchestr8.cli.verbs.apply import apply_manifest
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client import manifests
 from orchestr8.client.manifests import Manifest
 from orchestr8.errors import Orchestr8Error
-from orchestr8.terminal_text import sanitized
+from orchestr8.util.terminal_text import sanitized
 
 Document = dict[str, Any]
 _nodes = click.argument("nodes", nargs=-1, required=True, metavar="NODE...", shell_complete=complete_names("nodes"))

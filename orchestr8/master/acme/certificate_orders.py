@@ -15,10 +15,10 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.network import load_balancer
-from orchestr8.api.syntax import subdomain
+from orchestr8.api.validation.syntax import subdomain
 from orchestr8.api.well_known import TLS_SECRET
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import ingress as names

@@ -17,9 +17,8 @@ import structlog
 import trio
 
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, AcmeSettings, IngressSettings
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.clock import Clock
 from orchestr8.errors import CorruptState, DeadlineExceeded, Expired, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.acme import certificate_orders, retries
 from orchestr8.master.acme.client import AcmeClient, AcmeError, ExternalAccount, WebClient
@@ -31,10 +30,11 @@ from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.events import record_events
 from orchestr8.master.protocols import StateReader, TransactionProposer
 from orchestr8.master.settings import cluster_settings
-from orchestr8.names import NameGenerator
 from orchestr8.pki.acme import AccountKey, certificate_id, new_key_pem, validity
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, Write
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 _CHECK_SECONDS = 60.0  # renewals become due without any state change
 _SETTLE_SECONDS = 0.5  # an Ingress and its Secret are often created together

@@ -14,7 +14,6 @@ from urllib.parse import unquote
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.dashboard_addresses import DASHBOARD_PATH
 from orchestr8.errors import BadRequest, Unauthenticated
 from orchestr8.master.apiserver.authorization import check
 from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, Identity, Request
@@ -22,6 +21,7 @@ from orchestr8.pki.bearer_tokens import account_groups, account_named
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import MASTERS
 from orchestr8.store.view import View
+from orchestr8.util.dashboard_addresses import DASHBOARD_PATH
 
 _USER, _GROUP, _UID, _EXTRA = (f"impersonate-{suffix}" for suffix in ("user", "group", "uid", "extra-"))
 _AUTHENTICATION = "authentication.k8s.io"

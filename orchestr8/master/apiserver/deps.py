@@ -14,20 +14,20 @@ from weakref import WeakValueDictionary
 
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.apiserver.messages import AnyResponse, Identity, Request, Response, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit_log import AuditEntry
 from orchestr8.master.nodes.usage import NodeUsage
-from orchestr8.names import NameGenerator
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import RecentStatus
 from orchestr8.raft.membership.members import MemberChange as MembersChange
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key, Result, Txn
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 
 class WatchStream(Protocol):

@@ -15,16 +15,17 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from orchestr8 import __version__, build_info
+from orchestr8 import __version__
 from orchestr8.api import openapi
 from orchestr8.api.custom.kind import CustomKind, version_sort_key
-from orchestr8.api.kind import Kind, Subresource
+from orchestr8.api.machinery.kind import Kind, Subresource
 from orchestr8.api.openapi import swagger
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.aggregation.documents import RemoteVersions
 from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import ServedKinds
+from orchestr8.release import build_info
 
 # The Kubernetes API version that the models follow.
 _API_MAJOR, _API_MINOR = 1, 37

@@ -9,10 +9,10 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from orchestr8.api.manifest_text import Manifest
 from orchestr8.api.patch import APPLY_PATCH
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.errors import BadRequest, Cause
+from orchestr8.manifests.manifest_text import Manifest
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Identity, Query, Request, Response

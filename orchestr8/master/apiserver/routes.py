@@ -14,7 +14,7 @@ from collections.abc import Callable
 import msgspec
 
 from orchestr8.api import kinds
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import HttpError, Request
 from orchestr8.master.apiserver.statuses import StatusSubject

@@ -10,7 +10,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8 import errors
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ListMeta, Status, StatusCause, StatusDetails
 from orchestr8.errors import AlreadyExists, Cause, Conflict, Expired, Invalid, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.messages import Headers, HttpError, Response

@@ -14,10 +14,12 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from orchestr8.api import kinds, quantity, selectors, syntax
-from orchestr8.api.api_services import APIService
+from orchestr8.api import kinds
+from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.custom.definition import CustomResourceDefinition
+from orchestr8.api.machinery import quantity, selectors
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.validation import syntax
 from orchestr8.api.workloads.autoscaling import (
     CrossVersionObjectReference,
     ExternalMetricStatus,

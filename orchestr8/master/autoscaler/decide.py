@@ -16,17 +16,16 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import selectors
 from orchestr8.api.kinds import KINDS
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.conditions import find_condition, transition_time
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition, transition_time
 from orchestr8.api.workloads.autoscaling import (
     HorizontalPodAutoscaler,
     HorizontalPodAutoscalerCondition,
     HPAScalingRules,
 )
 from orchestr8.api.workloads.autoscaling_rules import scaling_rules
-from orchestr8.clock import to_seconds
 from orchestr8.master.autoscaler import adapters
 from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
 from orchestr8.master.autoscaler.metrics import MetricProposal, Tolerance, propose_replicas
@@ -35,6 +34,7 @@ from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Update, UpdateStatus
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
 
 ABLE, ACTIVE, LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
 _SCALABLE_KINDS = {kind.kind: kind for kind in KINDS if kind.subresource("scale") is not None}

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 import structlog
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
@@ -22,10 +21,11 @@ from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.events import record_events
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.protocols import StateReader, TransactionProposer
-from orchestr8.names import NameGenerator
 from orchestr8.pki.bearer_tokens import account_groups, account_user
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 SYNC_PERIOD_SECONDS = 15.0  # as in Kubernetes; nodes report usage every ten seconds
 _KIND = "HorizontalPodAutoscaler"

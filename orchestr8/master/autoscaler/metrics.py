@@ -15,9 +15,9 @@ from fractions import Fraction
 
 import msgspec
 
-from orchestr8.api import quantity
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
 from orchestr8.api.workloads.autoscaling import (
     ContainerResourceMetricStatus,
     HPAScalingRules,

@@ -11,18 +11,24 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 
 from orchestr8.api import kinds
-from orchestr8.api.api_services import AVAILABLE, APIService, APIServiceCondition, APIServiceSpec, APIServiceStatus
+from orchestr8.api.cluster.api_services import (
+    AVAILABLE,
+    APIService,
+    APIServiceCondition,
+    APIServiceSpec,
+    APIServiceStatus,
+)
 from orchestr8.api.cluster.metrics import GROUP as METRICS
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.fields import change
+from orchestr8.api.machinery.conditions import find_condition, has_condition, replace_condition, transition_time
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.status import find_condition, has_condition, replace_condition, transition_time
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 # The groups and versions that no other server can take over.
 BUILT_IN = frozenset(each for each in kinds.group_versions() if each[0] != METRICS)

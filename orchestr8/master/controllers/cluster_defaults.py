@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from orchestr8.api.cluster.priority import SYSTEM_CLASSES, PriorityClass
-from orchestr8.api.config import ConfigMap, Namespace, ServiceAccount
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.core.configuration import ConfigMap, Namespace, ServiceAccount
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.token_volume import ROOT_CA, ROOT_CA_ENTRY
 from orchestr8.api.storage import volume as storage

@@ -22,13 +22,13 @@ from orchestr8.api.custom.definition import (
     CustomResourceDefinitionStatus,
 )
 from orchestr8.api.custom.object import is_custom, kind_name
+from orchestr8.api.machinery.conditions import has_condition, replace_condition, transition_time
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.status import has_condition, replace_condition, transition_time
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 DELETED_AT_ONCE = 500
 _KIND = CustomResourceDefinition.__name__

@@ -15,8 +15,8 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from orchestr8.api import selectors
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet, DaemonSetStatus
@@ -26,10 +26,10 @@ from orchestr8.master.controllers import Moment, daemonset_nodes, revisions, wor
 from orchestr8.master.controllers.daemonset_nodes import NodeFit
 from orchestr8.master.controllers.object_state import earliest, is_active, is_available, next_available
 from orchestr8.master.controllers.rollout import resolve_percentage
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.names import NameGenerator
 
 _REJECTED_RETRY_SECONDS = 30  # delay before retrying a pod that admission rejected
 _FAILED_BACKOFF_SECONDS = 10  # minimum interval between pods on a node, if they fail immediately

@@ -15,13 +15,13 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from orchestr8.api import selectors
 from orchestr8.api.access import rbac
 from orchestr8.api.access.certificates import GROUP as CERTIFICATES
 from orchestr8.api.access.rbac import AggregationRule, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef, Subject
-from orchestr8.api.events import EVENTS_GROUP
-from orchestr8.api.kind import Kind
+from orchestr8.api.core.events import EVENTS_GROUP
 from orchestr8.api.kinds import KINDS, SERVED
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelector, ObjectMeta
 from orchestr8.store.view import View
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import annotation_number, controller_of, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DEPLOYMENT_REVISION, DESIRED_REPLICAS, MAX_REPLICAS

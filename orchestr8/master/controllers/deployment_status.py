@@ -11,10 +11,10 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from orchestr8.api.status import find_condition, transition_time
+from orchestr8.api.machinery.conditions import find_condition, transition_time
 from orchestr8.api.workloads.replicas import Deployment, DeploymentCondition, DeploymentStatus, ReplicaSet
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers.rollout import RolloutBounds
+from orchestr8.util.clock import to_seconds
 
 DEFAULT_DEADLINE_SECONDS = 600
 _NO_DEADLINE_SECONDS = 2**31 - 1  # Kubernetes' value for "no deadline"

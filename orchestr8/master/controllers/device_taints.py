@@ -12,16 +12,16 @@ from orchestr8.api.devices.claims import DeviceToleration, ResourceClaim
 from orchestr8.api.devices.slices import DeviceTaint, DeviceTaintRule
 from orchestr8.api.devices.taints import selects, tolerates
 from orchestr8.api.fields import change
+from orchestr8.api.machinery.conditions import find_condition, replace_condition, transition_time
 from orchestr8.api.meta import Condition
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition, replace_condition, transition_time
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.disruption import with_disruption_target
 from orchestr8.master.controllers.object_state import is_active
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 WATCHED_KINDS = ("DeviceTaintRule", "ResourceClaim")
 _IN_PROGRESS = "EvictionInProgress"

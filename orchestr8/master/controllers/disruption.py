@@ -15,12 +15,12 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from orchestr8.api import kinds, selectors
+from orchestr8.api import kinds
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.conditions import has_condition, replace_condition, transition_time
 from orchestr8.api.meta import Condition, Object, controller_of
 from orchestr8.api.pods.pod import Pod, PodCondition
-from orchestr8.api.status import has_condition, replace_condition, transition_time
 from orchestr8.api.workloads.disruption import ALWAYS_ALLOW, PodDisruptionBudget, PodDisruptionBudgetStatus
-from orchestr8.clock import to_seconds
 from orchestr8.errors import Cause, TooManyRequests
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment
@@ -29,6 +29,7 @@ from orchestr8.master.controllers.rollout import resolve_percentage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, UpdateStatus
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 DISRUPTION_SECONDS = 120  # a pod in disruptedPods that was never deleted counts as healthy again after this time
 SYNC_FAILED = "SyncFailed"

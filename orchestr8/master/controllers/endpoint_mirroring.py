@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.network.service import (
     SERVICE_NAME,

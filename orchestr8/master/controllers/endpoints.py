@@ -13,8 +13,8 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import selectors
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import ObjectMeta, ObjectReference
 from orchestr8.api.network.service import (
     SERVICE_NAME,

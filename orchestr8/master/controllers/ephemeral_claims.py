@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, owner_reference
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import is_created_for, own_claim_name

@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from orchestr8 import limits
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key

@@ -9,16 +9,16 @@ from collections.abc import Iterator
 
 from orchestr8.api.cluster import flow_control
 from orchestr8.api.cluster.flow_control import FlowSchema, FlowSchemaCondition, PriorityLevelConfiguration
-from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.fields import change
+from orchestr8.api.machinery.conditions import find_condition, replace_condition, transition_time
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.status import find_condition, replace_condition, transition_time
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, UpdateStatus
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 _ALL_LEVELS = Key("PriorityLevelConfiguration", "", "")
 

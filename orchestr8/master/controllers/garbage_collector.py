@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from orchestr8.api import kinds
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.object import kind_name
-from orchestr8.api.deletion import FOREGROUND_FINALIZER, ORPHAN_FINALIZER
+from orchestr8.api.machinery.deletion import FOREGROUND_FINALIZER, ORPHAN_FINALIZER
 from orchestr8.api.meta import Object, OwnerReference, with_metadata, without_finalizer
 from orchestr8.errors import NotFound
 from orchestr8.master.batches import key_of

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.addresses import parse_address
 from orchestr8.api.fields import change
 from orchestr8.api.meta import Condition, ObjectMeta
 from orchestr8.api.network.ip_addresses import (
@@ -20,7 +19,6 @@ from orchestr8.api.network.ip_addresses import (
     canonical_address,
 )
 from orchestr8.api.network.service import Service
-from orchestr8.clock import to_seconds
 from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.object_state import new_kinds_at
@@ -28,6 +26,8 @@ from orchestr8.master.controllers.service_ranges import DEFAULT_RANGE, ServiceRa
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Remove, Update
 from orchestr8.store.view import Change, View
+from orchestr8.util.addresses import parse_address
+from orchestr8.util.clock import to_seconds
 
 WATCHED_KINDS = ("Service", "IPAddress", "ServiceCIDR", "ClusterSettings")
 _DEFAULT_RANGE = Key("ServiceCIDR", "", DEFAULT_RANGE)

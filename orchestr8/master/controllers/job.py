@@ -12,13 +12,12 @@ from itertools import islice
 
 import msgspec
 
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import has_condition
 from orchestr8.api.workloads.indexes import Indexes
 from orchestr8.api.workloads.jobs import Job
-from orchestr8.clock import to_seconds
 from orchestr8.master import pod_admission
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment, job_pods, job_status, workload_pods
@@ -33,10 +32,11 @@ from orchestr8.master.controllers.job_pods import (
 )
 from orchestr8.master.controllers.object_state import is_active, is_controlled_by
 from orchestr8.master.controllers.replicaset import pods_to_delete
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import NameGenerator
 
 _CONTROLLER_NAME = "kubernetes.io/job-controller"
 _REJECTED_RETRY_SECONDS = 10  # delay before retrying pods that admission rejected

@@ -14,11 +14,11 @@ from datetime import UTC, datetime, timedelta
 
 import msgspec
 
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, annotation_number, owner_reference, with_metadata, without_finalizer
 from orchestr8.api.pods.pod import Container, EnvVar, EnvVarSource, ObjectFieldSelector, Pod
 from orchestr8.api.workloads.jobs import Job, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule
-from orchestr8.names import NameGenerator
+from orchestr8.util.names import NameGenerator
 
 TRACKING = "batch.kubernetes.io/job-tracking"
 INDEX = "batch.kubernetes.io/job-completion-index"  # a label and an annotation

@@ -18,11 +18,10 @@ from datetime import datetime, timedelta
 import msgspec
 
 from orchestr8 import limits
+from orchestr8.api.machinery.conditions import find_condition, has_condition, replace_condition
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition, has_condition, replace_condition
 from orchestr8.api.workloads.indexes import Indexes
 from orchestr8.api.workloads.jobs import Job, JobCondition, JobStatus
-from orchestr8.clock import to_seconds
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import job_pods
 from orchestr8.master.controllers.job_pods import index_of, is_tracked, released
@@ -30,6 +29,7 @@ from orchestr8.master.controllers.object_state import is_active
 from orchestr8.master.controllers.transactions import GUARDED_WRITES
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
 
 _OUTCOMES = {"FailureTarget": "Failed", "SuccessCriteriaMet": "Complete"}
 _BATCH_BYTES = limits.TXN_BYTES // 2

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from orchestr8.addresses import parse_address
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network import load_balancer as api
 from orchestr8.api.network.load_balancer import Address, AddressPool, LoadBalancerSettings, Range
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.network.service import Service
+from orchestr8.util.addresses import parse_address
 
 _SEARCHED_MAX = 65_536  # addresses searched per range; the rest of a larger range is ignored
 _FAMILIES = {4: "IPv4", 6: "IPv6"}

@@ -22,16 +22,15 @@ from datetime import datetime, timedelta
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import selectors
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import ClusterSettings
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.conditions import condition_status, find_condition, transition_time
 from orchestr8.api.meta import Condition
 from orchestr8.api.network import load_balancer as api
 from orchestr8.api.network import reservations
 from orchestr8.api.network.load_balancer import EXCLUDED_LABEL
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, LoadBalancerIngress, LoadBalancerStatus, Service
-from orchestr8.api.status import condition_status, find_condition, transition_time
-from orchestr8.clock import to_seconds
 from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.failure_detector import FailureDetector
@@ -39,6 +38,7 @@ from orchestr8.master.controllers.load_balancer_addresses import AddressPools, N
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, PlannedEvent, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 _ALL = Key("Service", "", "")
 _TYPE = "LoadBalancer"

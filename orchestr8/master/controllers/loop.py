@@ -19,7 +19,6 @@ import structlog
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.errors import (
     AlreadyExists,
     Conflict,
@@ -44,10 +43,11 @@ from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.registry import ControllerSettings, controllers
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
 from orchestr8.master.protocols import StateReader, TransactionProposer
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Key, Txn
 from orchestr8.store.plan import Plan, PlannedEvent
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 FULL_PASS_SECONDS = 300.0
 KEYS_AT_ONCE = 64

@@ -16,16 +16,16 @@ from datetime import datetime
 import msgspec
 
 from orchestr8.api import kinds
-from orchestr8.api.config import NAMESPACE_FINALIZER, Namespace, NamespaceCondition
+from orchestr8.api.core.configuration import NAMESPACE_FINALIZER, Namespace, NamespaceCondition
 from orchestr8.api.custom.definition import CustomResourceDefinition
+from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import transition_time
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 DELETED_AT_ONCE = 500
 # Clients wait for these conditions to appear. The first three cannot fail here, because the store knows all its kinds.

@@ -25,11 +25,11 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus, Taint
+from orchestr8.api.machinery.conditions import find_condition, has_condition, replace_condition
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.default_tolerations import has_default_tolerations
 from orchestr8.api.pods.pod import Pod, Toleration
 from orchestr8.api.pods.status import PodCondition
-from orchestr8.api.status import find_condition, has_condition, replace_condition
 from orchestr8.api.well_known import (
     DISK_PRESSURE_TAINT,
     MEMORY_PRESSURE_TAINT,
@@ -39,13 +39,13 @@ from orchestr8.api.well_known import (
     PID_PRESSURE_TAINT,
     UNREACHABLE_TAINT,
 )
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.disruption import with_disruption_target
 from orchestr8.master.controllers.failure_detector import FailureDetector
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 _NODE_NOT_READY = "NodeNotReady"  # the reason that this controller sets on a pod's Ready condition
 _POLL_SECONDS = 1.0  # how quickly resumed heartbeats are noticed

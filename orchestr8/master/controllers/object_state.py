@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 
 from orchestr8.api import kinds
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
 from orchestr8.store.view import View
 
 _LEVEL_POLL_SECONDS = 1

@@ -57,8 +57,8 @@ from orchestr8.master.controllers.gateway import controller as gateway
 from orchestr8.master.controllers.gateway import installation
 from orchestr8.master.controllers.ingress import controller as ingress
 from orchestr8.master.controllers.service_ranges import ServiceRanges
-from orchestr8.names import NameGenerator
 from orchestr8.pki.trust import Trust
+from orchestr8.util.names import NameGenerator
 
 _STATEFUL_SET_KINDS = ("StatefulSet", "Pod", "ControllerRevision", "PersistentVolumeClaim")
 _DAEMON_SET_KINDS = ("DaemonSet", "Pod", "ControllerRevision", "Node")

@@ -16,21 +16,21 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.conditions import find_condition, transition_time
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition, transition_time
 from orchestr8.api.workloads.replicas import ReplicaSet, ReplicaSetCondition
 from orchestr8.api.workloads.replication_controller import ReplicationController, ReplicationControllerCondition
-from orchestr8.clock import to_seconds
 from orchestr8.master import pod_admission
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment, workload_pods
 from orchestr8.master.controllers.object_state import available_at, earliest, is_active, is_available, next_available
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import NameGenerator
 
 PodSet = ReplicaSet | ReplicationController
 _KINDS: dict[str, type[PodSet]] = {"ReplicaSet": ReplicaSet, "ReplicationController": ReplicationController}

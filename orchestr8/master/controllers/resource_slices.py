@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.api import syntax
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.devices.claims import CELDeviceSelector, DeviceClass, DeviceClassSpec, DeviceSelector
 from orchestr8.api.devices.node_devices import DRIVER, attribute_text, class_name, device_name
 from orchestr8.api.devices.slices import Device, DeviceAttribute, ResourcePool, ResourceSlice, ResourceSliceSpec
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
+from orchestr8.api.validation import syntax
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.object_state import new_kinds_at
 from orchestr8.store.command import Key

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from orchestr8.api import canonical, codec
+from orchestr8.api.encoding import canonical, codec
 from orchestr8.api.meta import LabelSelector, ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.api.well_known import (

@@ -14,18 +14,18 @@ from collections.abc import Iterator
 import msgspec
 
 from orchestr8.api.access.reviews import BoundObjectReference, TokenRequestSpec
-from orchestr8.api.config import Secret, ServiceAccount
+from orchestr8.api.core.configuration import Secret, ServiceAccount
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.well_known import SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.master import service_accounts
 from orchestr8.master.controllers import Moment
 from orchestr8.master.trust import record
-from orchestr8.names import NameGenerator
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Remove, Update
 from orchestr8.store.view import Change, View
+from orchestr8.util.names import NameGenerator
 
 _ACCOUNT, _UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 

@@ -19,7 +19,6 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from orchestr8.addresses import Network, parse_address
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.network.ip_addresses import IPAddress
 from orchestr8.api.network.service import HEADLESS, Service, ServicePort, ServiceSpec
@@ -37,6 +36,7 @@ from orchestr8.master.controllers.service_ranges import (
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Update
 from orchestr8.store.view import Change, View
+from orchestr8.util.addresses import Network, parse_address
 
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
 _WITH_NODE_PORTS = ("NodePort", "LoadBalancer")

@@ -7,16 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.addresses import parse_address
-from orchestr8.api import syntax
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.fields import change
+from orchestr8.api.machinery.conditions import find_condition, replace_condition, transition_time
 from orchestr8.api.meta import Condition, Object, with_metadata, without_finalizer
 from orchestr8.api.network.ip_addresses import ServiceCIDR, ServiceCIDRStatus
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import Service
-from orchestr8.api.status import find_condition, replace_condition, transition_time
-from orchestr8.clock import to_seconds
+from orchestr8.api.validation import syntax
 from orchestr8.master import settings
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment
@@ -30,6 +28,8 @@ from orchestr8.master.controllers.service_ranges import (
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Update, UpdateStatus
 from orchestr8.store.view import Change, View
+from orchestr8.util.addresses import parse_address
+from orchestr8.util.clock import to_seconds
 
 WATCHED_KINDS = ("ServiceCIDR", "Service", "Node", "EndpointSlice", "ClusterSettings")
 PROTECTION = "networking.k8s.io/service-cidr-finalizer"

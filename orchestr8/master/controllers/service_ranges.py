@@ -13,7 +13,6 @@ from ipaddress import IPv4Network, IPv6Network
 
 import msgspec
 
-from orchestr8.addresses import Address, Network, parse_network
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.ip_addresses import ServiceCIDR
 from orchestr8.api.network.reservations import API_SERVICE, host_reservations
@@ -21,6 +20,7 @@ from orchestr8.api.network.service import EndpointSlice
 from orchestr8.master import settings
 from orchestr8.master.pod_admission import has_previous_version
 from orchestr8.store.view import View
+from orchestr8.util.addresses import Address, Network, parse_network
 
 DEFAULT_RANGE = "kubernetes"  # the ServiceCIDR that reflects the configured ranges
 Networks = Mapping[str, Network]  # by family

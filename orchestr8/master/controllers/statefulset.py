@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.stateful import StatefulSet, StatefulSetStatus

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object, ObjectMeta, OwnerReference, owner_reference, with_metadata
 from orchestr8.api.pods.pod import PersistentVolumeClaimVolumeSource, Pod, PodTemplateSpec, Volume
 from orchestr8.api.storage.claim import PersistentVolumeClaim

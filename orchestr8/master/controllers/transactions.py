@@ -18,23 +18,24 @@ from typing import Any
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import deletion, kinds
+from orchestr8.api import kinds
 from orchestr8.api.apply.layout import layout_of
 from orchestr8.api.apply.managers import FieldManager
 from orchestr8.api.apply.updates import after_update
-from orchestr8.api.config import Namespace
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.machinery import deletion
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.jobs import Job
-from orchestr8.clock import to_seconds
 from orchestr8.master import pod_admission
 from orchestr8.master.batches import batches, key_of, put, unchanged
 from orchestr8.master.namespace_limits.quota_enforcement import QuotaCharges, has_limits, limit_violation
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, UpdateQuota, UpdateStatus, Write
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import NameGenerator
 
 # One concurrently modified pod fails its whole transaction, so guarded writes are sent in smaller batches.
 GUARDED_WRITES = 100

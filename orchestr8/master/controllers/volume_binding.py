@@ -7,10 +7,10 @@ from datetime import datetime
 
 import msgspec
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
@@ -25,15 +25,15 @@ from orchestr8.api.storage.volume import (
     VolumeNodeAffinity,
     class_of,
 )
-from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.api.well_known import HOSTNAME_LABEL
-from orchestr8.clock import to_seconds
 from orchestr8.master import volume_matching as rules
 from orchestr8.master.controllers import Moment
 from orchestr8.master.events import EventReport, EventSubject, event_name
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Update, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 _BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"

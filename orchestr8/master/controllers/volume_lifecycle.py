@@ -18,13 +18,13 @@ from orchestr8.api.storage import claim as claims
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import BUSY, NODE_FINALIZER, PersistentVolume, PersistentVolumeStatus
-from orchestr8.clock import to_seconds
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment
 from orchestr8.master.volume_matching import node_holding
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:

@@ -12,16 +12,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
-from orchestr8.api import selectors
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object, ObjectMeta, controller_of, owner_reference, with_metadata
 from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.master.controllers.object_state import is_active, is_controlled_by
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Key
 from orchestr8.store.plan import PlannedEvent, Update, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.names import NameGenerator
 
 _POD_EVENTS_MAX = 5  # larger batches of pods share one event
 _PENDING_PODS_MAX = 1_000

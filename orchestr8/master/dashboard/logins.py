@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import LimitExceeded, Unauthenticated
 from orchestr8.master import service_accounts

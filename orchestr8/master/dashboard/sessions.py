@@ -19,8 +19,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.config import Namespace
-from orchestr8.dashboard_addresses import DASHBOARD_PATH
+from orchestr8.api.core.configuration import Namespace
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Unauthenticated
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authentication import SESSION, cookie_name, session_credentials, with_default_group
@@ -35,6 +34,7 @@ from orchestr8.pki import bearer_tokens
 from orchestr8.pki.ca import base64url
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
+from orchestr8.util.dashboard_addresses import DASHBOARD_PATH
 
 _ADD_LINK, _SPEND_LINK = "dashboard.addLink", "dashboard.spendLink"
 _CODE_HEADER = "orchestr8-login"  # forms cannot set headers, so another site cannot log a browser in

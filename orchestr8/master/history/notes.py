@@ -11,11 +11,11 @@ from typing import NamedTuple
 from orchestr8.api import kinds
 from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.events import Event
 from orchestr8.api.custom.object import kind_name
-from orchestr8.api.events import Event
+from orchestr8.api.machinery.conditions import condition_status, find_condition
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
-from orchestr8.api.status import condition_status, find_condition
 from orchestr8.api.well_known import POD_TEMPLATE_HASH
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job

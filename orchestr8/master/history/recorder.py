@@ -14,7 +14,6 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.errors import CorruptState, Expired, Forbidden, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
@@ -25,6 +24,7 @@ from orchestr8.master.protocols import MasterStreams, NodeStore
 from orchestr8.raft.files.disk import Disk
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.store.view import Change
+from orchestr8.util.clock import Clock
 
 _FETCH = "history.entries"
 _GATHER_SECONDS = 0.25

@@ -9,13 +9,14 @@ from itertools import product
 
 import msgspec
 
-from orchestr8.api import codec, portable
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.apply.last_applied import LAST_APPLIED
-from orchestr8.api.authored import Document, authored_part, with_server_part
+from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
+from orchestr8.manifests import portable
+from orchestr8.manifests.authored import Document, authored_part, with_server_part
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
 from orchestr8.master.history.ledger import CREATED, DELETED, HistoryEntry, Ledger
 from orchestr8.store.command import Key

@@ -9,11 +9,11 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import portable
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.manifests import portable
 from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry
 from orchestr8.master.history.notes import node_and_owner
 from orchestr8.store.stored import StoredObject

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from dataclasses import dataclass
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.master.batches import key_of
 from orchestr8.master.history.ledger import DELETED, HistoryEntry, Ledger, retention_cutoff_millis

@@ -15,8 +15,8 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import differences
 from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.manifests import differences
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response

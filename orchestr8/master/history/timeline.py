@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import differences
+from orchestr8.manifests import differences
 from orchestr8.master.batches import key_of
 from orchestr8.master.history.access import KindNames
 from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry, Ledger

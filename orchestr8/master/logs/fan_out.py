@@ -19,7 +19,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.log_lines import LogLine, LogMessage, LogNote, LogSearch, LogSource
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests

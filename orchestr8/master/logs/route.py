@@ -14,8 +14,9 @@ from contextlib import suppress
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import kinds, selectors
+from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.log_lines import LogSearch
 from orchestr8.api.pods.log_terms import LEVELS, WORKLOAD_KINDS
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound

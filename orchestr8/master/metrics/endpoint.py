@@ -15,7 +15,6 @@ import trio
 
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
-from orchestr8.exposition import Exposition
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import version_info
@@ -23,6 +22,7 @@ from orchestr8.master.apiserver.messages import TEXT, Identity, Request, Respons
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.master.metrics.requests import RequestMetrics
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
+from orchestr8.util.exposition import Exposition
 
 _OBJECTS_PER_CHECKPOINT = 50  # a few milliseconds of work
 

@@ -8,9 +8,9 @@ import functools
 import re
 from collections.abc import Iterable, Mapping
 
-from orchestr8.api import quantity
+from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object
-from orchestr8.exposition import Exposition, Labels, label_pairs
+from orchestr8.util.exposition import Exposition, Labels, label_pairs
 
 Value = float | dt.datetime | None
 MAX_SAMPLES_PER_OBJECT = 2_000  # stops one object (ports times addresses, say) from producing millions of samples

@@ -13,15 +13,15 @@ from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.limit_range import LimitRange
 from orchestr8.api.cluster.node import Node, NodeSystemInfo
 from orchestr8.api.cluster.resource_quota import ResourceQuota
-from orchestr8.api.config import ConfigMap, Namespace, Secret
+from orchestr8.api.core.configuration import ConfigMap, Namespace, Secret
 from orchestr8.api.meta import Object
 from orchestr8.api.network.ingress import Ingress, IngressBackend
 from orchestr8.api.network.service import Endpoints, Service
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
-from orchestr8.exposition import Exposition, Labels, label_pairs
 from orchestr8.master.metrics import workloads
 from orchestr8.master.metrics.object_series import ObjectSeries, TooManySamples, amount, word
+from orchestr8.util.exposition import Exposition, Labels, label_pairs
 
 _NAME_LABELS = {"Job": "job_name", "Endpoints": "endpoint"}  # Prometheus reserves the "job" label
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from orchestr8.exposition import Exposition, Histogram, Labels
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.util.exposition import Exposition, Histogram, Labels
 
 # These match kube-apiserver's buckets, because its SLO rules select buckets by their upper bound.
 _BOUNDS_SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)

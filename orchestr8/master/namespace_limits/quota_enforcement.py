@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.resource_quota import COMPUTE, ResourceQuota, ResourceQuotaStatus
+from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object
 from orchestr8.api.pods import resources as pod_resources
 from orchestr8.api.pods.pod import Pod, ResourceRequirements

@@ -10,12 +10,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from functools import lru_cache
 
-from orchestr8.api import kinds, quantity
+from orchestr8.api import kinds
 from orchestr8.api.cluster import resource_quota
 from orchestr8.api.cluster.resource_quota import ResourceQuota, ScopedResourceSelectorRequirement
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.object import CustomObject, kind_name
 from orchestr8.api.devices.claims import CLAIM_DEVICES_MAX, ResourceClaim
+from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods import resources as pod_resources

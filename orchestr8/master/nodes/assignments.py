@@ -17,7 +17,6 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
@@ -25,6 +24,7 @@ from orchestr8.api.cluster.runtime_class import RuntimeClass
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.devices.node_devices import supports_claims
 from orchestr8.api.devices.pod_claims import claim_names
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Volume
 from orchestr8.api.pods.volume_claims import claims_of

@@ -21,7 +21,7 @@ from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.protocols import NodeStore
 from orchestr8.rpc.ping import reachable_address
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 Ping = Callable[[str], Awaitable[bool]]  # returns whether the host at this address replies
 

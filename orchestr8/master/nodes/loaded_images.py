@@ -21,9 +21,9 @@ from orchestr8.errors import Conflict, Forbidden, NotFound, Unavailable
 from orchestr8.master.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.nodes.sessions import WorkerSessions, node_name
 from orchestr8.master.protocols import NodeStore
-from orchestr8.names import NameGenerator
 from orchestr8.rpc.service import NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.store.view import View
+from orchestr8.util.names import NameGenerator
 
 _ATTEMPTS = 20  # many nodes may report the image concurrently
 

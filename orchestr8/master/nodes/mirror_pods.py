@@ -16,24 +16,25 @@ from typing import Annotated, Any
 
 import msgspec
 
-from orchestr8.api import codec, deletion
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Namespace
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import deletion
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import DeleteOptions, ObjectMeta, OwnerReference, with_metadata
-from orchestr8.api.mirror_pods import MIRROR, STATIC_PODS_MAX, mirrored_uid, static_pod_problem
+from orchestr8.api.pods.mirror_pods import MIRROR, STATIC_PODS_MAX, mirrored_uid, static_pod_problem
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
-from orchestr8.clock import Clock, to_seconds
 from orchestr8.errors import NotFound
 from orchestr8.master import pod_admission
 from orchestr8.master.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.protocols import NodeStore
-from orchestr8.names import NameGenerator
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock, to_seconds
+from orchestr8.util.names import NameGenerator
 
 
 class _Params(msgspec.Struct, frozen=True):

@@ -15,15 +15,16 @@ import ipaddress
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from orchestr8.addresses import parse_address, parse_network
-from orchestr8.api import codec, selectors
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Namespace
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.policy import NetworkPolicy, PeerSelection, PeerSet, PolicyPeer, peer_selections
 from orchestr8.api.pods.pod import Pod
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
+from orchestr8.util.addresses import parse_address, parse_network
 
 _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 

@@ -23,20 +23,20 @@ from orchestr8.api.access.pod_certificates import (
 )
 from orchestr8.api.access.trust_projections import certificate_projections
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import ServiceAccount
+from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
-from orchestr8.clock import Clock, to_seconds
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.master.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.protocols import NodeStore
-from orchestr8.names import NameGenerator
 from orchestr8.pki.pod_certificates import requested_key
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock, to_seconds
+from orchestr8.util.names import NameGenerator
 
 
 class PodCertificateParams(msgspec.Struct, frozen=True):

@@ -13,11 +13,11 @@ import datetime as dt
 
 import msgspec
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION, advertised, device_resources
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta, with_metadata
-from orchestr8.api.status import transition_time
 from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import (
     ARCHITECTURE_LABEL,
@@ -27,8 +27,8 @@ from orchestr8.api.well_known import (
     REGION_LABEL,
     ZONE_LABEL,
 )
-from orchestr8.clock import to_seconds
 from orchestr8.errors import Cause, Invalid
+from orchestr8.util.clock import to_seconds
 
 _OWN_LABELS = (HOSTNAME_LABEL, OS_LABEL, ARCHITECTURE_LABEL)
 _PATH_CHARS_MAX = 1_024

@@ -16,11 +16,11 @@ from typing import Annotated
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import deletion
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.deletion import is_finished
+from orchestr8.api.machinery import deletion
+from orchestr8.api.machinery.deletion import is_finished
 from orchestr8.api.meta import DeleteOptions, with_metadata, without_finalizer
-from orchestr8.api.mirror_pods import mirrored_uid
+from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
 from orchestr8.api.storage import volume as storage

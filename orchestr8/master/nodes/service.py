@@ -17,10 +17,10 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec, deletion
 from orchestr8.api.cluster.node import Node, NodeStatus
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
-from orchestr8.clock import Clock
 from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Unavailable
 from orchestr8.master.batches import TransactionStep, key_of, put, step_batches, transaction, unchanged
 from orchestr8.master.events import EventReport, event_write
@@ -32,10 +32,11 @@ from orchestr8.master.nodes.reports import RejectedReport
 from orchestr8.master.nodes.sessions import Dial, WorkerSessions, node_name
 from orchestr8.master.nodes.usage import NodeUsage, UsageCache, newest_usage
 from orchestr8.master.protocols import NodeStore
-from orchestr8.names import NameGenerator
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 _ATTEMPTS = 5
 _BATCH_ATTEMPTS = 2

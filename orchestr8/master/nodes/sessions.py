@@ -23,7 +23,7 @@ from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.protocols import PeerConnection
 from orchestr8.pki.signers import NODE
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 _WORKER_STREAMS = (
     "pod.logs",

@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import syntax
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest
 from orchestr8.problems import FAILURE, WARNING
 from orchestr8.store.view import View

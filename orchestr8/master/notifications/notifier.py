@@ -16,7 +16,6 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.dashboard_addresses import page_address
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.address_guard import AddressGuard, cluster_guard
@@ -29,7 +28,8 @@ from orchestr8.master.notifications.record import ChannelFailure, NotificationRe
 from orchestr8.problems import FAILURE, Problem
 from orchestr8.raft.leadership import Leadership
 from orchestr8.store.command import Delete, Txn
-from orchestr8.wakeup import next_tick
+from orchestr8.util.dashboard_addresses import page_address
+from orchestr8.util.wakeup import next_tick
 
 POLL_SECONDS = 10
 _RETRY_DELAYS_SECONDS = (5, 15, 45, 120)  # five attempts in total

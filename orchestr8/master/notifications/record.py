@@ -12,8 +12,8 @@ from typing import Annotated
 
 import msgspec
 
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel
 from orchestr8.problems import Severity

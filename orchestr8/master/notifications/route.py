@@ -13,9 +13,8 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.addresses import parse_address
-from orchestr8.api import syntax
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest, NotFound, TooManyRequests, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Response, json_response
@@ -35,6 +34,7 @@ from orchestr8.master.notifications.channels import (
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.store.view import View
+from orchestr8.util.addresses import parse_address
 
 
 class NotificationRoute:

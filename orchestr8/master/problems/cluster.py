@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.problems.pods import NODE_NOT_READY, problem_of

@@ -10,8 +10,8 @@ import msgspec
 
 from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.api.cluster.node import Node, NodeCondition
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
 from orchestr8.doctor.host_checks import podman_unresponsive
 from orchestr8.master import settings
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity, from_message

@@ -9,9 +9,9 @@ import datetime as dt
 import re
 from collections.abc import Iterator, Sequence
 
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
-from orchestr8.api.status import find_condition
 from orchestr8.errors import says_disk_is_full
 from orchestr8.problems import Problem
 

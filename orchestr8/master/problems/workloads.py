@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.api.images.loaded_image import LoadedImage
+from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.service import EndpointSlice, Service
-from orchestr8.api.status import find_condition, has_condition
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job

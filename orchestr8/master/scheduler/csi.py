@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.api import quantity, selectors
+from orchestr8.api.machinery import quantity, selectors
 from orchestr8.api.meta import Object
 from orchestr8.api.storage.csi import CSIDriver, CSINode, CSIStorageCapacity
 from orchestr8.api.storage.volume import StorageClass

@@ -16,17 +16,17 @@ from collections.abc import Iterator
 
 import msgspec
 
-from orchestr8.api import codec, deletion
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import deletion
+from orchestr8.api.machinery.conditions import find_condition, replace_condition, transition_time
 from orchestr8.api.meta import DeleteOptions, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodCondition
 from orchestr8.api.pods.volume_claims import claims_of
-from orchestr8.api.status import find_condition, replace_condition, transition_time
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
-from orchestr8.clock import to_seconds
 from orchestr8.master import volume_matching as rules
 from orchestr8.master.batches import TransactionStep, put, unchanged
 from orchestr8.master.controllers.disruption import with_disruption_target
@@ -35,9 +35,10 @@ from orchestr8.master.scheduler.cycle import SchedulingPlan
 from orchestr8.master.scheduler.explain import FitFailure
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.preemption import Nomination
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Compare, Delete, Key, Put
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import NameGenerator
 
 COMPONENT = "default-scheduler"
 NO_STEP = TransactionStep((), ())

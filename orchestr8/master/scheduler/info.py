@@ -16,10 +16,10 @@ import msgspec
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.devices.node_devices import supports_claims as runs_claims
 from orchestr8.api.images.names import normalize
+from orchestr8.api.machinery.conditions import condition_status
+from orchestr8.api.machinery.selectors import Selector
 from orchestr8.api.pods.host_ports import HostPort
 from orchestr8.api.pods.pod import NodeSelectorTerm, PreferredSchedulingTerm, Toleration
-from orchestr8.api.selectors import Selector
-from orchestr8.api.status import condition_status
 from orchestr8.api.storage.volume import VOLUMES_PATH, TopologySelectorTerm
 from orchestr8.api.well_known import HOSTNAME_LABEL, ZONE_LABEL
 from orchestr8.master.batches import TransactionStep

@@ -18,7 +18,6 @@ from typing import Protocol
 import structlog
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.errors import AlreadyExists, Conflict, Expired, NotFound, Orchestr8Error
 from orchestr8.master import protocols
 from orchestr8.master.batches import TransactionStep, step_batches, transaction
@@ -36,8 +35,9 @@ from orchestr8.master.scheduler.decisions import (
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.queue import SchedulingQueue
-from orchestr8.names import NameGenerator
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 _ROUND_PODS = 500
 _ROUND_RATINGS = 15_000  # families times nodes per round: about 20 ms, or 100 ms if none fits

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import msgspec
 
+from orchestr8.api.machinery.quantity import cpu_millis, memory_bytes
 from orchestr8.api.pods import resources as pod_resources
 from orchestr8.api.pods.host_ports import HostPort, host_ports
 from orchestr8.api.pods.pod import Container, ContainerStatus, Pod, PodStatus, ResourceRequirements
-from orchestr8.api.quantity import cpu_millis, memory_bytes
 
 _POD_LEVEL = ""  # the container name used for pod-level resources
 

@@ -23,7 +23,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.manifest_text import SUFFIXES
+from orchestr8.manifests.manifest_text import SUFFIXES
 from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
 from orchestr8.master.sources.proxy_relay import relay_to
 from orchestr8.master.sources.record import SourceFailure, SourceSpec

@@ -11,7 +11,6 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import to_seconds
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.address_guard import cluster_guard
@@ -23,6 +22,7 @@ from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
 
 
 @dataclass(slots=True)

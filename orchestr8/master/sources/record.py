@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import BadRequest
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn

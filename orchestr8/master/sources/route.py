@@ -19,7 +19,6 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
-from orchestr8.clock import to_seconds
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
 from orchestr8.master.apiserver.authentication import WAKE_PATH
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -30,6 +29,7 @@ from orchestr8.master.sources import record
 from orchestr8.master.sources.record import Owner, Source, SourceSpec, SourceStatus
 from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.command import Delete, Txn
+from orchestr8.util.clock import to_seconds
 
 _ATTEMPTS = 8
 

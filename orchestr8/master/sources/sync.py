@@ -15,12 +15,12 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import kinds, manifest_text
-from orchestr8.api.authored import authored_part
-from orchestr8.api.config import Secret
-from orchestr8.api.manifest_text import Manifest, ManifestError
-from orchestr8.clock import to_seconds
+from orchestr8.api import kinds
+from orchestr8.api.core.configuration import Secret
 from orchestr8.errors import BadRequest
+from orchestr8.manifests import manifest_text
+from orchestr8.manifests.authored import authored_part
+from orchestr8.manifests.manifest_text import Manifest, ManifestError
 from orchestr8.master.address_guard import AddressGuard
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -33,6 +33,7 @@ from orchestr8.master.sources.git import Commit, ReadCommit
 from orchestr8.master.sources.record import AppliedObject, Drift, Source, SourceFailure, SourceStatus
 from orchestr8.store.command import Key
 from orchestr8.store.stored import StoredObject
+from orchestr8.util.clock import to_seconds
 
 MARK = "orchestr8.io/source"
 _APPLIED_FIRST = ("Namespace", "CustomResourceDefinition")  # other objects may depend on these

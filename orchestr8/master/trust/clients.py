@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable
 import msgspec
 
 from orchestr8.api.access.rbac import ClusterRoleBinding, RoleBinding
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.master.batches import TransactionStep, key_of, put, unchanged

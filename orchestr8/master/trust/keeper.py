@@ -16,21 +16,21 @@ from typing import Any, Protocol
 import msgspec
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master import watching
 from orchestr8.master.trust import record, rotation
 from orchestr8.master.trust.record import Record
 from orchestr8.master.trust.rotation import MASTER, NODE, Participant
-from orchestr8.names import NameGenerator
 from orchestr8.pki import authorities, bearer_tokens, revocations
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.pki.revocations import Revocations
 from orchestr8.pki.trust import Trust
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import MASTERS, PeerCertificate, RpcPeer, RpcService
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
+from orchestr8.util.wakeup import next_tick
 
 PROGRESS, SYNC, _AUTHORITIES = "pki.progress", "pki.sync", "pki.authorities"
 _RETRY_SECONDS = 1.0

@@ -29,11 +29,11 @@ from orchestr8.master.trust.keeper import PROGRESS, SYNC, TrustKeeper
 from orchestr8.master.trust.leader import ask_nodes
 from orchestr8.master.trust.record import Record
 from orchestr8.master.trust.rotation import MASTER, NODE, Participant, Rotation
-from orchestr8.names import NameGenerator
 from orchestr8.pki import certificates
 from orchestr8.pki.authorities import Step
 from orchestr8.pki.ca import BACKDATED
 from orchestr8.rpc.service import PeerCertificate
+from orchestr8.util.names import NameGenerator
 
 _NODE_SECONDS = 3.0
 # The report and new kubeconfigs must work without a quorum, because they may be needed to restore it.

@@ -13,16 +13,16 @@ from typing import Protocol
 
 import msgspec
 
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.clock import Clock, to_seconds
 from orchestr8.errors import AlreadyExists, Conflict, NotFound
 from orchestr8.master.batches import put, unchanged
 from orchestr8.master.trust.rotation import Rotation
-from orchestr8.names import NameGenerator
 from orchestr8.rpc.service import PeerCertificate
 from orchestr8.store.command import Key, Result, Txn
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock, to_seconds
+from orchestr8.util.names import NameGenerator
 
 KEY = Key("Secret", "kube-system", "orchestr8-certificates")
 _TYPE = "orchestr8.io/certificates"

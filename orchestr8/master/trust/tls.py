@@ -9,7 +9,6 @@ from pathlib import Path
 
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.errors import ConfigError
 from orchestr8.pki import authorities, ca, certificates, join, revocations, tls_contexts
 from orchestr8.pki.authorities import Authorities
@@ -18,6 +17,7 @@ from orchestr8.pki.revocations import Revocations
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.service import PeerCertificate
+from orchestr8.util.clock import Clock
 
 
 class MasterTls:

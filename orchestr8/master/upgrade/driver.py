@@ -14,10 +14,10 @@ from orchestr8.master.upgrade import record
 from orchestr8.master.upgrade.decide import Copy, NextSteps, Observation, after_restore, decide
 from orchestr8.master.upgrade.hosts import ClusterHosts
 from orchestr8.master.upgrade.record import AWAY, DONE, Target, Upgrade
-from orchestr8.names import NameGenerator
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.upgrade.messages import MASTER, RootRequest
+from orchestr8.util.names import NameGenerator
 
 _POLL_SECONDS = 1.0
 _AWAY_POLL_SECONDS = 5.0  # poll interval when only unreachable hosts remain

@@ -21,7 +21,6 @@ from msgspec.structs import replace
 
 from orchestr8.api import kinds
 from orchestr8.backup.manager import BackupManager
-from orchestr8.clock import Clock, to_seconds
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
@@ -30,9 +29,10 @@ from orchestr8.master.upgrade import checks, record
 from orchestr8.master.upgrade.decide import Observation
 from orchestr8.master.upgrade.hosts import ClusterHosts
 from orchestr8.master.upgrade.record import AWAY, DONE, PAUSED, RUNNING, WAITING, Upgrade
-from orchestr8.names import NameGenerator
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.upgrade.messages import TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, Version, WritePiece
+from orchestr8.util.clock import Clock, to_seconds
+from orchestr8.util.names import NameGenerator
 
 _WORKERS_AT_ONCE = 3
 _TIMEOUT_SECONDS = 120

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.view import View

@@ -11,11 +11,11 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import controller_of
-from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.network.service import Service
+from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
 from orchestr8.master.controllers import ingress
 from orchestr8.master.controllers.object_state import is_active
 from orchestr8.master.problems.cluster import top_owner

@@ -7,14 +7,15 @@ from typing import Annotated, Any
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import kinds, manifest_text
+from orchestr8.api import kinds
 from orchestr8.api.apply.last_applied import KUBECTL
-from orchestr8.api.authored import authored_part, with_server_part
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.manifest_text import Manifest
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.manifests import manifest_text
+from orchestr8.manifests.authored import authored_part, with_server_part
+from orchestr8.manifests.manifest_text import Manifest
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled

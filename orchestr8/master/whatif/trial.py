@@ -21,10 +21,10 @@ from weakref import WeakValueDictionary
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import kinds, selectors
+from orchestr8.api import kinds
+from orchestr8.api.machinery import selectors
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice
 from orchestr8.api.pods.pod import Pod
-from orchestr8.clock import Clock
 from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error, from_code
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
@@ -44,6 +44,7 @@ from orchestr8.master.whatif.workers import LONG_AGO_SECONDS, Workers
 from orchestr8.store.command import Key, Result, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import Clock
 
 # The copy has settled after this long without a change. No pod waits longer for a lost node, except by its own
 # toleration.

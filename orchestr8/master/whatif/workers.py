@@ -13,15 +13,15 @@ from itertools import count
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.fields import change
+from orchestr8.api.machinery.conditions import condition_status, replace_condition
 from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.pods.status import PodIP
-from orchestr8.api.status import condition_status, replace_condition
-from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.store.command import Key
 from orchestr8.store.index import node_of
 from orchestr8.store.plan import NOTHING, Plan, Remove, UpdateStatus
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
 
 LONG_AGO_SECONDS = -1e6
 _FIRST_ADDRESSES = (ip_address("240.0.0.0"), ip_address("100::"))  # reserved ranges; no traffic is sent to them

@@ -29,7 +29,7 @@ from orchestr8.raft.files.disk import Disk, DiskSpace
 from orchestr8.raft.membership.founding import ASIDE
 from orchestr8.raft.transport import PeerTransport
 from orchestr8.rpc.service import RpcPeer
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 REPORT = "raft.room"
 RESERVE = "reserve"

@@ -6,7 +6,7 @@ import trio
 
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.membership.founding import KEPT
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 _POLL_SECONDS = 5.0
 

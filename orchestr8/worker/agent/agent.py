@@ -26,12 +26,12 @@ from typing import Any
 import trio
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.clock import Clock
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments, AssignmentStore
 from orchestr8.worker.agent.context import AgentContext, AgentSettings
 from orchestr8.worker.agent.deleted_logs import DeletedLogs

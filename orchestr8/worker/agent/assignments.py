@@ -12,18 +12,18 @@ from typing import Any, Self
 import msgspec
 import trio
 
-from orchestr8.api import codec
 from orchestr8.api.access.trust_bundles import ClusterTrustBundle
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import DEFAULTS, NAME, ClusterSettings
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.devices.claims import ResourceClaim
+from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.meta import Object, ObjectMeta
-from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.network.policy import NetworkPolicy, PeerSet
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import EndpointSlice, Service
+from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod, PodStatus
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
@@ -31,7 +31,7 @@ from orchestr8.api.well_known import BASIC_AUTH_SECRET, DOCKER_CFG_SECRET, DOCKE
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.pki.encryption_keys import FIRST
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.outbox import PodName

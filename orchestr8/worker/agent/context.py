@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host, HostFacts
 from orchestr8.worker.agent.outbox import Outbox

@@ -16,8 +16,8 @@ from fractions import Fraction
 from math import ceil
 from typing import Protocol
 
-from orchestr8.api import quantity
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.machinery import quantity
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import (
     ConfigMapKeySelector,

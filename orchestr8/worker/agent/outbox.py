@@ -17,7 +17,7 @@ from orchestr8 import limits
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
-from orchestr8.workqueue import Generation, WorkQueue
+from orchestr8.util.workqueue import Generation, WorkQueue
 
 EVENTS_KEPT = 1_000
 _CALL_SECONDS = 10

@@ -19,7 +19,7 @@ from orchestr8 import limits
 from orchestr8.api.cluster.dns_settings import DnsSettings
 from orchestr8.logs import get_logger
 from orchestr8.supervise import KeptSockets
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.dns.base import ADDRESS, PORT, DnsData
 from orchestr8.worker.dns.forward import receive
 from orchestr8.worker.dns.resolver import PendingQuery, Resolver

@@ -14,12 +14,12 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
-from orchestr8.addresses import parse_address
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.meta import Object
 from orchestr8.api.network.dns_service import DNS_SERVICE, dns_service
 from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service
 from orchestr8.api.well_known import DNS_ALIASES
+from orchestr8.util.addresses import parse_address
 from orchestr8.worker.dns.base import ADDRESS
 
 SPECIFICATION = "1.1.0"

@@ -16,7 +16,7 @@ from typing import Any
 
 import trio
 
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.routing_changes import RoutingChanges
 

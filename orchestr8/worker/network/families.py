@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from orchestr8.addresses import is_routable_unicast, parse_address, parse_network
+from orchestr8.util.addresses import is_routable_unicast, parse_address, parse_network
 
 FAMILIES = (4, 6)
 

@@ -14,7 +14,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.pods.log_lines import LineReader, LogSearch
-from orchestr8.clock import Clock
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.node.usage_history import FILE, UsageHistory
 from orchestr8.worker.runtime.base import LogOptions

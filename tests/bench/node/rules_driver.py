@@ -29,7 +29,7 @@ from orchestr8.api.network.service import (
     ServiceSpec,
     SliceEndpointPort,
 )
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments, ObjectKey
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.node.services import NodeServices

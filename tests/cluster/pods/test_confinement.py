@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.quantity import memory_bytes as memory_bytes_of
+from orchestr8.api.machinery.quantity import memory_bytes as memory_bytes_of
 from orchestr8.worker.runtime.isolation import process_limits
 from tests.cluster.api import NODES
 from tests.cluster.cluster import Cluster

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import quantity
+from orchestr8.api.machinery import quantity
 from tests.cluster.api import NODES, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import config_map, container, pod

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.api.network.allowed_traffic import resolve_policies
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.deletion import DeleteOptions, MarkedForDeletion, delete
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.machinery.deletion import DeleteOptions, MarkedForDeletion, delete
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.policy import NetworkPolicy
 from orchestr8.api.network.service import Service

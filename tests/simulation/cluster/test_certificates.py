@@ -11,18 +11,18 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.pods.pod import Pod
 from orchestr8.backup.folder import BackupEntry
 from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
 from orchestr8.master.trust import record
-from orchestr8.names import NameGenerator
 from orchestr8.pki import ca, certificates
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.rpc.service import RpcService
 from orchestr8.store.state import State
+from orchestr8.util.names import NameGenerator
 from orchestr8.worker.agent import agent
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, deployment

@@ -13,8 +13,8 @@ from trio.testing import MockClock
 from orchestr8.api.pods.pod import Pod
 from orchestr8.backup.folder import BackupEntry
 from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
-from orchestr8.names import NameGenerator
 from orchestr8.store.state import State
+from orchestr8.util.names import NameGenerator
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, stateful_set
 from tests.simulation.cluster.world import World, world_of

@@ -20,7 +20,6 @@ from typing import Any
 import trio
 import trio.testing
 
-from orchestr8.clock import Clock
 from orchestr8.config import MasterSection, MasterSettings
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Forbidden
@@ -28,7 +27,6 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.context import MasterContext
 from orchestr8.master.main import serve_master
 from orchestr8.master.notifications.delivery import Deliver
-from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.revocations import Revocations
@@ -39,6 +37,8 @@ from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate
 from orchestr8.store.command import Key
 from orchestr8.supervise import Lifetime
 from orchestr8.upgrade.inbox import UpgradeHost, host_service
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 from orchestr8.worker.agent.agent import run_on
 from orchestr8.worker.agent.context import AgentSettings
 from tests.fakes.host import FakeHost

@@ -19,9 +19,9 @@ from orchestr8 import limits
 from orchestr8.backup.folder import BackupEntry
 from orchestr8.backup.restore import SWAPPING, RestoreStep, VerifiedDump, put_in_place
 from orchestr8.errors import Conflict, Expired, OutcomeUnknown, Unavailable
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Key
 from orchestr8.store.state import State
+from orchestr8.util.names import NameGenerator
 from tests.simulation import steady
 from tests.simulation.raft.cluster import EXPECTED, Cluster, put, running
 from tests.simulation.story import Violation

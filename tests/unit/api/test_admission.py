@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.validation import validate_create
+from orchestr8.api.validation.objects import validate_create
 from tests.unit.api.valid_objects import changed
 
 W = "webhooks[0]"

@@ -6,8 +6,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestr8.api import canonical
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import canonical
 from orchestr8.api.meta import ObjectMeta
 
 

@@ -12,12 +12,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
 from orchestr8.api.cluster.node import Lease, LeaseSpec
-from orchestr8.api.events import Event, EventSeries
+from orchestr8.api.core.events import Event, EventSeries
+from orchestr8.api.encoding import codec
 from orchestr8.api.fields import ApiStruct
+from orchestr8.api.machinery.shape import Shape, fields_of
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.shape import Shape, fields_of
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.limits import JSON_DEPTH
 

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec, kinds
-from orchestr8.api.columns import Cell, duration
-from orchestr8.api.kind import Kind
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.columns import Cell, duration
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.pods.summary import pod_summary
 
 NOW = dt.datetime(2024, 5, 1, 12, 0, 0, tzinfo=dt.UTC)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.api.content_cache import cached_by_content
+from orchestr8.api.machinery.content_cache import cached_by_content
 from orchestr8.api.pods.pod import Container, PodSpec
 
 

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec, kinds
-from orchestr8.api.defaults import apply_defaults, carry_over
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults, carry_over
 from orchestr8.api.pods.defaults import pull_policy
 
 

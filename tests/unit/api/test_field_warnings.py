@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.field_warnings import field_warnings
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.validation.pod_warnings import field_warnings
 
 SECOND = "spec.containers[0].ports[1]"
 FIRST = "spec.containers[0].ports[0]"

@@ -8,11 +8,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestr8.api import codec, kinds
-from orchestr8.api.columns import Cell
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.unsupported_fields import find_unsupported
-from orchestr8.api.validation import validate_create, validate_update
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.columns import Cell
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.validation.objects import validate_create, validate_update
+from orchestr8.api.validation.unsupported_fields import find_unsupported
 from tests.unit.api.valid_objects import NONE, changed, good
 
 NOW = dt.datetime(2024, 5, 1, 12, tzinfo=dt.UTC)

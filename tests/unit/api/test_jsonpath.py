@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import jsonpath
+from orchestr8.api.machinery import jsonpath
 from orchestr8.errors import BadRequest
 
 POD = {

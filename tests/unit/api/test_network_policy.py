@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec, kinds
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.network.policy import NetworkPolicy, peer_selections
-from orchestr8.api.validation import validate_create
+from orchestr8.api.validation.objects import validate_create
 
 META = {"name": "p", "namespace": "shop"}
 

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec, durations
-from orchestr8.api.validation import validate_create
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import durations
+from orchestr8.api.validation.objects import validate_create
 
 
 def causes(**nodes: Any) -> list[str]:

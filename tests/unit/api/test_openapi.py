@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 
 from orchestr8.api import kinds, openapi
-from orchestr8.api.kind import Kind
-from orchestr8.api.shape import fields_of
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.machinery.shape import fields_of
 from tests.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.pods import pod_security
 from orchestr8.api.pods.pod import Pod, PodSpec
 

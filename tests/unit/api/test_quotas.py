@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.validation import validate_create, validate_update
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.validation.objects import validate_create, validate_update
 from tests.unit.api.valid_objects import META, changed
 
 

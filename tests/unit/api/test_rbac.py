@@ -11,11 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestr8 import limits
-from orchestr8.api import codec
 from orchestr8.api.access.rbac import GROUP, PolicyRule
 from orchestr8.api.access.rules import Attributes, RuleIndex, allows, find_uncovered
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.validation import validate_create, validate_update
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.validation.objects import validate_create, validate_update
 from orchestr8.errors import Forbidden
 from tests.unit.api.test_columns import cells
 from tests.unit.api.valid_objects import changed, good

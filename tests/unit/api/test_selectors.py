@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestr8.api import kinds, selectors
+from orchestr8.api import kinds
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import LabelSelector, LabelSelectorRequirement, ObjectMeta
 from orchestr8.api.pods.pod import Pod, PodSpec, PodStatus
 from orchestr8.errors import BadRequest

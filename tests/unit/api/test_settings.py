@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.settings import DEFAULTS, NAME, ClusterSettings
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.validation import validate_create
+from orchestr8.api.validation.objects import validate_create
 from orchestr8.worker.agent.assignments import Assignments
 
 

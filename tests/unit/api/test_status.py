@@ -5,16 +5,16 @@ from datetime import UTC, datetime
 import msgspec
 import pytest
 
-from orchestr8.api import codec
-from orchestr8.api.pods.pod import Pod, PodCondition
-from orchestr8.api.pods.status import PodStatus
-from orchestr8.api.status import (
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.conditions import (
     condition_status,
     document_has_finished,
     document_is_ready,
     replace_condition,
     transition_time,
 )
+from orchestr8.api.pods.pod import Pod, PodCondition
+from orchestr8.api.pods.status import PodStatus
 
 BEFORE, NOW = datetime(2024, 1, 1, tzinfo=UTC), datetime(2024, 1, 2, tzinfo=UTC)
 

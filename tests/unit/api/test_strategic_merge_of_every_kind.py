@@ -18,9 +18,9 @@ import pytest
 
 from orchestr8.api import kinds
 from orchestr8.api.fields import ApiStruct
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.machinery.shape import FieldInfo, Shape, fields_of
 from orchestr8.api.patch import strategic_merge_patch
-from orchestr8.api.shape import FieldInfo, Shape, fields_of
 from tests.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
+from orchestr8.api.encoding.type_errors import type_errors
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.type_errors import type_errors
 
 
 def test_all_are_named_by_their_paths_in_the_order_of_the_fields() -> None:

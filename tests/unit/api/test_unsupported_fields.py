@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.machinery.shape import Shape, fields_of
 from orchestr8.api.pods.pod import Container, PodSpec, Volume
-from orchestr8.api.shape import Shape, fields_of
-from orchestr8.api.unsupported_fields import UNSUPPORTED_POD_FIELDS, find_unsupported
+from orchestr8.api.validation.unsupported_fields import UNSUPPORTED_POD_FIELDS, find_unsupported
 
 CONTAINER = {"name": "c", "image": "i:1"}
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.api import yaml_values
+from orchestr8.manifests import yaml_values
 
 _KUBECTL = str(Path(sys.executable).with_name("kubectl"))
 _HEAD = "apiVersion: x.io/v1\nkind: Thing\nmetadata: {name: a}\n"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from orchestr8.api import codec
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 
 POD_SPEC: dict[str, Any] = {
     "containers": [

@@ -11,20 +11,20 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api.config import Namespace
+from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.protocols import BackupLocation
-from orchestr8.clock import Clock
 from orchestr8.config import BackupSection, NetworkSection
 from orchestr8.errors import Orchestr8Error, Unavailable, from_code
-from orchestr8.names import NameGenerator
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Result, StageChunk, SwapState, Txn, encode_batch
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 from tests.unit.backup import build
 from tests.unit.store.build import put, run, txn
 

@@ -14,8 +14,8 @@ from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.peers import MasterFeatures, restore_obstacles
 from orchestr8.backup.restore import RestoreStep, restore
 from orchestr8.errors import BadRequest, Conflict, CorruptState, LimitExceeded, NotFound, Orchestr8Error, Unavailable
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import StageChunk, SwapState, Txn
+from orchestr8.util.names import NameGenerator
 from tests.unit.backup.build import KEY, OTHER_KEY
 from tests.unit.backup.master import LocalStore, keeper
 from tests.unit.store.build import config_map, put, run, txn

@@ -12,10 +12,10 @@ from orchestr8.backup import new_cluster, recovery_keys, schedule
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import BackupSection, NetworkSection
-from orchestr8.names import NameGenerator
 from orchestr8.pki import authorities, ca
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.pki.trust import Trust
+from orchestr8.util.names import NameGenerator
 from tests.unit.backup import build
 from tests.unit.backup.master import FixedClock, LocalStore
 

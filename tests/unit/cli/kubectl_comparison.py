@@ -16,7 +16,7 @@ from typing import Any
 import trio
 from click.testing import CliRunner, Result
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.cli.main import main
 from tests.unit.master.apiserver.kubectl import Kubectl, kubectl_for

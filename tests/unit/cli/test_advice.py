@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from orchestr8.cli import advice
+from orchestr8.cli.display import advice
 
 
 @pytest.mark.parametrize(

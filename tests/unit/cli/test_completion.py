@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.cli import shells, terminal_files
 from orchestr8.cli.main import main
+from orchestr8.cli.shell import completion as shells
+from orchestr8.cli.shell import installed_files
 from orchestr8.cli.verbs import completion
 from tests.unit.cli.conftest import write_kubeconfig
 
@@ -116,7 +117,7 @@ def after_tab(shell: list[str], set_up: str, environment: dict[str, str]) -> lis
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_the_real_shell_finds_the_placed_script_and_completes(environment, shell, tmp_path):
-    placed = tmp_path / terminal_files.SCRIPTS[shell]
+    placed = tmp_path / installed_files.SCRIPTS[shell]
     placed.parent.mkdir(parents=True)
     placed.write_text(completion.script(main, shell))
     (tmp_path / "manifest.yaml").touch()
@@ -141,7 +142,7 @@ def test_the_real_shell_finds_the_placed_script_and_completes(environment, shell
 def test_the_scripts_are_placed_where_the_shell_looks_by_itself(shell, folders, tmp_path):
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path)}
     searched = subprocess.check_output([shell, "-c", f"echo {folders}"], env=environment, text=True).split()
-    assert str(Path("/", terminal_files.SCRIPTS[shell]).parent) in searched
+    assert str(Path("/", installed_files.SCRIPTS[shell]).parent) in searched
 
 
 def test_a_cluster_that_does_not_answer_does_not_hold_the_shell(tmp_path):

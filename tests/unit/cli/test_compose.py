@@ -12,7 +12,8 @@ import trio
 import yaml
 from click.testing import CliRunner, Result
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.cli.main import main
 from tests.unit.compose.samples import one_service, write
 from tests.unit.master.apiserver.kubectl import kubectl_for

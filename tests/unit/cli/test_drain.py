@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.well_known import PROXY_LABEL
-from orchestr8.cli.evictions import DrainDecision, DrainRules, decide
+from orchestr8.cli.objects.evictions import DrainDecision, DrainRules, decide
 from tests.unit.cli.kubectl_comparison import BothPrograms, both
 from tests.unit.master.apiserver.samples import PODS, pod
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.patch import merge_patch
-from orchestr8.cli.changes import conflicting_field
+from orchestr8.cli.objects.changes import conflicting_field
 from orchestr8.cli.verbs.edit import merge_patch_between
 from tests.unit.cli.kubectl_comparison import both
 from tests.unit.cli.test_changing_verbs import web

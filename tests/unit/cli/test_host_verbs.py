@@ -16,9 +16,7 @@ from cryptography import x509
 from orchestr8 import config
 from orchestr8.cli.host.units import quote_for_unit
 from orchestr8.cli.main import main
-from orchestr8.clock import Clock
 from orchestr8.errors import Unavailable
-from orchestr8.names import system_name_generator, with_port
 from orchestr8.pki import ca, certificates, files, join, tls_contexts
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.certificate_service import CertificateService
@@ -26,6 +24,8 @@ from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.server import serve
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import system_name_generator, with_port
 from tests.unit.pki.identities import today
 
 

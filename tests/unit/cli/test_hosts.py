@@ -11,7 +11,7 @@ import pytest
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.well_known import REBOOTS_FROM
-from orchestr8.cli.hosts import master_on, missing_for_quorum
+from orchestr8.cli.node_control import master_on, missing_for_quorum
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers import reboot

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import h11
 import pytest
 
-from orchestr8.cli.http_connection import HttpsConnection
+from orchestr8.cli.transport.http_connection import HttpsConnection
 from orchestr8.errors import BadRequest
 from orchestr8.pki import tls_contexts
 from tests.unit.cli import api_server

@@ -12,7 +12,7 @@ from orchestr8 import config
 from orchestr8.backup import recovery_keys
 from orchestr8.cli.host import adoption
 from orchestr8.cli.verbs.init import init
-from orchestr8.settings_sources import as_toml
+from orchestr8.util.settings_sources import as_toml
 
 
 def test_what_is_set_already_holds(tmp_path: Path) -> None:

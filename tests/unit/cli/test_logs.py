@@ -9,8 +9,8 @@ import trio
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
+from orchestr8.cli.display.usage_history import sparkline
 from orchestr8.cli.main import main
-from orchestr8.cli.usage_history import sparkline
 from orchestr8.cli.verbs import logs
 from tests.unit.master.apiserver.kubectl import kubectl_for
 from tests.unit.master.logs.two_nodes import site

@@ -10,14 +10,14 @@ from pathlib import Path
 import click
 import pytest
 
-from orchestr8.cli import manual, terminal_files
 from orchestr8.cli.failures import EXIT_CODES
 from orchestr8.cli.main import VERBS, main
+from orchestr8.cli.shell import installed_files, manual
 
 
 def place(root: Path) -> list[Path]:
     with click.Context(main):
-        return terminal_files.place(root)
+        return installed_files.place(root)
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def shown(*command: str | Path) -> str:
 
 
 def test_mandoc_finds_nothing_wrong_with_any_page(root):
-    pages = sorted((root / terminal_files.PAGES).iterdir())
+    pages = sorted((root / installed_files.PAGES).iterdir())
     assert {f"orchestr8-{verb}.1" for verb in VERBS} < {page.name for page in pages}
     assert shown("mandoc", "-T", "lint", "-W", "warning", *pages) == ""
     assert [page.name for page in pages if str(Path.home()) + "/" in page.read_text()] == []
@@ -42,7 +42,9 @@ def test_mandoc_finds_nothing_wrong_with_any_page(root):
 
 @pytest.mark.parametrize("verb", ["get", "rollout undo"])
 def test_man_shows_the_options_and_examples_of_help(root, cli, verb):
-    page = shown("man", "--warnings", "-M", (root / terminal_files.PAGES).parent, "orchestr8-" + verb.replace(" ", "-"))
+    page = shown(
+        "man", "--warnings", "-M", (root / installed_files.PAGES).parent, "orchestr8-" + verb.replace(" ", "-")
+    )
     helped, _, examples = cli.ok(f"{verb} --help").partition("Example")
     options = re.findall(r"^  (-\S.*?)(?:  |$)", helped, re.MULTILINE)
     assert len(options) > 5
@@ -50,7 +52,7 @@ def test_man_shows_the_options_and_examples_of_help(root, cli, verb):
 
 
 def test_the_first_page_has_every_verb_and_exit_code(root):
-    page = shown("man", "--warnings", "-M", (root / terminal_files.PAGES).parent, "orchestr8")
+    page = shown("man", "--warnings", "-M", (root / installed_files.PAGES).parent, "orchestr8")
     assert [verb for verb in VERBS if f"orchestr8-{verb}(1)" not in page] == []
     assert [code for code, text in EXIT_CODES.items() if f"{code} {text.replace('`', '')}" not in page] == []
 
@@ -62,9 +64,9 @@ def test_text_stays_text(tmp_path):
 
 
 def test_a_new_version_replaces_the_files_and_those_of_others_stay(tmp_path):
-    (pages := tmp_path / terminal_files.PAGES).mkdir(parents=True)
+    (pages := tmp_path / installed_files.PAGES).mkdir(parents=True)
     (pages / "orchestr8-gone.1").write_text(manual.FIRST_LINE)
     (pages / "orchestr8-plugin.1").write_text(".TH somebody else's")
     placed = place(tmp_path)
-    assert sorted(terminal_files.remove(tmp_path)) == sorted(placed)
+    assert sorted(installed_files.remove(tmp_path)) == sorted(placed)
     assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == ["orchestr8-plugin.1"]

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from orchestr8.api import kinds
-from orchestr8.cli import pages
+from orchestr8.cli.display import dashboard_pages
 from orchestr8.cli.main import main
 from orchestr8.cli.verbs import status
 from orchestr8.client.resources import Catalogue, Resource
@@ -36,11 +36,11 @@ def parsed(line: str) -> click.Context:
     return context
 
 
-def page_of(line: str, applied: pages.Applied = ()) -> str:
+def page_of(line: str, applied: dashboard_pages.Applied = ()) -> str:
     """Return what stands behind ``#/`` in the address that the command prints."""
     context = parsed(line)
     namespace = context.params.get("namespace") or "default"
-    address = pages.address_of(context, "https://m1", namespace, CATALOGUE.find, applied)
+    address = dashboard_pages.address_of(context, "https://m1", namespace, CATALOGUE.find, applied)
     return address.removeprefix("https://m1/ui/#/")
 
 
@@ -106,7 +106,7 @@ def test_the_page_of_apply_is_that_of_the_files_objects(objects, page):
 
 
 def test_the_table_names_only_verbs_and_pages_that_exist():
-    for verbs, page in pages._PAGES.items():
+    for verbs, page in dashboard_pages._PAGES.items():
         command = main
         for verb in verbs.split():
             command = command.get_command(click.Context(command), verb)

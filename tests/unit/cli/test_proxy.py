@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.cli.http import ApiClient
+from orchestr8.cli.transport.http import ApiClient
 from orchestr8.client.access import load
 from orchestr8.client.session import open_client
 from orchestr8.errors import ConfigError, Unavailable

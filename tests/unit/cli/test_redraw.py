@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestr8.cli import redraw
+from orchestr8.cli.display import redraw
 from tests.unit.cli import api_server
 from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
 

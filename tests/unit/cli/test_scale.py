@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from orchestr8.cli.changes import ChangeSender
-from orchestr8.cli.http import ApiResponse
+from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.transport.http import ApiResponse
 from orchestr8.cli.verbs.scale import _scale
 from orchestr8.errors import Conflict
 

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from orchestr8.cli.http import ApiClient
-from orchestr8.cli.websocket import Channels
+from orchestr8.cli.transport.http import ApiClient
+from orchestr8.cli.transport.websocket import Channels
 from orchestr8.client.access import load
 from tests.unit.cli import api_server
 from tests.unit.cli.conftest import Cli, write_kubeconfig

@@ -12,8 +12,9 @@ from contextlib import contextmanager
 import pytest
 import structlog
 
-from orchestr8 import logs, terminal_text
+from orchestr8 import logs
 from orchestr8.cli import main
+from orchestr8.util import terminal_text
 from tests.unit.cli import api_server
 from tests.unit.cli.conftest import write_kubeconfig
 

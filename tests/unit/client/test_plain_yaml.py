@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.api import yaml_values
 from orchestr8.client import plain_yaml
+from orchestr8.manifests import yaml_values
 from orchestr8.pki import ca, certificates, kubeconfig
 from tests.cluster.cluster import KUBECTL
 from tests.unit.pki.identities import NOW

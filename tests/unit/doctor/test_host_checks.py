@@ -7,8 +7,8 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from orchestr8.cli import checks
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.host import checks
 from orchestr8.config import MasterSection
 from orchestr8.doctor import facts
 from orchestr8.doctor.host import check_host

@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from orchestr8 import limits
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate

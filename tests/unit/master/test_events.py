@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.master.events import record_events

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.master import store_health
 from orchestr8.master.problems.masters import STATE_DIFFERS, store_problems
 from orchestr8.master.status import cluster_status

@@ -6,11 +6,10 @@ import random
 import pytest
 import trio
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.clock import Clock
 from orchestr8.errors import (
     BadRequest,
     Conflict,
@@ -20,7 +19,6 @@ from orchestr8.errors import (
     Unavailable,
     from_code,
 )
-from orchestr8.names import NameGenerator
 from orchestr8.pki import ca, certificates, join, join_tokens, signers, tls_contexts
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.pki.certificate_service import CertificateService
@@ -34,6 +32,8 @@ from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.command import Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 from tests.unit.pki.identities import identity, today
 
 STRANGER = RpcPeer("", frozenset(), "10.0.0.66:4000")

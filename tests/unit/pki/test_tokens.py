@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.errors import BadRequest, TooManyRequests, Unauthenticated
 from orchestr8.pki import join_tokens
 from orchestr8.pki.certificate_service import TRIES, JoinAttempts

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from orchestr8.api import codec, kinds
-from orchestr8.api.config import ConfigMap
+from orchestr8.api import kinds
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.api.pods.pod import Container, Pod, PodSpec
 from orchestr8.store.command import Compare, Delete, Key, Put, Result, Txn, encode_batch

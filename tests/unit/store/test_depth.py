@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ManagedFieldsEntry, ObjectMeta
 from orchestr8.errors import BadRequest
 from orchestr8.limits import STORED_JSON_DEPTH

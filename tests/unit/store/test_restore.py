@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestr8 import limits
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.errors import CorruptState, Expired
 from orchestr8.store import staging
 from orchestr8.store.command import Command, LeaderClaim, StageChunk, SwapState

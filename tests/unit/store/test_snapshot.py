@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8 import limits
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import CorruptState, Expired
 from orchestr8.store import snapshot

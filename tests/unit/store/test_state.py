@@ -10,8 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8 import limits
-from orchestr8.api import codec, kinds
-from orchestr8.api.config import ConfigMap
+from orchestr8.api import kinds
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ManagedFieldsEntry, OwnerReference, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BY_CODE

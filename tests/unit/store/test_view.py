@@ -3,11 +3,11 @@ from __future__ import annotations
 import pytest
 
 from orchestr8 import limits
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.machinery.selectors import from_labels, from_object, parse_labels
 from orchestr8.api.meta import LabelSelector, LabelSelectorRequirement, ObjectMeta
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.selectors import from_labels, from_object, parse_labels
 from orchestr8.errors import Expired
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, ChangeHistory, View

@@ -7,7 +7,7 @@ import tomllib
 
 import pytest
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.network import allowed_traffic
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.worker.agent.images.registries import trust

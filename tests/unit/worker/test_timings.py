@@ -9,7 +9,7 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from orchestr8.api.pods.pod import Volume
-from orchestr8.clock import Clock
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.node.kubelet_api.series import activity
 from orchestr8.worker.agent.pods.observed import ObservedPod
 from orchestr8.worker.runtime.base import RuntimeFailed

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from orchestr8.api import syntax
 from orchestr8.api.cel.library.network import parse_url
 from orchestr8.api.cel.library.table import Functions, succeeds
 from orchestr8.api.cel.library.times import parse_timestamp
 from orchestr8.api.cel.values import NONE, Opaque, Optional
+from orchestr8.api.validation import syntax
 
 _UUID = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
 Check = Callable[[str], str]  # returns an error message, or "" for a valid string

@@ -7,10 +7,10 @@ import re
 from dataclasses import dataclass
 from urllib.parse import parse_qs, quote, unquote_to_bytes
 
-from orchestr8.addresses import parse_address
 from orchestr8.api.cel import cost
 from orchestr8.api.cel.library.table import Functions, succeeds
 from orchestr8.api.cel.values import Opaque
+from orchestr8.util.addresses import parse_address
 
 _URL = re.compile(
     r"(?:(?P<scheme>[A-Za-z][A-Za-z0-9+.-]*+):|(?=/)|(?=\*\Z))"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from fractions import Fraction
 
-from orchestr8.api import quantity
 from orchestr8.api.cel.library.table import Functions, comparisons
 from orchestr8.api.cel.values import INT_MAX, INT_MIN, Opaque, compare
+from orchestr8.api.machinery import quantity
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -18,12 +18,12 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec, validation
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import CustomObject, with_status
-from orchestr8.api.defaults import apply_defaults, carry_over
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults, carry_over
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.ingress import DEFAULT_CLASS, OLD_CLASS, Ingress, IngressClass
 from orchestr8.api.network.service import EndpointSlice, Service
@@ -33,10 +33,10 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resize import resized
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
+from orchestr8.api.validation import objects
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.replication_controller import PodTemplate
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
-from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Cause, Forbidden
 from orchestr8.master import pod_admission
 from orchestr8.master.apiserver.admission.certificates import DECISIONS, with_requester
@@ -59,6 +59,7 @@ from orchestr8.master.apiserver.versions.local_conversion import fit_to_schema
 from orchestr8.master.controllers import service_addresses
 from orchestr8.master.volume_matching import default_class
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
 
 _GENERATE_NAME_CHARS = 58  # 63 characters with the random suffix
 
@@ -110,7 +111,7 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
     size_bytes = codec.size(obj)
 
     def check_fields() -> tuple[Cause, ...]:
-        return (*validation.validate_create(obj), *too_large(obj, size_bytes))
+        return (*objects.validate_create(obj), *too_large(obj, size_bytes))
 
     causes = await run_in_thread_if_large(size_bytes, check_fields)
     raise_invalid(target, obj.metadata.name, causes)
@@ -180,11 +181,11 @@ def _with_stored_decision(old: CertificateSigningRequest, new: CertificateSignin
 
 def _check_changed(subresource: str, old: Any, new: Any, size_bytes: int) -> tuple[Cause, ...]:
     if subresource == "ephemeralcontainers":
-        causes = validation.validate_ephemeral_containers(old, new)
+        causes = objects.validate_ephemeral_containers(old, new)
     elif subresource == "resize":
-        causes = validation.validate_resize(old, new)
+        causes = objects.validate_resize(old, new)
     else:
-        causes = validation.validate_update(old, new)
+        causes = objects.validate_update(old, new)
     return (*causes, *too_large(new, size_bytes))
 
 

@@ -12,13 +12,13 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import validation
 from orchestr8.api.admission.policies import MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding
 from orchestr8.api.admission.webhooks import MutatingWebhookConfiguration, ValidatingWebhookConfiguration
-from orchestr8.api.config import Namespace
+from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.validation import objects
 from orchestr8.master.apiserver.admission.builtin import check_create, check_update, prepare_create, prepare_update
 from orchestr8.master.apiserver.admission.checks import check, check_custom_object
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest, Admitted
@@ -62,7 +62,7 @@ class AdmissionChain(msgspec.Struct, frozen=True):
             changed, _ = await self._mutate(self._review("CREATE", None, pod, view), view)
             meta = pod.metadata
             changed = with_metadata(changed, name=meta.name, uid=meta.uid, namespace=meta.namespace)
-            raise_invalid(self.target, meta.name, validation.validate_mutation(pod, changed))
+            raise_invalid(self.target, meta.name, objects.validate_mutation(pod, changed))
             pod = changed
         await self.validate("CREATE", None, pod, view)
         return pod

@@ -20,10 +20,10 @@ from orchestr8.api.meta import controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.network.service import EndpointSlice, Service, ServiceSpec
-from orchestr8.api.object_warnings import object_warnings
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass, class_of
+from orchestr8.api.validation.object_warnings import object_warnings
 from orchestr8.errors import Forbidden
 from orchestr8.master import pod_admission, service_accounts, settings
 from orchestr8.master.apiserver.admission.certificates import check_signable, check_signing

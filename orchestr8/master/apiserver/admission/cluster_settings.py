@@ -13,11 +13,11 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import NAME, ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.fields import change, fill
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.clock import to_seconds
 from orchestr8.errors import AlreadyExists
 from orchestr8.master.apiserver.admission.context import AdmissionContext
 from orchestr8.master.controllers.overlay_mode import with_status
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
 
 _PERMANENT_FIELDS = ("key_generation", "pod_cidr_v6", "service_cidr_v6")  # never reset, because they are in use
 

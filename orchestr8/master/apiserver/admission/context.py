@@ -9,13 +9,13 @@ from typing import Any, Literal
 import msgspec
 
 from orchestr8.api.pods.pod import Pod, PodSpec
-from orchestr8.api.validation import with_current_defaults
+from orchestr8.api.validation.objects import with_current_defaults
 from orchestr8.master import settings
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.service_ranges import ServiceRanges
-from orchestr8.names import NameGenerator
 from orchestr8.store.view import View
+from orchestr8.util.names import NameGenerator
 
 
 class AdmissionContext(msgspec.Struct, frozen=True):

@@ -10,9 +10,10 @@ from __future__ import annotations
 import msgspec
 import trio
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
 from orchestr8.api.admission.policies import MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding
 from orchestr8.api.admission.webhooks import MutatingWebhookConfiguration, ValidatingWebhookConfiguration
+from orchestr8.api.encoding import codec
 from orchestr8.errors import Forbidden, Orchestr8Error
 from orchestr8.master.apiserver.admission.chain import AdmissionChain
 from orchestr8.master.apiserver.admission.context import AdmissionContext

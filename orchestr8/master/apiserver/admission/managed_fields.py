@@ -13,17 +13,18 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
 from orchestr8.api.apply import managers
 from orchestr8.api.apply.last_applied import KUBECTL, with_updated_annotation
 from orchestr8.api.apply.layout import Layout, layout_of
 from orchestr8.api.apply.managers import Entries, FieldManager
 from orchestr8.api.apply.updates import IDENTITY, after_update, manageable_part
-from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.custom.kind import CustomKind, kind_in_version
 from orchestr8.api.custom.shape import shape_of
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.kind import Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.content_cache import cached_by_content
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import ManagedFieldsEntry, with_metadata
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.admission.preconditions import check_name

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from orchestr8 import limits
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import Cause
 

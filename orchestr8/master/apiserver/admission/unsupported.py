@@ -1,4 +1,4 @@
-"""Warn about or reject fields that orchestr8 does not implement (api/unsupported_fields.py).
+"""Warn about or reject fields that orchestr8 does not implement (api/validation/unsupported_fields.py).
 
 In Kubernetes the API accepts such fields and the node rejects what it cannot do, so by default they only cause
 warnings. Fields that would prevent the object from working are rejected in a hardened cluster, and also while the
@@ -13,11 +13,11 @@ from collections.abc import Callable
 import msgspec
 
 from orchestr8.api import kinds
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object
-from orchestr8.api.misread_values import find_misread
-from orchestr8.api.ratcheting import new_errors
-from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.api.validation.misread_values import find_misread
+from orchestr8.api.validation.ratcheting import new_errors
+from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.errors import Cause
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid

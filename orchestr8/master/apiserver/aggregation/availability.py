@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import trio
 
-from orchestr8.api.api_services import APIService
+from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
 from orchestr8.errors import Expired, Orchestr8Error
 from orchestr8.logs import get_logger

@@ -16,7 +16,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.api_services import APIService
+from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.meta import Status
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.aggregation.requests import identity_headers

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from orchestr8.api.api_services import APIService
+from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.custom.kind import version_sort_key
 
 

@@ -13,8 +13,8 @@ from functools import partial
 
 import trio
 
-from orchestr8.api.api_services import AVAILABLE, APIService
-from orchestr8.api.status import has_condition
+from orchestr8.api.cluster.api_services import AVAILABLE, APIService
+from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation.client import AGGREGATOR, ExtensionClient

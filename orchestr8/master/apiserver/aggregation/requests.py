@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from urllib.parse import quote
 
-from orchestr8.api import selectors
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.api_services import APIService
+from orchestr8.api.cluster.api_services import APIService
+from orchestr8.api.machinery import selectors
 from orchestr8.master.apiserver.messages import Identity, Request
 from orchestr8.master.controllers.api_services import BUILT_IN, group_version
 from orchestr8.store.view import View

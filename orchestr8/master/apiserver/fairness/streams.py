@@ -13,7 +13,7 @@ from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.messages import AnyResponse, Identity, Response, SocketResponse
 from orchestr8.rpc.service import NODES
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 
 RECHECK_SECONDS = 10.0
 _REPORT_SECONDS = 5.0

@@ -14,8 +14,9 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec, yaml_values
+from orchestr8.api.encoding import codec
 from orchestr8.errors import BadRequest
+from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.formats import protobuf
 from orchestr8.master.apiserver.messages import HttpError, Request

@@ -15,7 +15,7 @@ from functools import lru_cache
 import msgspec
 import trio
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ListMeta
 from orchestr8.master.apiserver.formats import protobuf, protobuf_encoding
 from orchestr8.master.apiserver.formats.accept import META_VERSIONS, meta_media_types

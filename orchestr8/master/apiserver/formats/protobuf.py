@@ -17,7 +17,7 @@ import struct
 from collections.abc import Iterator
 from typing import Any
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.errors import BadRequest
 from orchestr8.limits import JSON_DEPTH
 from orchestr8.master.apiserver.formats import protobuf_schema

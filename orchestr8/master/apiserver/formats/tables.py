@@ -16,8 +16,8 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec
-from orchestr8.api.kind import Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import ListMeta, Object
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.formats.accept import META_VERSIONS, meta_media_types

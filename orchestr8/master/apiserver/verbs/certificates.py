@@ -11,17 +11,17 @@ from typing import NoReturn
 
 import msgspec
 
-from orchestr8.api import codec, validation
 from orchestr8.api import patch as patches
 from orchestr8.api.access.certificates import (
     CertificateSigningRequest,
     CertificateSigningRequestCondition,
     CertificateSigningRequestStatus,
 )
+from orchestr8.api.encoding import codec
 from orchestr8.api.fields import fill
+from orchestr8.api.machinery.conditions import find_condition, transition_time
 from orchestr8.api.meta import Object, with_metadata
-from orchestr8.api.status import find_condition, transition_time
-from orchestr8.clock import to_seconds
+from orchestr8.api.validation import objects
 from orchestr8.errors import BadRequest, Cause, Forbidden, Invalid
 from orchestr8.master.apiserver.admission.certificates import DECISIONS, check_signer
 from orchestr8.master.apiserver.admission.preconditions import check_preconditions, raise_invalid
@@ -36,6 +36,7 @@ from orchestr8.master.apiserver.verbs.options import write_options
 from orchestr8.pki import signers
 from orchestr8.pki.trust import Trust
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
 
 _FINAL = (*DECISIONS, "Failed")
 
@@ -58,7 +59,7 @@ async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Res
         if decided is old and new.metadata.annotations == old.metadata.annotations:
             return decided
         decided = with_metadata(decided, annotations=new.metadata.annotations)
-        causes = (*validation.validate_update(old, decided), *too_large(decided, codec.size(decided)))
+        causes = (*objects.validate_update(old, decided), *too_large(decided, codec.size(decided)))
         raise_invalid(target, target.name, causes)
         return decided
 

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.component_status import ComponentCondition, ComponentStatus
 from orchestr8.api.cluster.metrics import ContainerMetrics, NodeMetrics, PodMetrics
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.encoding import codec
 from orchestr8.api.kinds import by_name
 from orchestr8.api.meta import ListMeta, Object, ObjectMeta
 from orchestr8.api.pods.pod import Pod

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Any
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.errors import CorruptState, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps

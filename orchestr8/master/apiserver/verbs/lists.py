@@ -19,7 +19,7 @@ from dataclasses import dataclass
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ListMeta
 from orchestr8.errors import BadRequest, Expired, Invalid
 from orchestr8.master.apiserver.deps import ApiDeps

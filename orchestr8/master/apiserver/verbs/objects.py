@@ -13,14 +13,15 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec, deletion
 from orchestr8.api import patch as patches
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.custom.kind import CustomKind
-from orchestr8.api.deletion import MarkedForDeletion
+from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery import deletion
+from orchestr8.api.machinery.deletion import MarkedForDeletion
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import DeleteOptions, ListMeta, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.jobs import Job

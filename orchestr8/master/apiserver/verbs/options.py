@@ -8,16 +8,16 @@ from collections.abc import Iterable
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.apply.managers import FieldManager
-from orchestr8.api.kind import Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import DeleteOptions, Preconditions
 from orchestr8.api.patch import APPLY_PATCH
-from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Invalid, Orchestr8Error
 from orchestr8.master.apiserver.formats import bodies
 from orchestr8.master.apiserver.messages import Headers, Query, Request
 from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.util.clock import to_seconds
 
 _MAX_WARNINGS = 32
 _WARNING_CHARS = 512

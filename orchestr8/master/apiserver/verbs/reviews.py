@@ -11,7 +11,6 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.access.reviews import (
     LocalSubjectAccessReview,
     NonResourceRule,
@@ -28,6 +27,7 @@ from orchestr8.api.access.reviews import (
     UserInfo,
 )
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.encoding import codec
 from orchestr8.errors import Invalid
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authorization import effective_rules, requesting_node

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 
 import trio
 
-from orchestr8.api import kinds, selectors
+from orchestr8.api import kinds
 from orchestr8.api.custom.kind import CustomKind
-from orchestr8.api.kind import Kind
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.machinery.selectors import FieldTerm, Selector
 from orchestr8.api.meta import Object
-from orchestr8.api.selectors import FieldTerm, Selector
 from orchestr8.errors import BadRequest, Expired
 from orchestr8.master.apiserver.deps import ApiDeps, ApiStore
 from orchestr8.master.apiserver.messages import Query

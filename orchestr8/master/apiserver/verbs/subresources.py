@@ -12,16 +12,18 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec, kinds, selectors, validation
+from orchestr8.api import kinds
 from orchestr8.api import patch as patches
 from orchestr8.api.custom import kind as custom_kind
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.conditions import replace_condition
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Binding, Eviction, Pod, PodCondition
-from orchestr8.api.status import replace_condition
+from orchestr8.api.validation import objects as validation
 from orchestr8.api.workloads.replicas import Scale, new_scale
-from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Conflict, Invalid
 from orchestr8.master.apiserver.admission import managed_fields
 from orchestr8.master.apiserver.admission.checks import check_custom_object
@@ -38,6 +40,7 @@ from orchestr8.master.apiserver.versions.conversion import to_requested_version
 from orchestr8.master.controllers import disruption
 from orchestr8.master.controllers.disruption import with_disruption_target
 from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
 
 _LEGACY_EVICTION_VERSION = "policy/v1beta1"  # sent by kubectl before 1.22; the fields are the same
 

@@ -12,10 +12,9 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.access.reviews import TokenRequest, TokenReview, TokenReviewStatus, UserInfo
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
-from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Invalid, Unauthenticated
 from orchestr8.master import service_accounts
 from orchestr8.master.apiserver.authentication import with_default_group
@@ -25,6 +24,7 @@ from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.pki import bearer_tokens
+from orchestr8.util.clock import to_seconds
 
 _KEYS_PATH = "/openid/v1/jwks"
 

@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.errors import Expired, Invalid
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.executor import run_fairly

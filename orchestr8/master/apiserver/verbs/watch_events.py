@@ -7,9 +7,9 @@ from collections.abc import Hashable, Iterator
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.custom.definition import CustomResourceDefinition
-from orchestr8.api.kind import Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import ListMeta, Object, ObjectMeta, with_metadata
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps

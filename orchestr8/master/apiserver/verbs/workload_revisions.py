@@ -15,14 +15,15 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec, yaml_values
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.encoding import codec
 from orchestr8.api.workloads import revision_list
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import NotFound
+from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call

@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec
-from orchestr8.api.kind import Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, NotFound, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps

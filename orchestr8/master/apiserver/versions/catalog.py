@@ -9,8 +9,8 @@ from __future__ import annotations
 from orchestr8.api import kinds
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.kind import CustomKind, kinds_of
-from orchestr8.api.kind import Kind
-from orchestr8.api.status import has_condition
+from orchestr8.api.machinery.conditions import has_condition
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 

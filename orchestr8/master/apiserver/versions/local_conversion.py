@@ -17,12 +17,13 @@ from typing import Any, TypeGuard
 
 import msgspec
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
 from orchestr8.api import patch as patches
 from orchestr8.api.custom.kind import ANY_OBJECT, CustomKind
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.custom.pruning import HEAD, fill_defaults, prune
-from orchestr8.api.kind import Conversion, Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.kind import Conversion, Kind
 from orchestr8.api.meta import Object
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.messages import AnyResponse, Response

@@ -13,11 +13,11 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from orchestr8.addresses import parse_address
-from orchestr8.api import selectors, syntax
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery import selectors
+from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object, ObjectMeta, ObjectReference, controller_of, owner_reference, with_metadata
 from orchestr8.api.network import load_balancer
 from orchestr8.api.network.service import (
@@ -31,7 +31,7 @@ from orchestr8.api.network.service import (
     SliceEndpointPort,
 )
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
+from orchestr8.api.validation import syntax
 from orchestr8.master import settings
 from orchestr8.master.controllers.endpoint_slices import MANAGED_BY
 from orchestr8.master.controllers.gateway import GROUP
@@ -46,6 +46,7 @@ from orchestr8.master.controllers.routes.backends import routes_of
 from orchestr8.master.namespace_limits.quota_enforcement import QuotaCharges, limit_violation
 from orchestr8.store.plan import Create, Plan, Remove, Update, Write
 from orchestr8.store.view import View
+from orchestr8.util.addresses import parse_address
 
 PROXIES = pods.ProxySet(name="gateway", host_network=False, ready_port=9_999)
 NO_PROXY = Fault(

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.clock import to_seconds
+from orchestr8.util.clock import to_seconds
 
 Json = dict[str, Any]
 _MESSAGE_CHARACTERS_MAX = 1_024

@@ -18,8 +18,8 @@ from orchestr8.api.custom.definition import CustomResourceDefinition, storage_ve
 from orchestr8.api.custom.definition_rules import default_definition
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.fields import change
+from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import ManagedFieldsEntry, ObjectMeta, with_metadata
-from orchestr8.api.status import has_condition
 from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.default_roles import READ, WRITE

@@ -12,7 +12,7 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from orchestr8.api.durations import parse_seconds
+from orchestr8.api.machinery.durations import parse_seconds
 from orchestr8.api.network.service import Service
 from orchestr8.master.controllers.gateway import references
 from orchestr8.master.controllers.gateway.backend_tls import BackendPolicies

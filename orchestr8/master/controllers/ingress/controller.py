@@ -14,7 +14,7 @@ import msgspec
 
 from orchestr8.api.cluster.ingress_settings import IngressSettings
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.ingress import (
     DEFAULT_CLASS,

@@ -12,7 +12,7 @@ import re
 
 import msgspec
 
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress
 from orchestr8.master.controllers.proxy import quoting
 from orchestr8.master.controllers.proxy.checks import rule_problem

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from itertools import chain, islice, zip_longest
 
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.store.plan import PlannedEvent
 
 RECORDED_EVENTS_KEY = "told"

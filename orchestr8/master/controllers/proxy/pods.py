@@ -21,7 +21,7 @@ from orchestr8.api.cluster.ingress_settings import (
 )
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.priority import SYSTEM_CLASSES
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.placement import Toleration
 from orchestr8.api.pods.pod import (

@@ -14,7 +14,7 @@ import warnings
 from functools import lru_cache
 from urllib.parse import quote, unquote
 
-from orchestr8.addresses import parse_address, parse_network
+from orchestr8.util.addresses import parse_address, parse_network
 
 _CHARS_MAX = 4096
 _SHOWN_CHARS = 60

@@ -13,7 +13,7 @@ from functools import lru_cache
 
 import msgspec
 
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.limits import KIB
 from orchestr8.master.controllers import ingress as names

@@ -10,15 +10,15 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
-from orchestr8.addresses import is_routable_unicast, parse_address
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
 from orchestr8.master import settings
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.routes.model import BackendTls, Listener, Routes, RuleBackend
 from orchestr8.store.view import View
+from orchestr8.util.addresses import is_routable_unicast, parse_address
 
 _SECURE = ("https", "HTTPS", "kubernetes.io/wss")
 _H2C = "kubernetes.io/h2c"

@@ -5,7 +5,7 @@ One unreadable certificate makes a proxy reject its whole configuration, so each
 
 from __future__ import annotations
 
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.master.controllers.routes.model import Certificate
 from orchestr8.pki import brought
 from orchestr8.store.view import View

@@ -12,9 +12,9 @@ from collections.abc import Mapping
 
 import msgspec
 
+from orchestr8.api.machinery.selectors import NOTHING, Requirement, Selector, from_object
 from orchestr8.api.meta import LabelSelector
 from orchestr8.api.pods.pod import Pod, PodAffinityTerm, TopologySpreadConstraint, WeightedPodAffinityTerm
-from orchestr8.api.selectors import NOTHING, Requirement, Selector, from_object
 
 Labels = Mapping[str, str]
 IndexLabel = tuple[str, str] | None  # a label that every matching pod has, or None if there is none

@@ -5,17 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from orchestr8.api import quantity
 from orchestr8.api.cel import cost
 from orchestr8.api.cel.engine import EvaluationFailed, compile_expression
-from orchestr8.api.devices.claims import (
-    DeviceClass,
-    DeviceSubRequest,
-    DeviceToleration,
-    ExactDeviceRequest,
-)
+from orchestr8.api.devices.claims import DeviceClass, DeviceSubRequest, DeviceToleration, ExactDeviceRequest
 from orchestr8.api.devices.slices import DeviceAttribute, DeviceTaint
 from orchestr8.api.devices.taints import tolerates
+from orchestr8.api.machinery import quantity
 from orchestr8.errors import BadRequest
 from orchestr8.master.scheduler.devices.index import PublishedDevice
 

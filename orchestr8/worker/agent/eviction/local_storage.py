@@ -11,10 +11,10 @@ from collections.abc import Mapping
 
 import trio
 
-from orchestr8.api import quantity
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.pods.observed import EVICTED, ObservedPod
 from orchestr8.worker.agent.pods.pod_task import PodTask

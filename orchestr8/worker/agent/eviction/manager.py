@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Mapping
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import durations, quantity
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.machinery import durations, quantity
 from orchestr8.api.pods.pod import Pod
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.eviction import ranking
 from orchestr8.worker.agent.eviction.local_storage import container_bytes

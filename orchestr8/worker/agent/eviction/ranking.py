@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.priority import is_critical
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.well_known import MEMORY_PRESSURE_TAINT

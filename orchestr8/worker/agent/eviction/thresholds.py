@@ -16,8 +16,8 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from orchestr8.api import durations, quantity
 from orchestr8.api.cluster.node_settings import DEFAULT_EVICTION_HARD, DEFAULT_THRESHOLD_CAP_BYTES, NodeSettings
+from orchestr8.api.machinery import durations, quantity
 from orchestr8.worker.agent.host.base import HostMeasurement
 
 MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"

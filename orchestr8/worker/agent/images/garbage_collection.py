@@ -12,7 +12,7 @@ import trio
 
 from orchestr8.api.cluster.image_settings import RegistrySettings
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images import pull_records, registries

@@ -18,7 +18,7 @@ from orchestr8.api.images.names import normalize
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.loaded_blobs import archive

@@ -15,11 +15,11 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import Reference, complete, parse
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images import pull_records, registries

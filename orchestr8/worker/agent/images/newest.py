@@ -13,7 +13,7 @@ import trio
 
 from orchestr8.api.cluster.image_settings import NewestImage, RegistrySettings
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.images.registries import PullSource, pull_sources, trust
 from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, ImageStore

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from orchestr8.api.cluster.image_settings import RegistrySettings
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import Reference, normalize
 from orchestr8.api.well_known import BASIC_AUTH_SECRET, DOCKER_CFG_SECRET, DOCKER_CONFIG_JSON_SECRET
 from orchestr8.worker.runtime.image_store import PullCredentials, RegistryTrust

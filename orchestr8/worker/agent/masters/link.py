@@ -15,8 +15,8 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.util.clock import Clock
 
 MASTERS_FILE = "masters"
 _MAX_ADDRESSES = 32

@@ -16,14 +16,14 @@ from typing import Any
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.encoding import codec
 from orchestr8.errors import NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
-from orchestr8.wakeup import Wakeup, next_tick
+from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat

@@ -11,7 +11,7 @@ import math
 import trio
 
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.node.capacity import all_pods_limits
 from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable

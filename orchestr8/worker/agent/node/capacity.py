@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import msgspec
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.machinery import quantity
 from orchestr8.limits import MIB
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.eviction.thresholds import hard_amount

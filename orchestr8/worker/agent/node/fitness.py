@@ -21,7 +21,7 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.network import split_address
 from orchestr8.rpc.ping import reachable_address
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.node.network import NodeNetworkReport

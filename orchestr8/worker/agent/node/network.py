@@ -20,7 +20,7 @@ from orchestr8.doctor.model import ProbedPath
 from orchestr8.doctor.pairs import large_packets_lost, listed
 from orchestr8.logs import get_logger
 from orchestr8.problems import as_message
-from orchestr8.wakeup import Wakeup, next_tick
+from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.node.service_routes import single_routes

@@ -13,7 +13,7 @@ import trio
 from orchestr8.api.meta import Object
 from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies, with_masters, with_terminating_pods
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import Wakeup, next_tick
+from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork

@@ -13,9 +13,9 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.runtime.base import Runtime, RuntimeFailed, RuntimeTooSlow, RuntimeUnavailable
 
 PING_SECONDS = 5.0

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from orchestr8.addresses import parse_address, parse_network
 from orchestr8.api.network.reservations import host_reservations
+from orchestr8.util.addresses import parse_address, parse_network
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.network import families
 

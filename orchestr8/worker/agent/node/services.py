@@ -13,7 +13,7 @@ from orchestr8.api.network import reservations
 from orchestr8.api.well_known import ZONE_LABEL
 from orchestr8.logs import get_logger
 from orchestr8.rpc.network import split_address
-from orchestr8.wakeup import Wakeup, next_tick
+from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.host.base import Host

@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 import msgspec
 import trio
 
-from orchestr8.api import durations
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.priority import SYSTEM_CRITICAL
+from orchestr8.api.machinery import durations
 from orchestr8.api.pods.pod import Pod
 from orchestr8.logs import get_logger
 from orchestr8.worker.agent.assignments import Assignments

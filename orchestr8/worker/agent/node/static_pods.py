@@ -15,17 +15,18 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec, yaml_values
 from orchestr8.api.cluster.priority import NODE_CRITICAL_PRIORITY
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.mirror_pods import STATIC_PODS_MAX, static_pod_problem
+from orchestr8.api.pods.mirror_pods import STATIC_PODS_MAX, static_pod_problem
 from orchestr8.api.pods.placement import Toleration
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.manifests import yaml_values
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.wakeup import Wakeup, next_tick
+from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.pods.pod_task import PodTask

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import trio
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.ingress_settings import HAPROXY_FEATURE
 from orchestr8.api.cluster.node import (
@@ -28,13 +27,14 @@ from orchestr8.api.cluster.node import (
 )
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.status import transition_time
 from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import Wakeup, next_tick
+from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext, AgentSettings
 from orchestr8.worker.agent.eviction.thresholds import DISK, MEMORY, PIDS
 from orchestr8.worker.agent.host.base import HostFacts

@@ -12,8 +12,8 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.logs import get_logger
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.node.usage_history import UsageHistory
 from orchestr8.worker.agent.outbox import Outbox

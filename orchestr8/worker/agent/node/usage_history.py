@@ -18,11 +18,11 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed

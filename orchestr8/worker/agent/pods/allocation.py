@@ -14,8 +14,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods import resources
 from orchestr8.api.pods.confinement import is_safe_sysctl
 from orchestr8.api.pods.host_ports import host_ports, is_taken

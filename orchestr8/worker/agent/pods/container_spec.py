@@ -11,15 +11,15 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.priority import NODE_CRITICAL_PRIORITY
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.quantity import is_extended
 from orchestr8.api.pods import resources as pod_resources
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
-from orchestr8.api.quantity import is_extended
-from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.worker.agent.environment import ConfigMissing, expand_all
 from orchestr8.worker.agent.pods.security_context import NodeSecurity, container_security
 from orchestr8.worker.runtime.base import ContainerSpec, Mount

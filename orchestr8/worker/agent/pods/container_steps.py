@@ -11,7 +11,7 @@ import msgspec
 import trio
 
 from orchestr8.api.pods.pod import Container, LifecycleHandler, Pod
-from orchestr8.clock import Clock
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.host.base import Host, ProbeFailed
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, decision, sync

@@ -11,10 +11,10 @@ import msgspec
 
 from orchestr8.api.cluster.extended_resources import device_resources
 from orchestr8.api.cluster.security_settings import container_defaults
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import InvalidImageName, complete, parse
 from orchestr8.api.pods.pod import Container, EphemeralContainer, Pod
-from orchestr8.clock import Clock
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.environment import ConfigMissing, environment, service_links

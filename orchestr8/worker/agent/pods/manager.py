@@ -16,7 +16,7 @@ import trio
 
 from orchestr8.api.pods.pod import Pod, PodStatus
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import next_tick
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed

@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
+from orchestr8.util.workqueue import Generation
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, Sandbox
-from orchestr8.workqueue import Generation
 
 EXIT_CODE_INTERRUPTED = 143  # as after SIGTERM: the container was stopped before completing its work
 EXIT_CODE_START_ERROR = 128  # the runtime could not execute the process; same code as in Kubernetes

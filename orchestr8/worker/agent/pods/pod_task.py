@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 import trio
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Probe
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.outbox import PodName
 from orchestr8.worker.agent.pods import allocation, decision, sync, termination

@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import Runtime, RuntimeFailed, RuntimeUnavailable, Sandbox

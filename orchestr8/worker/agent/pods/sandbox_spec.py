@@ -19,9 +19,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from orchestr8.api import syntax
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.validation import syntax
 from orchestr8.worker.agent.environment import ConfigMissing
 
 HOSTS, RESOLV_CONF = "/etc/hosts", "/etc/resolv.conf"  # paths inside the container

@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Mapping, Sequence
 
+from orchestr8.api.machinery.conditions import find_condition, transition_time
 from orchestr8.api.pods.pod import (
     Container,
     ContainerState,
@@ -24,7 +25,6 @@ from orchestr8.api.pods.pod import (
     ResourceRequirements,
 )
 from orchestr8.api.pods.resources import qos_class
-from orchestr8.api.status import find_condition, transition_time
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
 from orchestr8.worker.agent.pods.container_order import (

@@ -13,9 +13,9 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.clock import Clock
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, Unavailable
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.pods.container_order import find_container
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork, PodPortRefused

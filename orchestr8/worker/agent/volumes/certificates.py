@@ -17,12 +17,12 @@ from orchestr8.api.access.pod_certificates import ISSUED, PENDING
 from orchestr8.api.access.trust_projections import certificate_projections
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volumes import PodCertificateProjection
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.pki.pod_certificates import new_key_and_stub
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.volumes.content import pem_blocks

@@ -12,8 +12,8 @@ from pathlib import PurePosixPath
 
 import msgspec
 
-from orchestr8.api import selectors
 from orchestr8.api.access.trust_bundles import ClusterTrustBundle
+from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.pod import (
     ConfigMapProjection,
     ConfigMapVolumeSource,

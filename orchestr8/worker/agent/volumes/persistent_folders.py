@@ -30,7 +30,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost

@@ -13,9 +13,9 @@ from typing import Protocol
 
 import msgspec
 
-from orchestr8.api import quantity
 from orchestr8.api.access.trust_bundles import ClusterTrustBundle
 from orchestr8.api.cluster.settings import ClusterSettings
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods import host_paths
 from orchestr8.api.pods.pod import HostPathVolumeSource, NFSVolumeSource, Pod, Volume
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, uses_claim

@@ -18,12 +18,12 @@ import trio
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.token_volume import TOKEN_SECONDS
-from orchestr8.clock import Clock
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.pki.bearer_tokens import named_key_id
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.wakeup import next_tick
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.volumes.plan import VolumePending
 

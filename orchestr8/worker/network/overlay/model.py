@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.addresses import parse_address, parse_network
+from orchestr8.util.addresses import parse_address, parse_network
 from orchestr8.worker.network import families
 from orchestr8.worker.network.base import PeerKey
 

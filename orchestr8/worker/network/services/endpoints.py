@@ -15,9 +15,9 @@ from functools import lru_cache
 
 import msgspec
 
-from orchestr8.addresses import is_routable_unicast, parse_address
 from orchestr8.api.network import service as api
 from orchestr8.api.network.reservations import HostReservations
+from orchestr8.util.addresses import is_routable_unicast, parse_address
 from orchestr8.worker.network.base import Backend
 
 _ADDRESS_CACHE_SIZE = 16_384  # cache size; each address is checked once per port of its Service

@@ -13,12 +13,12 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
-from orchestr8.addresses import parse_network
 from orchestr8.api.network import load_balancer as balancer
 from orchestr8.api.network import service as api
 from orchestr8.api.network.dns_service import DNS_SERVICE
 from orchestr8.api.network.reservations import API_SERVICE, HostReservations
 from orchestr8.api.pods.pod import Pod
+from orchestr8.util.addresses import parse_network
 from orchestr8.worker.network.base import ApiRelayConfig, Backend, HealthCheck, ProxyPort
 from orchestr8.worker.network.pod_links import GATEWAY
 from orchestr8.worker.network.services.endpoints import (

@@ -23,7 +23,7 @@ from functools import lru_cache
 
 import msgspec
 
-from orchestr8.addresses import parse_network
+from orchestr8.util.addresses import parse_network
 from orchestr8.worker.network.base import Backend, NodeRoute, ProxyPort
 from orchestr8.worker.network.nft_table import Family, NftChain, NftSet, NftTable
 from orchestr8.worker.network.pod_links import LINK_PREFIX

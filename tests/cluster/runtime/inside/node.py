@@ -15,7 +15,7 @@ import trio
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import (
     ConfigMapVolumeSource,
@@ -33,8 +33,8 @@ from orchestr8.api.pods.pod import (
     Volume,
     VolumeMount,
 )
-from orchestr8.clock import Clock
 from orchestr8.rpc.service import MASTERS, NODES
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.agent import run_agent
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.network.kernel import KernelNetwork

@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from orchestr8.api.apply.field_sets import difference, union
 from orchestr8.api.apply.layout import Layout, fields_of_value, layout_of
 from orchestr8.api.apply.managers import Entries, FieldManager, after_apply, after_create, after_update, initial_entries
+from orchestr8.api.machinery.shape import FieldInfo, Shape
 from orchestr8.api.meta import ManagedFieldsEntry
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.shape import FieldInfo, Shape
 from orchestr8.errors import BadRequest, Conflict
 
 Value = dict[str, Any]

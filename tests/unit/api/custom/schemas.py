@@ -6,9 +6,9 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 
 
 def schema(**fields: Any) -> JSONSchemaProps:

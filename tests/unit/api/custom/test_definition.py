@@ -10,8 +10,8 @@ import pytest
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.kind import kinds_of, version_sort_key
 from orchestr8.api.custom.shape import shape_of
-from orchestr8.api.shape import members
-from orchestr8.api.validation import validate_create
+from orchestr8.api.machinery.shape import members
+from orchestr8.api.validation.objects import validate_create
 from tests.unit.api.custom.schemas import definition
 
 TEXT, NUMBER = {"type": "string"}, {"type": "integer"}

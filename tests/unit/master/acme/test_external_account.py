@@ -14,13 +14,13 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.api.config import Secret
-from orchestr8.api.events import Event
-from orchestr8.clock import Clock
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.core.events import Event
 from orchestr8.master.acme.client import WebResponse, web_request
 from orchestr8.master.acme.issuer import run_issuer
-from orchestr8.names import system_name_generator
 from orchestr8.pki import ca, certificates
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import system_name_generator
 from tests.cluster.api import until
 from tests.ports import free_port
 from tests.unit.master.acme.test_issuer import cluster_with, proxy_answer

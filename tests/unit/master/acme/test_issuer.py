@@ -11,17 +11,17 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap, Secret
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.clock import Clock
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.master.acme.certificate_orders import RENEW_AT_ANNOTATION
 from orchestr8.master.acme.client import WebResponse
 from orchestr8.master.acme.issuer import run_issuer
 from orchestr8.master.controllers import ingress as names
-from orchestr8.names import system_name_generator
 from orchestr8.pki import ca, certificates
 from orchestr8.pki.acme import certificate_id
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import system_name_generator
 from tests.unit.master.acme.test_client import BASE, Authority, plain
 from tests.unit.master.controllers.ingress.objects import AUTHORITY, NOW, ingress
 from tests.unit.master.nodes.fakes import FakeStore

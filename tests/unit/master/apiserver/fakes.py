@@ -10,12 +10,11 @@ from typing import Any
 
 import trio
 
-from orchestr8.api import codec, kinds
-from orchestr8.clock import Clock
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
 from orchestr8.master.apiserver.messages import ClientGone, Query, Request
-from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
@@ -23,6 +22,8 @@ from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key, Put, Result, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 
 def state_with(*objects: Any) -> State:

@@ -11,11 +11,11 @@ from typing import Any
 
 import trio
 
-from orchestr8.api import codec, kinds
-from orchestr8.api.config import Namespace
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api import kinds
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.clock import Clock
 from orchestr8.errors import from_code
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
@@ -28,12 +28,13 @@ from orchestr8.master.apiserver.messages import (
     Response,
     StreamResponse,
 )
-from orchestr8.names import NameGenerator
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key, Put, Result, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 from tests.unit.master.apiserver.fakes import AUTHORITY, FakeMasters, FakeWorker
 
 EPOCH_SECONDS = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC).timestamp()

@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestr8.api import codec
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass

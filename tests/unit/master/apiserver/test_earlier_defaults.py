@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.master.apiserver.handler import ApiHandler
 from tests.unit.api.valid_objects import GOOD
 from tests.unit.master.apiserver.local_api import Api

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from tests.unit.master.apiserver.local_api import Answered, Api
 from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS, config_map, pod
 

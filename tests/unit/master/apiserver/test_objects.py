@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.errors import NoQuorum, OutcomeUnknown, TooManyRequests, Unavailable
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import (

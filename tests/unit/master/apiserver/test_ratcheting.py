@@ -12,10 +12,12 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.api import codec, kinds, validation
-from orchestr8.api.events import Event
+from orchestr8.api import kinds
+from orchestr8.api.core.events import Event
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.validation import objects
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.controllers.loop import run_controllers
@@ -121,7 +123,7 @@ async def test_every_kind_of_write_is_accepted(api: Api, released: dict[str, Any
 
 @pytest.mark.parametrize("case", [*POD_SPECS, "undeclared claim", "Endpoints", "Ingress", "Node"])
 def test_the_same_object_cannot_be_created(released: dict[str, Any], case: str) -> None:
-    assert validation.validate_create(released[case])
+    assert objects.validate_create(released[case])
 
 
 async def test_only_the_stored_invalid_value_is_tolerated(api: Api, released: dict[str, Any]) -> None:
@@ -162,7 +164,7 @@ async def test_new_defaults_do_not_make_pod_security_check_a_running_pod(api: Ap
     pod = codec.to_builtins(released["Pod"])
     pod["spec"]["containers"][0]["env"] = [{"name": "A", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}}]
     stored = codec.from_builtins("Pod", pod)
-    assert validation.with_current_defaults(stored) != stored
+    assert objects.with_current_defaults(stored) != stored
     path = store(api, stored)
     restricted = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}
     await api.made("PATCH", "/api/v1/namespaces/default", restricted, content_type=MERGE)

@@ -17,12 +17,12 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.master.apiserver.messages import ClientCertificate, EagerSend, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.server import serve_http
 from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
 from orchestr8.rpc.tls import TlsStream
+from orchestr8.util.clock import Clock
 
 NOW = dt.datetime.now(dt.UTC)
 HOST = "127.0.0.1"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import PODS, pod
 

@@ -12,7 +12,7 @@ import trio
 import trio.testing
 
 from orchestr8 import limits
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.master.apiserver.messages import StreamResponse
 from tests.unit.master.apiserver.local_api import ADMIN, Api
 from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS, config_map, pod

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestr8.api.api_services import APIService
+from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment

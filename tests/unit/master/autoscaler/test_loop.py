@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 import trio
 
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.clock import Clock
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.autoscaler.loop import SYNC_PERIOD_SECONDS, run_autoscaler
 from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.util.clock import Clock
 from tests.unit.master.autoscaler.test_adapters import QUEUE, registered, values
 from tests.unit.master.autoscaler.test_decide import Cluster
 from tests.unit.master.controllers.cluster import LocalStore

@@ -15,10 +15,11 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus
-from orchestr8.api.config import Namespace
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Container, ContainerPort, Pod, PodCondition, PodSpec, PodTemplateSpec
 from orchestr8.api.workloads.replicas import (
@@ -32,11 +33,11 @@ from orchestr8.api.workloads.replicas import (
 from orchestr8.errors import from_code
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Delete, Key, Put, Result, Txn, encode_batch
 from orchestr8.store.plan import Plan
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, View
+from orchestr8.util.names import NameGenerator
 
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 Decide = Callable[[View, Key, Moment], Plan]

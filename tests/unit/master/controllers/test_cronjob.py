@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, controller_of, owner_reference
-from orchestr8.api.validation import validate_create
+from orchestr8.api.validation.objects import validate_create
 from orchestr8.api.workloads.jobs import CronJob, Job, JobCondition
 from orchestr8.master.controllers.cronjob import decide
 from orchestr8.master.controllers.job_status import deadline

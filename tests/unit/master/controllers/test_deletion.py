@@ -7,9 +7,9 @@ from datetime import timedelta
 import pytest
 
 from orchestr8 import limits
-from orchestr8.api import deletion
-from orchestr8.api.config import ConfigMap, Namespace, ServiceAccount
-from orchestr8.api.events import Event
+from orchestr8.api.core.configuration import ConfigMap, Namespace, ServiceAccount
+from orchestr8.api.core.events import Event
+from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, ObjectMeta, OwnerReference, owner_reference, with_metadata
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod

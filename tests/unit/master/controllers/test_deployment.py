@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import controller_of, with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.status import find_condition
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict

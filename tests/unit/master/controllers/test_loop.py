@@ -7,20 +7,20 @@ import pytest
 import trio
 import trio.testing
 
-from orchestr8.api import codec
-from orchestr8.api.config import Namespace
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.events import Event
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.events import Event
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.service import Endpoints, Service, ServicePort, ServiceSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
-from orchestr8.clock import Clock
 from orchestr8.errors import Conflict, Expired, LimitExceeded, OutcomeUnknown, Unavailable
 from orchestr8.master.controllers import Controller, loop
 from orchestr8.master.controllers.loop import run_controllers
 from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent
+from orchestr8.util.clock import Clock
 from tests.unit.master.controllers.cluster import EPOCH, LocalStore, World, deployment, key, node, pod, template
 
 SHOP = Key("Namespace", "", "default")

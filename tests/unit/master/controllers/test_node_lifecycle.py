@@ -7,10 +7,10 @@ import pytest
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeCondition, Taint
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import OwnerReference, with_metadata
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec, Toleration
-from orchestr8.api.status import find_condition
 from orchestr8.api.well_known import NOT_READY_TAINT, OUT_OF_SERVICE_TAINT, UNREACHABLE_TAINT
 from orchestr8.master.controllers import node_lifecycle
 from orchestr8.master.controllers.failure_detector import FailureDetector, HostEvidence, is_dead

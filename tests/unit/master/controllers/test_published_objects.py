@@ -9,11 +9,11 @@ import pytest
 from orchestr8.api import kinds
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
 from orchestr8.api.cluster.flow_control import FlowSchema, PriorityLevelConfiguration
+from orchestr8.api.machinery.conditions import condition_status
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.ip_addresses import IPAddress, ServiceCIDR
 from orchestr8.api.network.service import Service, ServiceSpec
-from orchestr8.api.status import condition_status
-from orchestr8.api.validation import validate_create
+from orchestr8.api.validation.objects import validate_create
 from orchestr8.master.controllers import expiry, flow_control, ip_addresses
 from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.store.state import State

@@ -7,17 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestr8.api.access.rbac import (
-    AUTOUPDATE,
-    AggregationRule,
-    ClusterRole,
-    ClusterRoleBinding,
-    PolicyRule,
-    RoleRef,
-)
+from orchestr8.api.access.rbac import AUTOUPDATE, AggregationRule, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef
 from orchestr8.api.access.rules import Attributes, allows
 from orchestr8.api.meta import LabelSelector, ObjectMeta, with_metadata
-from orchestr8.api.validation import validate_create
+from orchestr8.api.validation.objects import validate_create
 from orchestr8.master.controllers import cluster_roles as roles
 from orchestr8.master.controllers.default_roles import BINDINGS, ROLES
 from tests.unit.master.controllers.cluster import World

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.controllers.cluster_defaults import RootCertificate
 from orchestr8.pki.authorities import Authorities

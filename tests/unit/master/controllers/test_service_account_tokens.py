@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from orchestr8.api.config import Secret, ServiceAccount
+from orchestr8.api.core.configuration import Secret, ServiceAccount
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unauthenticated
 from orchestr8.master.controllers import service_account_tokens

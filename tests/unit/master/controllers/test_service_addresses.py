@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from orchestr8.api.cluster.network_settings import NetworkSettings
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.ip_addresses import IPAddress, IPAddressSpec, ParentReference
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import msgspec
 import trio
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.history import route

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
-from orchestr8.exposition import Exposition
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.metrics import requests
 from orchestr8.master.metrics.object_series import MAX_SAMPLES_PER_OBJECT
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.problems import RecentStatus
+from orchestr8.util.exposition import Exposition
 from tests.unit.api.valid_objects import GOOD
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.problems.test_listing import EARLIER, NOW, OWNED, condition, made

@@ -11,11 +11,10 @@ import trio
 import trio.testing
 
 from orchestr8 import errors
-from orchestr8.api import codec, kinds
-from orchestr8.clock import Clock
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.errors import Unavailable
 from orchestr8.master.nodes.service import NodeService
-from orchestr8.names import NameGenerator
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import StreamHandler
 from orchestr8.rpc.server import serve
@@ -23,6 +22,8 @@ from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.command import Delete, Key, LeaderClaim, Put, Result, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 
 EPOCH_SECONDS = 1_770_000_000.0
 

@@ -12,15 +12,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta, with_metadata
 from orchestr8.api.network.service import EndpointSlice, Service
-from orchestr8.api.pods.container import (
-    ConfigMapEnvSource,
-    EnvFromSource,
-    EnvVarSource,
-    SecretKeySelector,
-)
+from orchestr8.api.pods.container import ConfigMapEnvSource, EnvFromSource, EnvVarSource, SecretKeySelector
 from orchestr8.api.pods.pod import Container, EnvVar, Pod, PodSpec, PodStatus, Volume
 from orchestr8.api.pods.volumes import ConfigMapVolumeSource, SecretVolumeSource
 from orchestr8.master.nodes import assignments

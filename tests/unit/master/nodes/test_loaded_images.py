@@ -9,7 +9,7 @@ import trio
 
 from orchestr8.api.cluster.image_settings import RegistrySettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.loaded_image import ImageBlob, LoadedImage, LoadedImageSpec, LoadedImageStatus, LoadedOn
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.errors import Forbidden, NotFound, Unavailable

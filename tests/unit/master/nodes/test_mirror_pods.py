@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Namespace, ServiceAccount
+from orchestr8.api.core.configuration import Namespace, ServiceAccount
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Forbidden

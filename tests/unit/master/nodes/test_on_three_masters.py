@@ -10,18 +10,16 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Namespace
-from orchestr8.api.events import Event
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.events import Event
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
-from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.scheduler.loop import run_scheduler
-from orchestr8.names import NameGenerator
 from orchestr8.raft.membership.members import RaftSettings
 from orchestr8.raft.opening import open_store
 from orchestr8.raft.store import ReplicatedStore
@@ -29,6 +27,8 @@ from orchestr8.rpc.connection import connect
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import MASTERS, NODES, RpcService
 from orchestr8.store.command import Put, Txn
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
 from tests.simulation.network import SimNetwork
 from tests.simulation.raft.disk import SimDisk
 from tests.unit.master.nodes.fakes import EPOCH_SECONDS, key_of

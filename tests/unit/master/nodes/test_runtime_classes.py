@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.runtime_class import RuntimeClass
+from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.nodes.assignments import NodeAssignments

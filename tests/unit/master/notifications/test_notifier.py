@@ -11,7 +11,7 @@ import msgspec
 import trio
 from structlog.testing import CapturingLogger
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.errors import StorageFull, Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Request

@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.doctor.host_checks import no_forwarding
-from orchestr8.exposition import Exposition
 from orchestr8.master.controllers.proxy import secret
 from orchestr8.master.metrics.endpoint import write_problems
 from orchestr8.master.problems.listing import state_problems
 from orchestr8.pki import ca, certificates
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, as_message, merged, problem_lines
+from orchestr8.util.exposition import Exposition
 from tests.unit.master.test_status import holding
 
 NOW = dt.datetime(2026, 11, 24, 12, 0, tzinfo=dt.UTC)

@@ -10,10 +10,8 @@ import msgspec
 import trio
 
 from orchestr8.backup.manager import BackupStatus, backup_problems
-from orchestr8.clock import Clock
 from orchestr8.doctor.pairs import clock_skew
 from orchestr8.doctor.report import doctor_report
-from orchestr8.exposition import Exposition
 from orchestr8.master.cluster_status import ClockChecks
 from orchestr8.master.metrics.endpoint import write_problems
 from orchestr8.master.nodes.usage import NodeUsage
@@ -27,6 +25,8 @@ from orchestr8.pki.authorities import Authorities
 from orchestr8.problems import Problem, by_id
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.files.disk import DiskSpace
+from orchestr8.util.clock import Clock
+from orchestr8.util.exposition import Exposition
 from orchestr8.worker.network.host.problems import HostNetworkFacts, RequiredPort, find_problems
 from tests.simulation.cluster.world import world_of
 from tests.unit.master.metrics.test_endpoint import samples

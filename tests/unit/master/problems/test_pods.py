@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.api.meta import ObjectMeta, ObjectReference, OwnerReference
 from orchestr8.api.pods.pod import (
     ContainerState,

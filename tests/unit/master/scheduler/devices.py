@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import with_metadata
 
 Manifest = dict[str, Any]

@@ -10,16 +10,16 @@ import pytest
 import trio
 
 from orchestr8.api.cluster.node import Node, Taint
-from orchestr8.api.config import Namespace
-from orchestr8.api.events import Event
+from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.events import Event
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, Toleration
 from orchestr8.api.pods.status import PodCondition
-from orchestr8.clock import Clock
 from orchestr8.errors import OutcomeUnknown, Unavailable
 from orchestr8.master.scheduler import loop
 from orchestr8.master.scheduler.loop import run_scheduler
-from orchestr8.names import system_name_generator
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import system_name_generator
 from tests.unit.master.nodes.fakes import EPOCH_SECONDS, FakeStore
 from tests.unit.master.scheduler.cluster import node, pod
 

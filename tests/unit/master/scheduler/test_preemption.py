@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestr8.api.cluster.node import Node, Taint
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
 from orchestr8.api.meta import LabelSelector, ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.disruption import PodDisruptionBudget, PodDisruptionBudgetSpec

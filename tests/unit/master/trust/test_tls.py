@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.clock import Clock
 from orchestr8.errors import CorruptState, Unauthenticated, Unavailable
 from orchestr8.master.trust.tls import MasterTls
 from orchestr8.pki import authorities, ca, certificates, files
@@ -16,6 +15,7 @@ from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import RpcService
+from orchestr8.util.clock import Clock
 from orchestr8.worker.identity import WorkerIdentity
 from tests.unit.pki.identities import identity, today
 

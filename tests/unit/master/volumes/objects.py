@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import LabelSelector, ObjectMeta
 from orchestr8.api.pods.pod import (
     Container,

@@ -10,16 +10,16 @@ import pytest
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import Namespace
+from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
-from orchestr8.clock import Clock
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.controllers import volume_binding
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.manager import VolumeDataManager
-from orchestr8.names import system_name_generator
 from orchestr8.store.command import Key, Result, Txn
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import system_name_generator
 from tests.unit.master.controllers.cluster import World
 from tests.unit.master.nodes.fakes import EPOCH_SECONDS, FakeStore
 from tests.unit.master.volumes.objects import claim, local_class, node, pod

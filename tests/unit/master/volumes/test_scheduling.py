@@ -11,16 +11,16 @@ import msgspec
 import pytest
 import trio
 
-from orchestr8.api.config import Namespace
+from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.clock import Clock
 from orchestr8.master.scheduler.explain import explain
 from orchestr8.master.scheduler.loop import run_scheduler
-from orchestr8.names import system_name_generator
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import system_name_generator
 from tests.unit.master.nodes.fakes import EPOCH_SECONDS, FakeStore
 from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
 

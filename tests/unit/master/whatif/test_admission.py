@@ -1,6 +1,6 @@
 """Webhooks take part in a trial, and are told that it is a dry run; the command line prints the outcome."""
 
-from orchestr8.api import yaml_values
+from orchestr8.manifests import yaml_values
 from orchestr8.master.whatif.route import WhatIf
 from tests.unit.cli.kubectl_comparison import both
 from tests.unit.master.apiserver import samples

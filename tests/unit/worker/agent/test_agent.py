@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8 import limits
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import (
     ConfigMapKeySelector,

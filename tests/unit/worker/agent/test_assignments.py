@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestr8.api import codec
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import BadRequest, CorruptState
 from orchestr8.worker.agent.assignments import Assignments, load

@@ -7,8 +7,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.api import quantity
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.machinery import quantity
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.host.base import HostFacts
 from orchestr8.worker.agent.node.capacity import all_pods_limits, allocatable, capacity, default_reserve

@@ -13,30 +13,17 @@ from trio.testing import MockClock
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeSpec, NodeStatus
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import LabelSelector, ObjectMeta, with_metadata
 from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicySpec
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.network.service import ServicePort as Port
-from orchestr8.api.pods.pod import (
-    ConfigMapVolumeSource,
-    Pod,
-    SecretVolumeSource,
-    Volume,
-    VolumeMount,
-)
+from orchestr8.api.pods.pod import ConfigMapVolumeSource, Pod, SecretVolumeSource, Volume, VolumeMount
 from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.pods.observed import ObservedPod
-from orchestr8.worker.network.base import (
-    DIRECT,
-    NetworkFailed,
-    NodeRoute,
-    OverlayReport,
-    OverlaySpec,
-    ProxyPort,
-)
+from orchestr8.worker.network.base import DIRECT, NetworkFailed, NodeRoute, OverlayReport, OverlaySpec, ProxyPort
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, RuntimeFailed
 from tests.fakes.host import FakeHost
 from tests.fakes.network import FakeNetwork

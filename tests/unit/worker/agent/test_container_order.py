@@ -8,19 +8,13 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import ExecAction, Lifecycle, LifecycleHandler, Pod, Probe
+from orchestr8.util.workqueue import Generation
 from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.pods import container_order
-from orchestr8.worker.agent.pods.decision import (
-    CreateContainer,
-    DesiredPod,
-    FreePod,
-    RunPreStop,
-    StopContainer,
-)
+from orchestr8.worker.agent.pods.decision import CreateContainer, DesiredPod, FreePod, RunPreStop, StopContainer
 from orchestr8.worker.agent.pods.observed import ObservedPod, PodEnding, ProbeState
 from orchestr8.worker.agent.pods.sync import decide
 from orchestr8.worker.runtime.base import RuntimeContainer
-from orchestr8.workqueue import Generation
 from tests.unit.worker.agent.test_sync import observed, state, steps
 from tests.unit.worker.agent.world import container, pod, world
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.security_settings import SecuritySettings, container_defaults
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec
 from orchestr8.api.pods.pod import (

@@ -14,7 +14,7 @@ from trio.testing import MockClock
 
 from orchestr8.api.cluster.image_settings import ImageSettings, RegistrySettings
 from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.api.pods.container import Container
 from orchestr8.api.well_known import DOCKER_CONFIG_JSON_SECRET

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from trio.testing import MockClock
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import ConfigMapVolumeSource, PodCondition, PodReadinessGate, PodStatus, Volume
 from orchestr8.worker.agent.pods.observed import PodProblem

@@ -7,7 +7,7 @@ import datetime as dt
 import msgspec
 import pytest
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import Pod, PodReadinessGate, PodStatus, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.worker.agent.pods import backoff

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8.api.pods.pod import Pod
+from orchestr8.util.workqueue import Generation
 from orchestr8.worker.agent.pods import backoff
 from orchestr8.worker.agent.pods.decision import (
     AttachNetwork,
@@ -28,7 +29,6 @@ from orchestr8.worker.agent.pods.decision import (
 from orchestr8.worker.agent.pods.observed import ObservedPod, ProbeState
 from orchestr8.worker.agent.pods.sync import decide
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, Sandbox
-from orchestr8.workqueue import Generation
 from tests.unit.worker.agent.world import container, pod
 
 WALL = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)

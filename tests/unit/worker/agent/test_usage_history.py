@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from orchestr8.clock import Clock
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.node.usage_history import FILE, Ring, UsageHistory
 from tests.bench.node.records import POD_BYTES, pod_bytes

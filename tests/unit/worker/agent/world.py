@@ -11,15 +11,15 @@ import msgspec
 import trio
 import trio.testing
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.node import Node, NodeSpec, NodeStatus
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.pod import Container, Pod, PodSpec, PodStatus
-from orchestr8.clock import Clock
 from orchestr8.errors import Unavailable
 from orchestr8.rpc import server
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
+from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.agent import run_on
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat

@@ -15,7 +15,7 @@ import pytest
 import trio
 import trio.testing
 
-from orchestr8.clock import Clock
+from orchestr8.util.clock import Clock
 from orchestr8.worker.runtime.base import Runtime
 from orchestr8.worker.runtime.podman import open_podman
 from tests.fakes.runtime import FakeRuntime

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from orchestr8.api import codec, kinds, selectors
+from orchestr8.api import kinds
 from orchestr8.api.admission.policies import (
     MatchResources,
     MutatingAdmissionPolicy,
@@ -26,9 +26,11 @@ from orchestr8.api.admission.policies import (
 )
 from orchestr8.api.admission.webhooks import GROUP, POLICY_VARIABLES, MatchCondition, RuleWithOperations
 from orchestr8.api.cel.engine import EvaluationFailed, compile_expression, compile_object
-from orchestr8.api.config import Namespace
+from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import kind_name
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import LabelSelector
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.admission.hooks.authorizer import authorizer_variables

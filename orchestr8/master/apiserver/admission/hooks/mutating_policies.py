@@ -20,7 +20,7 @@ from orchestr8.api.apply.applying import merge_config
 from orchestr8.api.apply.field_sets import paths
 from orchestr8.api.apply.layout import Layout
 from orchestr8.api.cel.engine import EvaluationFailed, compile_object
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.patch import json_patch
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.admission.hooks.matching import BoundPolicy, bound_policies, policy_variables

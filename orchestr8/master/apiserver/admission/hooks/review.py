@@ -10,10 +10,10 @@ from typing import Any, Literal
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.custom.kind import CustomKind, kind_in_version
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.api.kind import Kind
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Identity

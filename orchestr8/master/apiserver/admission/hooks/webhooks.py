@@ -22,7 +22,7 @@ from orchestr8.api.admission.webhooks import (
     review_version,
 )
 from orchestr8.api.cel.engine import EvaluationFailed
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.patch import json_patch
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger

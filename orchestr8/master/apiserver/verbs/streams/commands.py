@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status, StatusCause, StatusDetails
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error

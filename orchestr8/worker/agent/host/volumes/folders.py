@@ -14,7 +14,7 @@ import os
 import threading
 from pathlib import Path
 
-from orchestr8.api import syntax
+from orchestr8.api.validation import syntax
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.disk import remove_tree

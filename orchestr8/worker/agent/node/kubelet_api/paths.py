@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, quote
 import msgspec
 import trio
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.errors import NotFound, Orchestr8Error
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.worker.agent.host.log_files import open_below

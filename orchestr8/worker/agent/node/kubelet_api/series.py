@@ -10,7 +10,7 @@ import datetime as dt
 from collections.abc import Iterable, Mapping, Sequence
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.exposition import Exposition, Labels
+from orchestr8.util.exposition import Exposition, Labels
 from orchestr8.worker.agent.host.accounting import Interface
 from orchestr8.worker.agent.node.kubelet_api.snapshot import ClaimSnapshot, ContainerSnapshot, NodeSnapshot
 from orchestr8.worker.agent.pods.observed import ObservedPod

@@ -19,7 +19,6 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.errors import Forbidden, Orchestr8Error, Unauthenticated, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.pki import ca, certificates, tls_contexts
@@ -28,7 +27,8 @@ from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import UnauthenticatedConnections
 from orchestr8.rpc.service import PeerCertificate
 from orchestr8.rpc.tls import TlsStream
-from orchestr8.wakeup import Wakeup
+from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.node.kubelet_api.paths import TEXT, KubeletPaths, Reply
 
 _CONNECTIONS = 128

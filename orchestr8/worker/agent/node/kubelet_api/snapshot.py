@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api import quantity
+from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.worker.agent.context import AgentContext

@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.events import Event
+from orchestr8.api.core.events import Event
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.controllers.loop import run_controllers

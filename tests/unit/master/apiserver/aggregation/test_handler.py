@@ -12,9 +12,9 @@ import pytest
 import trio
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.api_services import AVAILABLE, APIService
+from orchestr8.api.cluster.api_services import AVAILABLE, APIService
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.network.service import EndpointSlice
-from orchestr8.api.status import find_condition
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.aggregation.availability import check_availability
 from orchestr8.master.apiserver.aggregation.client import MAX_CONCURRENT_WATCHES, ExtensionClient

@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from orchestr8 import limits
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.fairness.classify import classify
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel

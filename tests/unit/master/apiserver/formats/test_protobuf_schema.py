@@ -8,8 +8,8 @@ from pathlib import Path
 
 from orchestr8.api import kinds
 from orchestr8.api.fields import ApiStruct
-from orchestr8.api.shape import Shape
-from orchestr8.api.shape import fields_of as model_fields
+from orchestr8.api.machinery.shape import Shape
+from orchestr8.api.machinery.shape import fields_of as model_fields
 from orchestr8.master.apiserver.formats import protobuf_schema
 from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
 from tests.unit.master.apiserver.formats.go_types import GoProgram

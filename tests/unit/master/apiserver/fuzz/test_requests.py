@@ -14,7 +14,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.messages import ClientGone, Headers, Relay, RelayedResponse, Response, StreamResponse
 from tests.unit.master.apiserver.fakes import FakeSocket

@@ -8,7 +8,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestr8.api import codec, kinds
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, Status
 from orchestr8.api.pods.container import Container
 from orchestr8.api.pods.pod import (

@@ -20,7 +20,7 @@ from anyio.from_thread import start_blocking_portal
 
 from orchestr8.api.cluster.ingress_settings import HAPROXY_FEATURE
 from orchestr8.api.cluster.node import NodeAddress
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.master.apiserver.handler import ApiHandler
@@ -29,8 +29,8 @@ from orchestr8.master.controllers.failure_detector import FailureDetector
 from orchestr8.master.controllers.proxy import secret
 from orchestr8.master.controllers.registry import ControllerSettings, controllers
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
-from orchestr8.names import NameGenerator
 from orchestr8.store.command import Delete, Put, Txn
+from orchestr8.util.names import NameGenerator
 from tests.unit.master.apiserver.local_api import EPOCH_SECONDS, Api
 from tests.unit.master.controllers.cluster import node
 from tests.unit.master.controllers.gateway.manifests import GROUP, core

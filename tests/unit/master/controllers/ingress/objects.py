@@ -6,8 +6,9 @@ import base64
 import datetime as dt
 from typing import Any
 
-from orchestr8.api import codec, kinds
-from orchestr8.api.defaults import apply_defaults
+from orchestr8.api import kinds
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.pki import ca, certificates
 from orchestr8.store.command import Key, Put, Txn, encode_batch
 from orchestr8.store.state import State

@@ -8,9 +8,9 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec
 from orchestr8.api.cluster.ingress_settings import IngressSettings
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress, IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment

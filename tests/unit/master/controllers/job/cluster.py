@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from orchestr8.api import codec, deletion
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
 from orchestr8.api.pods.pod import ContainerState, ContainerStateTerminated, ContainerStatus, Pod, PodCondition
 from orchestr8.api.workloads.jobs import Job

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.worker.agent.eviction.ranking import Candidate, message, ranked, refusal_reason
 from orchestr8.worker.agent.eviction.thresholds import DISK, MEMORY, PIDS, Shortage, SignalLevel, Threshold

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from orchestr8.api.cluster.image_settings import RegistrySettings
-from orchestr8.api.config import Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import parse
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.api.well_known import BASIC_AUTH_SECRET, DOCKER_CFG_SECRET, DOCKER_CONFIG_JSON_SECRET

@@ -10,7 +10,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.api.config import ConfigMap
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.pod import (
     ConfigMapVolumeSource,

@@ -10,17 +10,17 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.api import codec
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import ServiceAccount
+from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.volumes import PodCertificateProjection, ProjectedVolumeSource, Volume, VolumeProjection
-from orchestr8.api.validation import validate_create
+from orchestr8.api.validation.objects import validate_create
 from orchestr8.errors import Forbidden
 from orchestr8.master.nodes.pod_certificates import PodCertificateParams, PodCertificateService, wanted_request
-from orchestr8.names import NameGenerator
 from orchestr8.rpc.service import NODES, RpcService
+from orchestr8.util.names import NameGenerator
 from tests import pod_signer
 from tests.unit.master.apiserver.fakes import AUTHORITY
 from tests.unit.master.nodes.fakes import FakeStore, node_peer

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from orchestr8.api import codec
+from orchestr8.api.encoding import codec
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.volumes.pod_volumes import mounts_to_fill
 

@@ -10,7 +10,7 @@ import pytest
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.pod import (
     ConfigMapProjection,

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import selectors
+from orchestr8.api.machinery import selectors
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort
 from orchestr8.api.pods.pod import Pod
 

@@ -1,0 +1,1 @@
+"""Core kinds that belong to no other subject: Namespace, ConfigMap, Secret, ServiceAccount and Event."""

@@ -1,0 +1,1 @@
+"""Conversion of objects to and from JSON."""

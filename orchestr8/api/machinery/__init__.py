@@ -1,0 +1,1 @@
+"""Building blocks that all kinds share: kind descriptions, selectors, quantities, tables and deletion."""

@@ -1,0 +1,46 @@
+"""Preflight checks of this host, and printing of the problems that checks find."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+import click
+
+from orchestr8.cli.display.output import format_count
+from orchestr8.cli.failures import CHECK_FAILED, Failure
+from orchestr8.config import MasterSection, WorkerSection
+from orchestr8.doctor.host import check_host
+from orchestr8.doctor.model import problems_of
+from orchestr8.problems import FAILURE, Problem
+from orchestr8.util.names import host_name
+from orchestr8.util.terminal_text import sanitized, styled
+
+
+def run_preflight_checks(roles: Collection[str], *, name: str = "", data_dir: Path | None = None) -> None:
+    """Check whether this host can run the given roles, and print the result to stderr.
+
+    Raises Failure with exit code 11 if a check fails. Warnings do not stop the command.
+    """
+    master = MasterSection(data_dir=str(data_dir)) if data_dir else MasterSection()
+    worker = WorkerSection(data_dir=str(data_dir)) if data_dir else WorkerSection()
+    checks = check_host(
+        name or host_name(), master=master if "master" in roles else None, worker=worker if "worker" in roles else None
+    )
+    problems = problems_of(checks)
+    print_problems(problems)
+    if any(each.severity == FAILURE for each in problems):
+        raise Failure(
+            f"this host does not meet the requirements for a {' and '.join(roles)}",
+            "fix the failures above",
+            CHECK_FAILED,
+        )
+    passed = sum(not each.problems for each in checks)
+    click.echo(f"checked this host: {format_count(passed, 'check')} passed", err=True)
+
+
+def print_problems(problems: Iterable[Problem], now: dt.datetime | None = None, *, err: bool = True) -> None:
+    for each in problems:
+        label = styled(f"{each.severity}: ", "red" if each.severity == FAILURE else "yellow", "bold")
+        click.echo(label + sanitized(each.text(now)), err=err)

@@ -1,0 +1,1 @@
+"""Operations on API objects that several commands share."""

@@ -1,0 +1,178 @@
+"""Lookup of the pod that an argument refers to, and waiting for its containers to start or exit."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import click
+
+from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.well_known import DEFAULT_CONTAINER
+from orchestr8.cli.cluster import Cluster, F, ResourceRef, duration_seconds
+from orchestr8.errors import BadRequest, DeadlineExceeded, NotFound
+
+Pod = dict[str, Any]
+_POLL_SECONDS = 0.3
+_PLAIN_SELECTOR_KINDS = ("Service", "ReplicationController")  # kinds whose selector is a plain map of labels
+_EXPRESSIONS = {
+    "In": "{key} in ({values})",
+    "NotIn": "{key} notin ({values})",
+    "Exists": "{key}",
+    "DoesNotExist": "!{key}",
+}
+_STATUSES = ("containerStatuses", "ephemeralContainerStatuses")
+
+
+def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, dict[str, Any]]:
+    """Resolve ``web-1``, ``pod/web-1``, ``deploy/web`` or ``svc/web`` to a pod. Return it and the named object.
+
+    ``pod_timeout`` is how long to wait for a workload's pod to be running. Raises NotFound.
+    """
+    deadline = time.monotonic() + duration_seconds(pod_timeout)
+    while True:
+        pods, named = find_pods(cluster, what)
+        if named["kind"] == "Pod":
+            return pods[0], named
+        if running := [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]:
+            return max(running, key=document_is_ready), named
+        if time.monotonic() >= deadline:
+            raise NotFound(f"{what} has no running pod ({len(pods)} in total)")
+        time.sleep(_POLL_SECONDS)
+
+
+def with_pod_timeout_option(command: F) -> F:
+    """Add --pod-running-timeout to a command as ``pod_timeout``, and accept kubectl's -q."""
+    command = click.option("-q", "--quiet", is_flag=True, expose_value=False, hidden=True)(command)
+    return click.option(
+        "--pod-running-timeout", "pod_timeout", default="0", metavar="TIME", help="How long to wait for a running pod."
+    )(command)
+
+
+def find_pods(cluster: Cluster, what: str) -> tuple[list[Pod], dict[str, Any]]:
+    """Return the named pod or the pods that the named object selects, and the named object."""
+    kind, _, name = what.rpartition("/")
+    item = ResourceRef(cluster.find(kind or "pods"), name)
+    document = cluster.get(item)
+    if item.resource.kind == "Pod":
+        return [document], document
+    return list(cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=selector_of(document))), document
+
+
+def selector_of(document: dict[str, Any]) -> str:
+    """Return an object's pod selector as a query string. Raises BadRequest if it has none."""
+    chosen = (document.get("spec") or {}).get("selector") or {}
+    expressions = chosen.get("matchExpressions") or () if document["kind"] not in _PLAIN_SELECTOR_KINDS else ()
+    parts = [
+        _EXPRESSIONS[each["operator"]].format(key=each["key"], values=",".join(each.get("values") or ()))
+        for each in expressions
+    ]
+    return ",".join([*(f"{key}={value}" for key, value in selector_labels(document, bool(parts)).items()), *parts])
+
+
+def selector_labels(document: dict[str, Any], allow_empty: bool = False) -> dict[str, str]:
+    """Return the labels that an object's selector requires, or a pod's own labels.
+
+    Raises BadRequest if there are none.
+    """
+    selector = (document.get("spec") or {}).get("selector") or {}
+    selected = selector if document["kind"] in _PLAIN_SELECTOR_KINDS else selector.get("matchLabels") or {}
+    labels: dict[str, str] = document["metadata"].get("labels") or {} if document["kind"] == "Pod" else selected
+    if not labels and not allow_empty:
+        raise BadRequest(f"{document['kind']} {document['metadata']['name']} has no label selector")
+    return labels
+
+
+def pod_spec_of(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the pod spec of a pod or workload. Raises BadRequest for an object without one."""
+    for step in pod_spec_path(document):
+        document = document[step]
+    return document
+
+
+def pod_spec_path(document: dict[str, Any]) -> tuple[str, ...]:
+    """Return the path of the pod spec in an object. Raises BadRequest for an object without one."""
+    if document["kind"] == "Pod":
+        return ("spec",)
+    path = ("spec", "jobTemplate", "spec") if document["kind"] == "CronJob" else ("spec",)
+    inner = document
+    for step in (*path, "template", "spec", "containers"):
+        inner = inner.get(step) if isinstance(inner, dict) else None  # type: ignore[assignment]
+    if not isinstance(inner, list):
+        raise BadRequest(f"a {document['kind']} has no pod template: specify a pod, a Deployment or another workload")
+    return (*path, "template", "spec")
+
+
+def container_named(pod: Pod, name: str | None) -> dict[str, Any]:
+    """Return the named container, or the pod's default container. Raises NotFound."""
+    spec = pod["spec"]
+    containers = [
+        each for field in ("containers", "initContainers", "ephemeralContainers") for each in spec.get(field) or ()
+    ]
+    wanted_name = name or (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
+    container = next((each for each in containers if each["name"] == wanted_name), None)
+    if container is None and name:
+        raise NotFound(
+            f"pod {pod['metadata']['name']} has no container {name}; available containers: {_names(containers)}"
+        )
+    if container is None and len(spec["containers"]) > 1:
+        click.echo(f'Defaulted container "{containers[0]["name"]}" out of: {_names(containers)}', err=True)
+    default: dict[str, Any] = container or spec["containers"][0]
+    return default
+
+
+def port_number(pod: Pod, port: str) -> int:
+    """Resolve a port number or name. Raises BadRequest."""
+    if port.isdecimal():
+        return int(port)
+    for container in pod["spec"]["containers"]:
+        for port_spec in container.get("ports") or ():
+            if port_spec.get("name") == port:
+                return int(port_spec["containerPort"])
+    raise BadRequest(f"pod {pod['metadata']['name']} has no port named {port!r}: use the port number")
+
+
+def _names(containers: list[dict[str, Any]]) -> str:
+    return ", ".join(each["name"] for each in containers)
+
+
+def wait_started(cluster: Cluster, pod: str, container: str, wait_seconds: float) -> tuple[Pod, dict[str, Any] | None]:
+    """Wait until the container is running or has exited. Return its pod and its terminated state, if any.
+
+    Prints the waiting reason whenever it changes. Raises DeadlineExceeded.
+    """
+    deadline, last_reason = time.monotonic() + wait_seconds, ""
+    while True:
+        document = cluster.get(ResourceRef(cluster.find("pods"), pod))
+        state = _status(document, container).get("state") or {}
+        if "running" in state or "terminated" in state:
+            return document, state.get("terminated")
+        waiting = state.get("waiting") or {}
+        reason = f"{waiting.get('reason', 'ContainerCreating')}: {waiting.get('message', '')}".strip(": ")
+        if reason != last_reason:
+            click.echo(f"waiting for the container to start: {reason}", err=True)
+            last_reason = reason
+        if time.monotonic() > deadline:
+            raise DeadlineExceeded(f"container {container} did not start within {wait_seconds:.0f} s: {reason}")
+        time.sleep(_POLL_SECONDS)
+
+
+def wait_exit_code(cluster: Cluster, pod: str, container: str, wait_seconds: float) -> int:
+    """Wait for the node to report the exit code of a container whose output has ended.
+
+    Raises DeadlineExceeded.
+    """
+    deadline = time.monotonic() + wait_seconds
+    while time.monotonic() < deadline:
+        status = _status(cluster.get(ResourceRef(cluster.find("pods"), pod)), container)
+        for state in (status.get("state") or {}, status.get("lastState") or {}):
+            if "terminated" in state:
+                return int(state["terminated"].get("exitCode", 0))
+        time.sleep(_POLL_SECONDS)
+    raise DeadlineExceeded(f"pod {pod} did not exit within {wait_seconds:.0f} s")
+
+
+def _status(pod: Pod, container: str) -> dict[str, Any]:
+    status = pod.get("status") or {}
+    statuses = (each for field in _STATUSES for each in status.get(field) or ())
+    return next((each for each in statuses if each["name"] == container), {})

@@ -1,0 +1,1 @@
+"""Shell integration: tab completion and manual pages."""

@@ -1,0 +1,1 @@
+"""Blocking HTTP, watch and WebSocket connections to the API server."""

@@ -1,0 +1,261 @@
+"""A blocking client for a cluster's API servers.
+
+A command keeps one connection. If a server is unreachable or was replaced, the next master is tried. A request that may
+have reached a server is retried only if it is a read.
+"""
+
+from __future__ import annotations
+
+import json
+import ssl
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple, TypeVar
+from urllib.parse import urlsplit
+
+from orchestr8 import __version__
+from orchestr8.cli.failures import DENIED, Failure
+from orchestr8.cli.transport.http_connection import HttpsConnection
+from orchestr8.client.access import Access, ssl_context, was_closed
+from orchestr8.client.failures import from_response, no_answer
+from orchestr8.errors import MasterReplaced, Unauthenticated, Unavailable
+from orchestr8.rpc import tls_errors
+
+T = TypeVar("T")
+
+CONNECT_SECONDS = 5.0
+RESPONSE_SECONDS = 60.0
+
+JSON = "application/json"
+STRATEGIC = "application/strategic-merge-patch+json"
+MERGE = "application/merge-patch+json"
+JSON_PATCH = "application/json-patch+json"
+APPLY = "application/apply-patch+yaml"
+
+
+class ApiResponse(NamedTuple):
+    """A successful response with its whole body."""
+
+    code: int
+    body: bytes
+    warnings: tuple[str, ...] = ()
+
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+
+class StaleAnswer(NamedTuple):
+    """The origin of a stale read. ``age_seconds`` is None if the age of the master's copy is unknown."""
+
+    answered_by: str
+    age_seconds: float | None
+
+
+class ApiClient:
+    """An API client that fails over between masters. ``server`` is the one in use.
+
+    With ``on_stale``, any master may serve reads from its local copy, and ``on_stale`` is called with the copy's age.
+    """
+
+    def __init__(
+        self, access: Access, servers: Sequence[str] = (), on_stale: Callable[[StaleAnswer], None] | None = None
+    ) -> None:
+        """Create the client. ``servers`` are tried in order and default to those in the kubeconfig."""
+        self._on_stale = on_stale
+        self._access = access
+        self._ssl = ssl_context(access)
+        self._servers = list(dict.fromkeys(servers or access.servers))
+        self._connection: HttpsConnection | None = None
+        self.failed_over = False  # whether any server was unreachable or replaced
+        self.masters_mark = ""  # from the last response; changes when the masters' addresses change
+
+    @property
+    def server(self) -> str:
+        return self._servers[0]
+
+    def get(self, path: str, accept: str = JSON) -> Any:
+        """Return the JSON at ``path``. Raises the API's error (see client/failures.py) or Unavailable."""
+        return self.request("GET", path, accept=accept).json()
+
+    def request(
+        self, method: str, path: str, body: Any = None, *, content_type: str = JSON, accept: str = JSON
+    ) -> ApiResponse:
+        """Send a request, encoding ``body`` as JSON unless it is bytes.
+
+        Raises OutcomeUnknown if a write gets no response.
+        """
+        connection = self._start_request(method, path, body, content_type, accept)
+        return ApiResponse(connection.status, self._read_body(method, connection), _warnings(connection))
+
+    def _read_body(self, method: str, connection: HttpsConnection) -> bytes:
+        try:
+            return b"".join(connection.body())
+        except OSError as error:
+            self.close()
+            raise no_answer(method, self.server, error) from error
+
+    def stream(
+        self,
+        path: str,
+        accept: str = JSON,
+        *,
+        silent_seconds: float | None = None,
+        method: str = "GET",
+        body: Any = None,
+    ) -> Iterator[bytes]:
+        """Yield the chunks of a streaming response, such as logs or a watch. Raises Unavailable if it is cut off."""
+        connection = self._start_request(method, path, body, JSON, accept)
+        connection.socket.settimeout(silent_seconds)
+        try:
+            yield from connection.body()
+        except OSError as error:
+            raise Unavailable(f"the connection to {self.server} was lost: {error}") from error
+        finally:
+            self.close()
+
+    def dial(self) -> ssl.SSLSocket:
+        """Open a TLS connection for a WebSocket to the first reachable server. The caller must close it."""
+        self.close()
+        sock = self._connect().detach()
+        self._connection = None
+        sock.settimeout(None)
+        return sock
+
+    @property
+    def headers(self) -> tuple[tuple[str, str], ...]:
+        return self._access.headers
+
+    def next_server(self) -> None:
+        """Close the connection and use the next server for the next request."""
+        self.close()
+        self._servers.append(self._servers.pop(0))
+
+    def skipping_replaced(self, attempt: Callable[[], T]) -> T:
+        """Call ``attempt`` with one server after another until it reaches a master that was not replaced."""
+        replaced: set[str] = set()
+        while True:
+            try:
+                return attempt()
+            except MasterReplaced:
+                self.masters_mark = ""  # its list of masters is obsolete
+                if self.server in replaced:
+                    raise
+                replaced.add(self.server)
+                self.failed_over = True
+                self.next_server()
+
+    def close(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    def _start_request(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
+        """Send a request and return the connection, ready to read the body. Raises the server's error."""
+
+        def attempt() -> HttpsConnection:
+            connection = self._send(method, path, body, content_type, accept)
+            if connection.status >= 400:
+                raise from_response(connection.status, self._read_body(method, connection))
+            return connection
+
+        return self.skipping_replaced(attempt)
+
+    def _send(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
+        """Send a request and return the connection once the response headers have arrived."""
+        headers = [("Accept", accept), ("User-Agent", f"orchestr8/{__version__}"), *self.headers]
+        data = None
+        if body is not None:
+            data = body if isinstance(body, bytes) else json.dumps(body).encode()
+            headers.append(("Content-Type", content_type))
+        is_retryable = method == "GET"
+        if is_retryable and self._on_stale is not None and "resourceVersion=" not in path:
+            path += f"{'&' if '?' in path else '?'}resourceVersion=0"
+        if self._connection is not None and was_closed(self._connection.socket):
+            self.close()
+        for attempts_left in reversed(range(len(self._servers) + 1)):
+            was_reused = self._connection is not None
+            connection = self._connection or self._connect()
+            try:
+                connection.send_request(method, path, headers, data)
+                self.masters_mark = connection.header("orchestr8-masters")
+                if self._on_stale is not None and (stale_answer := _parse_stale_headers(connection)) is not None:
+                    self._on_stale(stale_answer)
+                return connection
+            except OSError as error:
+                self.close()
+                if not was_reused:
+                    self._check_own_certificate(error)
+                if not is_retryable or not attempts_left:
+                    raise no_answer(method, self.server, error) from error
+                if not was_reused:
+                    self.next_server()
+        raise AssertionError("unreachable: the last attempt returns or raises")
+
+    def _check_own_certificate(self, error: Exception) -> None:
+        """Raise Unauthenticated if the client certificate was rejected, which may look like a closed connection."""
+        if self._access.certificate_pem is None:
+            return
+        from orchestr8.pki import certificates
+
+        until = certificates.read(self._access.certificate_pem).not_after
+        if tls_errors.is_certificate_refused(error) or until.timestamp() <= time.time():
+            raise Unauthenticated(
+                f"{self.server} rejected this kubeconfig's certificate, which is valid until {until:%Y-%m-%d %H:%M} UTC"
+            ) from error
+
+    def _open(self) -> HttpsConnection:
+        url = urlsplit(self.server)
+        host, port, tunnel = url.hostname or "", url.port or 443, None
+        if self._access.proxy_url:
+            from orchestr8.client.proxy import open_tunnel  # imported late to keep startup fast
+
+            tunnel = open_tunnel(self._access, host, port, CONNECT_SECONDS)
+        name = self._access.certificate_name(self.server)
+        return HttpsConnection(host, port, self._ssl, CONNECT_SECONDS, certificate_name=name, tunnel=tunnel)
+
+    def _connect(self) -> HttpsConnection:
+        problems = []
+        for _ in range(len(self._servers)):
+            try:
+                connection = self._open()
+            except ssl.SSLCertVerificationError as error:
+                if tls_errors.is_outside_validity(error):
+                    certificate = self._fetch_certificate_ignoring_dates()
+                    raise Failure(
+                        tls_errors.clock_difference(self._ssl, self.server, certificate), exit_code=DENIED
+                    ) from error
+                raise Unauthenticated(
+                    f"{self.server} is not this kubeconfig's cluster, or has a new CA: {error.verify_message}"
+                ) from error
+            except OSError as error:
+                problems.append(f"{self.server}: {error.strerror or error}")
+                self.failed_over = True
+                self.next_server()
+                continue
+            connection.socket.settimeout(RESPONSE_SECONDS)
+            self._connection = connection
+            return connection
+        raise Unavailable("no master is reachable: " + "; ".join(problems))
+
+    def _fetch_certificate_ignoring_dates(self) -> dict[str, Any] | None:
+        """Return the server's certificate, ignoring its validity period. No data is sent on that connection."""
+        try:
+            with tls_errors.ignoring_validity(self._ssl), self._open().detach() as sock:
+                return sock.getpeercert()
+        except OSError:
+            return None
+
+
+def _parse_stale_headers(connection: HttpsConnection) -> StaleAnswer | None:
+    """Return the staleness headers of a response, or None if it was not a stale read."""
+    seconds = connection.header("orchestr8-stale-seconds")
+    if not seconds:
+        return None
+    is_known = seconds.replace(".", "", 1).isdecimal()
+    return StaleAnswer(connection.header("orchestr8-answered-by") or "?", float(seconds) if is_known else None)
+
+
+def _warnings(connection: HttpsConnection) -> tuple[str, ...]:
+    """Return the texts of the ``Warning: 299 - "text"`` headers."""
+    values = connection.headers.get("warning", ())
+    return tuple(value.partition('"')[2].rpartition('"')[0].replace('\\"', '"') or value for value in values)

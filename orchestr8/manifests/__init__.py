@@ -1,0 +1,1 @@
+"""Manifests as text: parsing YAML and JSON, exporting stored objects and showing differences. Pure."""
