@@ -26,7 +26,7 @@ from orchestr8.api.cluster import (
     settings,
     storage_migration,
 )
-from orchestr8.api.core import configuration, events
+from orchestr8.api.core import configuration, events, namespace, service_account
 from orchestr8.api.custom import definition_rules
 from orchestr8.api.custom.object import CustomObject, is_custom, kind_name
 from orchestr8.api.devices import claim_rules, slice_rules
@@ -52,7 +52,9 @@ from orchestr8.api.workloads import (
 from orchestr8.errors import BadRequest, NotFound
 
 KINDS: tuple[Kind, ...] = (
+    *namespace.KINDS,
     *configuration.KINDS,
+    *service_account.KINDS,
     *pod_rules.KINDS,
     *events.KINDS,
     *replica_rules.KINDS,

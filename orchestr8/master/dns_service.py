@@ -11,7 +11,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.network.dns_service import DNS_SERVICE, dns_service
 from orchestr8.api.network.service import Service

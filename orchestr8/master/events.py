@@ -14,8 +14,8 @@ from datetime import datetime
 
 import msgspec
 
-from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.core.events import Event, EventSource
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta, ObjectReference
 from orchestr8.master.batches import TransactionStep, put, transaction, unchanged

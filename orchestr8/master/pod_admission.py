@@ -17,7 +17,8 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.priority import PREEMPTION_POLICIES, SYSTEM_CLASSES, PriorityClass
 from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
 from orchestr8.api.cluster.security_settings import HARDENED
-from orchestr8.api.core.configuration import Namespace, ServiceAccount
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.fields import change
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta

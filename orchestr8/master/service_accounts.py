@@ -16,7 +16,8 @@ import msgspec
 
 from orchestr8.api.access.reviews import BoundObjectReference, TokenRequestSpec, TokenRequestStatus
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import Secret, ServiceAccount
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod, PodSpec

@@ -1,4 +1,4 @@
-"""Namespace, ConfigMap, Secret and ServiceAccount. Source: the Kubernetes API reference."""
+"""The ConfigMap and Secret kinds, which share their rules. Source: the Kubernetes API reference."""
 
 from __future__ import annotations
 
@@ -7,12 +7,10 @@ import json
 from collections.abc import Mapping
 from typing import Annotated
 
-from orchestr8.api.access.reviews import TokenRequest
-from orchestr8.api.fields import ApiStruct, Time, about, always, change, empty, fill
+from orchestr8.api.fields import about, always, change, empty, fill
 from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.machinery.kind import STATUS, Kind, Subresource
-from orchestr8.api.meta import LocalObjectReference, Object, ObjectMeta, ObjectReference, with_metadata
-from orchestr8.api.pods import pod_security
+from orchestr8.api.machinery.kind import Kind
+from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.well_known import (
@@ -22,46 +20,6 @@ from orchestr8.api.well_known import (
     SERVICE_ACCOUNT_TOKEN_SECRET,
     TLS_SECRET,
 )
-
-
-class NamespaceSpec(ApiStruct, frozen=True, kw_only=True):
-    """NamespaceSpec lists the finalizers that must complete before a namespace is removed."""
-
-    finalizers: Annotated[
-        tuple[str, ...],
-        about("Finalizers that must complete before the object is removed; until then it is marked for deletion."),
-    ] = ()
-
-
-class NamespaceCondition(ApiStruct, frozen=True, kw_only=True):
-    """NamespaceCondition describes one aspect of the state of a namespace."""
-
-    type: Annotated[str, about("Type of the condition.")] = always("")
-    status: Annotated[str, about("True, False or Unknown.")] = always("")
-    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
-    message: Annotated[str | None, about("Human-readable explanation.")] = None
-    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
-
-
-class NamespaceStatus(ApiStruct, frozen=True, kw_only=True):
-    """NamespaceStatus reports whether a namespace is active or being deleted."""
-
-    conditions: Annotated[
-        tuple[NamespaceCondition, ...], about("Current conditions, one per type.", merge_key="type")
-    ] = ()
-    phase: Annotated[str | None, about("Active or Terminating.")] = None
-
-
-class Namespace(Object, frozen=True, kw_only=True):
-    """A Namespace is a scope for names. Deleting it deletes everything in it."""
-
-    api_version: str = always("v1")
-    kind: str = always("Namespace")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
-    spec: Annotated[NamespaceSpec, about("Desired state.")] = empty(NamespaceSpec)
-    status: Annotated[NamespaceStatus, about("Observed state. Set by the system, not by users.")] = empty(
-        NamespaceStatus
-    )
 
 
 class ConfigMap(Object, frozen=True, kw_only=True):
@@ -85,37 +43,6 @@ class Secret(Object, frozen=True, kw_only=True):
     immutable: Annotated[bool | None, about("If true, the data can no longer be changed.", zero_matters=True)] = None
     string_data: Annotated[dict[str, str], about("Plain-text values by key. Write-only: merged into data.")] = {}
     type: Annotated[str | None, about("Type of the secret data. Defaults to Opaque.")] = None
-
-
-class ServiceAccount(Object, frozen=True, kw_only=True):
-    """A ServiceAccount is an identity for the processes in pods."""
-
-    api_version: str = always("v1")
-    kind: str = always("ServiceAccount")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
-    automount_service_account_token: Annotated[
-        bool | None, about("Whether an API token is mounted into pods automatically.", zero_matters=True)
-    ] = None
-    image_pull_secrets: Annotated[
-        tuple[LocalObjectReference, ...], about("Secrets with registry credentials for pulling images.")
-    ] = ()
-    secrets: Annotated[
-        tuple[ObjectReference, ...], about("Secrets that pods of this account may use.", merge_key="name")
-    ] = ()
-
-
-NAMESPACE_FINALIZER = "kubernetes"
-NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
-
-
-def default_namespace(namespace: Namespace) -> Namespace:
-    meta = namespace.metadata
-    if meta.name and meta.labels.get(NAMESPACE_NAME_LABEL) != meta.name:
-        namespace = with_metadata(namespace, labels={**meta.labels, NAMESPACE_NAME_LABEL: meta.name})
-    if NAMESPACE_FINALIZER not in namespace.spec.finalizers and meta.deletion_timestamp is None:
-        finalizers = (*namespace.spec.finalizers, NAMESPACE_FINALIZER)
-        namespace = change(namespace, spec=change(namespace.spec, finalizers=finalizers))
-    return change(namespace, status=fill(namespace.status, phase="Active"))
 
 
 def default_secret(secret: Secret) -> Secret:
@@ -203,19 +130,6 @@ def _is_json(data: bytes) -> bool:
     return True
 
 
-def check_namespace(errors: FieldErrors, namespace: Namespace) -> None:
-    for index, finalizer in enumerate(namespace.spec.finalizers):
-        if problem := syntax.qualified_name(finalizer):
-            errors.invalid(f"spec.finalizers[{index}]", finalizer, problem)
-    for mode in pod_security.MODES:
-        name = f"{pod_security.PREFIX}{mode}"
-        errors.one_of(f"metadata.labels[{name}]", namespace.metadata.labels.get(name), pod_security.LEVELS)
-
-
-def _namespace_row(namespace: Namespace, now: dt.datetime) -> list[Cell]:
-    return [namespace.metadata.name, namespace.status.phase or "", age(namespace.metadata.creation_timestamp, now)]
-
-
 def _config_map_row(config_map: ConfigMap, now: dt.datetime) -> list[Cell]:
     count = len(config_map.data) + len(config_map.binary_data)
     return [config_map.metadata.name, count, age(config_map.metadata.creation_timestamp, now)]
@@ -225,28 +139,7 @@ def _secret_row(secret: Secret, now: dt.datetime) -> list[Cell]:
     return [secret.metadata.name, secret.type or "", len(secret.data), age(secret.metadata.creation_timestamp, now)]
 
 
-def _service_account_row(account: ServiceAccount, now: dt.datetime) -> list[Cell]:
-    return [account.metadata.name, len(account.secrets), age(account.metadata.creation_timestamp, now)]
-
-
 KINDS: tuple[Kind, ...] = (
-    Kind(
-        cls=Namespace,
-        short_names=("ns",),
-        namespaced=False,
-        verbs=("create", "delete", "get", "list", "patch", "update", "watch"),
-        subresources=(
-            STATUS,
-            Subresource(name="finalize", verbs=("update",)),
-        ),
-        level=0,
-        selectable_fields={"status.phase": lambda obj: obj.status.phase},
-        defaults=default_namespace,
-        name_syntax=syntax.label,
-        validate=check_namespace,
-        columns=(NAME, Column("Status", "Active, or Terminating while its contents are being deleted."), AGE),
-        row=_namespace_row,
-    ),
     Kind(
         cls=ConfigMap,
         short_names=("cm",),
@@ -265,21 +158,5 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_secret_update,
         columns=(NAME, Column("Type", "Type of the secret data."), Column("Data", "Number of entries."), AGE),
         row=_secret_row,
-    ),
-    Kind(
-        cls=ServiceAccount,
-        short_names=("sa",),
-        subresources=(
-            Subresource(
-                name="token",
-                kind="TokenRequest",
-                group="authentication.k8s.io",
-                cls=TokenRequest,
-                verbs=("create",),
-            ),
-        ),
-        level=0,
-        columns=(NAME, Column("Secrets", "Number of secrets."), AGE),
-        row=_service_account_row,
     ),
 )

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.definition import CLEANUP_FINALIZER, CustomResourceDefinition
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Pod

@@ -10,7 +10,9 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from orchestr8.api.cluster.priority import SYSTEM_CLASSES, PriorityClass
-from orchestr8.api.core.configuration import ConfigMap, Namespace, ServiceAccount
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.token_volume import ROOT_CA, ROOT_CA_ENTRY

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from orchestr8.api.access.rbac import PolicyRule, Role
-from orchestr8.api.core.configuration import ConfigMap, Namespace
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.batches import key_of

@@ -16,7 +16,7 @@ from datetime import datetime
 import msgspec
 
 from orchestr8.api import kinds
-from orchestr8.api.core.configuration import NAMESPACE_FINALIZER, Namespace, NamespaceCondition
+from orchestr8.api.core.namespace import NAMESPACE_FINALIZER, Namespace, NamespaceCondition
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import Object

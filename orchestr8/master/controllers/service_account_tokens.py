@@ -14,7 +14,8 @@ from collections.abc import Iterator
 import msgspec
 
 from orchestr8.api.access.reviews import BoundObjectReference, TokenRequestSpec
-from orchestr8.api.core.configuration import Secret, ServiceAccount
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.well_known import SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.master import service_accounts

@@ -22,7 +22,7 @@ from orchestr8.api import kinds
 from orchestr8.api.apply.layout import layout_of
 from orchestr8.api.apply.managers import FieldManager
 from orchestr8.api.apply.updates import after_update
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery import deletion
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata

@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Unauthenticated
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authentication import SESSION, cookie_name, session_credentials, with_default_group

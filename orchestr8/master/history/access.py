@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import ALL, Attributes
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.errors import NotFound
 from orchestr8.master.history.ledger import CREATED, HistoryEntry, Ledger

@@ -13,7 +13,8 @@ from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.limit_range import LimitRange
 from orchestr8.api.cluster.node import Node, NodeSystemInfo
 from orchestr8.api.cluster.resource_quota import ResourceQuota
-from orchestr8.api.core.configuration import ConfigMap, Namespace, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import Object
 from orchestr8.api.network.ingress import Ingress, IngressBackend
 from orchestr8.api.network.service import Endpoints, Service

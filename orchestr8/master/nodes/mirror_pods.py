@@ -17,7 +17,7 @@ from typing import Annotated, Any
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.machinery.defaults import apply_defaults

@@ -23,7 +23,7 @@ from orchestr8.api.access.pod_certificates import (
 )
 from orchestr8.api.access.trust_projections import certificate_projections
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import HOSTNAME_LABEL

@@ -6,7 +6,8 @@ import datetime as dt
 
 import pytest
 
-from orchestr8.api.core.configuration import ConfigMap, Namespace, NamespaceSpec
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.core.namespace import Namespace, NamespaceSpec
 from orchestr8.api.machinery.deletion import MarkedForDeletion, RemoveNow, delete, is_finished, propagation
 from orchestr8.api.meta import DeleteOptions, Object, ObjectMeta, Preconditions, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec, PodStatus

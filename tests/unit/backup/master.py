@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.protocols import BackupLocation

@@ -13,7 +13,7 @@ from orchestr8.api.cluster.network_settings import NetworkStatus, NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus
 from orchestr8.api.cluster.security_settings import SecuritySettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec, ClusterSettingsStatus
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.service import Service, ServiceSpec

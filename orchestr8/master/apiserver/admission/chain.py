@@ -14,7 +14,7 @@ import msgspec
 
 from orchestr8.api.admission.policies import MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding
 from orchestr8.api.admission.webhooks import MutatingWebhookConfiguration, ValidatingWebhookConfiguration
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod

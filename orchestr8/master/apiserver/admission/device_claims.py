@@ -5,7 +5,7 @@ Source: Kubernetes, "Dynamic Resource Allocation" (admin access).
 
 from __future__ import annotations
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.devices.claims import ResourceClaim, ResourceClaimTemplate
 from orchestr8.errors import Cause
 from orchestr8.master.apiserver.admission.context import AdmissionRequest

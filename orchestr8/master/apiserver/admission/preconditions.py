@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.access.certificates import CertificateSigningRequest
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import with_status
 from orchestr8.api.meta import Object, with_metadata

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from orchestr8.api.core.configuration import ConfigMap, Namespace, Secret
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery import selectors
 from orchestr8.errors import BadRequest
 from orchestr8.master.controllers.gateway import GROUP, objects

@@ -12,7 +12,7 @@ from typing import Any
 import trio
 
 from orchestr8.api import kinds
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta

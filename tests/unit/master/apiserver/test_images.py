@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate

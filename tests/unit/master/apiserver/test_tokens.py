@@ -2,7 +2,7 @@ import datetime as dt
 
 import pytest
 
-from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta
 from tests.unit.master.apiserver.local_api import EPOCH_SECONDS, Api
 

@@ -17,7 +17,7 @@ import trio
 
 from orchestr8.api import kinds
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, with_metadata

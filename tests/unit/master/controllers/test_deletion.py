@@ -7,8 +7,10 @@ from datetime import timedelta
 import pytest
 
 from orchestr8 import limits
-from orchestr8.api.core.configuration import ConfigMap, Namespace, ServiceAccount
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.core.events import Event
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, ObjectMeta, OwnerReference, owner_reference, with_metadata
 from orchestr8.api.network.service import Service

@@ -7,8 +7,8 @@ import pytest
 import trio
 import trio.testing
 
-from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.core.events import Event
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, with_metadata

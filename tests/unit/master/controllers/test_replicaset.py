@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.api.core.configuration import Namespace, ServiceAccount
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta, controller_of, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import ReplicaSet

@@ -4,7 +4,8 @@ from functools import partial
 
 import pytest
 
-from orchestr8.api.core.configuration import Secret, ServiceAccount
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unauthenticated
 from orchestr8.master.controllers import service_account_tokens

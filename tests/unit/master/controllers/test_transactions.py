@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from orchestr8 import limits
-from orchestr8.api.core.configuration import Namespace, ServiceAccount
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ManagedFieldsEntry, ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod

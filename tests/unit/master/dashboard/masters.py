@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import msgspec
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unauthenticated
 from orchestr8.master import service_accounts

@@ -13,7 +13,7 @@ import trio
 
 from orchestr8.api.access.rbac import PolicyRule, Role, RoleBinding, RoleRef, Subject
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Unavailable

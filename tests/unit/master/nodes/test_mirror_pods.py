@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import Namespace, ServiceAccount
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod

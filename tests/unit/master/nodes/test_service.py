@@ -11,8 +11,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint
-from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.core.events import Event
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, PodSpec

@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from orchestr8.api.cluster.node import Node, Taint
-from orchestr8.api.core.configuration import Namespace
 from orchestr8.api.core.events import Event
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, Toleration
 from orchestr8.api.pods.status import PodCondition

@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8.api.cluster.security_settings import SecuritySettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import Forbidden

@@ -4,7 +4,8 @@ import pytest
 
 from orchestr8.api.access.reviews import BoundObjectReference, TokenRequestSpec
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import Secret, ServiceAccount
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import Conflict, Invalid, NotFound, Unauthenticated

@@ -7,7 +7,8 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.core.configuration import ConfigMap, Namespace
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers import loop, registry

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 import trio
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.api.storage import volume as storage

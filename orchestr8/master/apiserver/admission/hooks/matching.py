@@ -26,7 +26,7 @@ from orchestr8.api.admission.policies import (
 )
 from orchestr8.api.admission.webhooks import GROUP, POLICY_VARIABLES, MatchCondition, RuleWithOperations
 from orchestr8.api.cel.engine import EvaluationFailed, compile_expression, compile_object
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import kind_name
 from orchestr8.api.encoding import codec

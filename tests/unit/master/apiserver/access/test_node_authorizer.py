@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from tests.unit.master.apiserver.local_api import Api, ClientCertificate
 from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, pod

@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, ContainerStatus, Pod, PodSpec, PodStatus
 from orchestr8.errors import Unauthenticated

@@ -18,7 +18,8 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.api.core.configuration import ConfigMap, Namespace
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import (
     SERVICE_NAME,

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from orchestr8.api.cluster.node import Node, Taint
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import LabelSelector, ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.scheduler.cluster import SchedulerCache

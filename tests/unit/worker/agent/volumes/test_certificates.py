@@ -12,7 +12,7 @@ from trio.testing import MockClock
 
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.configuration import ServiceAccount
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.volumes import PodCertificateProjection, ProjectedVolumeSource, Volume, VolumeProjection

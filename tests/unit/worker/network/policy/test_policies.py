@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import LabelSelector, LabelSelectorRequirement, ObjectMeta
 from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies, with_masters
 from orchestr8.api.network.policy import (

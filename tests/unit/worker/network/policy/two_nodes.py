@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Any
 
 from orchestr8.api.cluster.node import Node, NodeSpec
-from orchestr8.api.core.configuration import Namespace
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicySpec
