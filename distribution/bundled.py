@@ -18,7 +18,7 @@ from urllib.parse import quote
 
 from distribution.downloads import KUBECTL_VERSION
 from distribution.workshop import BuildError, run, sha256
-from orchestr8.master.controllers.gateway import installation
+from orchestr8.master.ingress.gateway import installation
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry
 

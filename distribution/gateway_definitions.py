@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from orchestr8.master.controllers.gateway.installation import PACKED
+from orchestr8.master.ingress.gateway.installation import PACKED
 
 
 def packed(checkout: Path) -> bytes:

@@ -21,7 +21,7 @@ import h11
 import wsproto
 import wsproto.events
 
-from orchestr8.master.controllers.routes.model import Certificate
+from orchestr8.master.ingress.routes.model import Certificate
 
 
 def load_certificate(context: ssl.SSLContext, certificate: Certificate) -> None:

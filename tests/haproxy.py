@@ -20,9 +20,9 @@ from typing import Any
 import h2.connection
 import h2.events
 
-from orchestr8.master.controllers.proxy import haproxy, secret
-from orchestr8.master.controllers.proxy.pods import SUPERVISOR, SUPERVISOR_KEY
-from orchestr8.master.controllers.routes.model import Certificate, Routes
+from orchestr8.master.ingress.proxy import haproxy, secret
+from orchestr8.master.ingress.proxy.pods import SUPERVISOR, SUPERVISOR_KEY
+from orchestr8.master.ingress.routes.model import Certificate, Routes
 from tests import denied_signals
 from tests.cluster.api import until
 from tests.echoes import Echoes, joined, load_certificate

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.doctor.exchange import Instruments
-from orchestr8.master.acme.client import WebClient
-from orchestr8.master.audit_log import AuditLog
-from orchestr8.master.cluster_status import PortProbe
-from orchestr8.master.encryption import StateEncryption
+from orchestr8.master.audit.log import AuditLog
+from orchestr8.master.ingress.acme.client import WebClient
 from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.sources.git import ReadCommit
+from orchestr8.master.state.encryption import StateEncryption
+from orchestr8.master.status.cluster_status import PortProbe
 from orchestr8.master.trust.keeper import TrustStorage
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.encrypted import EncryptedDisk

@@ -8,21 +8,21 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from orchestr8.config import MasterSettings
-from orchestr8.master.acme.issuer import run_issuer
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.aggregation.availability import check_availability
 from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.versions.storage_migration import run_migrations
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.context import MasterContext
-from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
+from orchestr8.master.controller_registry import ControllerSettings
 from orchestr8.master.controllers.loop import run_controllers
-from orchestr8.master.controllers.registry import ControllerSettings
-from orchestr8.master.kubernetes_service import maintain_kubernetes_service
+from orchestr8.master.controllers.network.kubernetes_service import maintain_kubernetes_service
+from orchestr8.master.controllers.node.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
+from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.sources.leader import run_sources
-from orchestr8.master.storage_migration import run_migrations
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
 from orchestr8.raft.leadership import Leadership

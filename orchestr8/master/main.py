@@ -24,38 +24,38 @@ from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Unauthenticated, Unavailable
-from orchestr8.master import status, store_health
-from orchestr8.master.acme.client import web_request
+from orchestr8.master.access.service_accounts import NodeTokenService, verify_token
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.kubelet_access import kubelet_access_service
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.apiserver.verbs.backups import BackupHandler
-from orchestr8.master.audit_log import open_log
-from orchestr8.master.audit_search import AuditSearch
-from orchestr8.master.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, probe_port
+from orchestr8.master.audit.log import open_log
+from orchestr8.master.audit.search import AuditSearch
+from orchestr8.master.backups.route import BackupHandler
 from orchestr8.master.context import MasterContext
+from orchestr8.master.controllers.network.kubernetes_service import api_server_names
 from orchestr8.master.dashboard.sessions import BrowserSessions
-from orchestr8.master.doctor import ClusterDoctor
-from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.history.recorder import History
-from orchestr8.master.kubelet_access import kubelet_access_service
-from orchestr8.master.kubernetes_service import api_server_names
+from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
-from orchestr8.master.masters import MasterMembership
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.notifications.delivery import deliver
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.route import NotificationRoute
-from orchestr8.master.protocols import MasterStreams
 from orchestr8.master.route_table import route_table
 from orchestr8.master.scheduler.loop import run_scheduler
-from orchestr8.master.service_accounts import NodeTokenService, verify_token
 from orchestr8.master.sources.git import read_commit
-from orchestr8.master.state_lock import exclusive_state
-from orchestr8.master.store_health import record_lost_writes, record_store_events
+from orchestr8.master.state.encryption import StateEncryption
+from orchestr8.master.state.lock import exclusive_state
+from orchestr8.master.state.protocols import MasterStreams
+from orchestr8.master.status import report, store_health
+from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, probe_port
+from orchestr8.master.status.doctor import ClusterDoctor
+from orchestr8.master.status.masters import MasterMembership
+from orchestr8.master.status.store_health import record_lost_writes, record_store_events
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.operations import CertificateOperations
 from orchestr8.master.trust.tls import MasterTls
@@ -173,7 +173,7 @@ async def serve_master(
         backups = _backups(context, trust, store, me, rpc_service)
         recovery_key = backups.keeper.key_sync.text if backups is not None else str
         masters = MasterMembership(
-            store, lambda: status.with_disk_age(store.status(), context.written_at, context.clock.now())
+            store, lambda: report.with_disk_age(store.status(), context.written_at, context.clock.now())
         )
         certificate_service = CertificateService(
             trust, masters, store, context.clock, context.names, tokens, recovery_key
@@ -218,7 +218,7 @@ async def serve_master(
                 notifier = Notifier(deps, context.deliver, me, server, ranges)
                 routes["notifications"] = NotificationRoute(notifier).answer
                 nursery.start_soon(store.while_leading, notifier.lead)
-                nursery.start_soon(notifier.watch_quorum, lambda: status.quorum_problem(store.status()))
+                nursery.start_soon(notifier.watch_quorum, lambda: report.quorum_problem(store.status()))
             if context.audit is not None:
                 nursery.start_soon(context.audit.run)
             other_files = []
@@ -310,12 +310,12 @@ def _api_deps(
         node_port_range=settings.network.node_port_range,
         eviction_seconds=settings.master.eviction_seconds,
         usage_fn=nodes.usage,
-        ready_fn=lambda: status.why_not_ready(store.status(), store.view()),
+        ready_fn=lambda: report.why_not_ready(store.status(), store.view()),
         replaced_fn=store.why_replaced,
-        quorum_fn=lambda: status.has_quorum(store.status()),
+        quorum_fn=lambda: report.has_quorum(store.status()),
         staleness_fn=lambda: Staleness(
             store.node_id,
-            status.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),
+            report.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),
         ),
         backups=backups,
         certificates=CertificateOperations(keeper, nodes.workers, context.names),
@@ -327,11 +327,11 @@ async def _report_readiness(store: ReplicatedStore, lifetime: Lifetime) -> None:
     """Report readiness once this master has caught up with all acknowledged writes, or if there is no quorum."""
     with trio.move_on_after(_QUORUM_WAIT_SECONDS), contextlib.suppress(Unavailable):
         await store.read_barrier()
-    line = status.one_line(store.status(), store.view())
+    line = report.one_line(store.status(), store.view())
     lifetime.ready(line)
     while True:
         await trio.sleep_until(next_tick(_STATUS_LINE_SECONDS))
-        new_line = status.one_line(store.status(), store.view())
+        new_line = report.one_line(store.status(), store.view())
         if new_line != line:
             line = new_line
             lifetime.status(new_line)

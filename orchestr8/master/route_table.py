@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import functools
 
-from orchestr8.master import usage_history
 from orchestr8.master.apiserver.deps import OwnRoute
-from orchestr8.master.apiserver.verbs import edit, ingress_certificates, pod_questions, problems, workload_revisions
-from orchestr8.master.audit_search import AuditSearch
-from orchestr8.master.dashboard import live
+from orchestr8.master.audit.search import AuditSearch
+from orchestr8.master.dashboard import edit, live
 from orchestr8.master.dashboard.sessions import BrowserSessions
+from orchestr8.master.explain import route
 from orchestr8.master.history import route as history_route
+from orchestr8.master.history import workload_revisions
 from orchestr8.master.history.recorder import History
+from orchestr8.master.hosts import usage_history
+from orchestr8.master.ingress import certificates_route
 from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.sources import route as sources
+from orchestr8.master.status import problems_route
 from orchestr8.master.whatif.route import WhatIf
 
 
@@ -31,10 +34,10 @@ def route_table(
         "sources": sources.answer,
         "wake": sources.wake,
         "whatif": WhatIf(cluster_cidr).answer,
-        "why": pod_questions.why,
-        "reach": pod_questions.reach,
+        "why": route.why,
+        "reach": route.reach,
         "revisions": functools.partial(workload_revisions.answer, history),
-        "ingress-certificates": ingress_certificates.answer,
-        "gateway-certificates": ingress_certificates.answer_for_gateways,
-        "problems": problems.answer,
+        "ingress-certificates": certificates_route.answer,
+        "gateway-certificates": certificates_route.answer_for_gateways,
+        "problems": problems_route.answer,
     }

@@ -2,8 +2,8 @@
 
 A user's token contains a user name and groups. A ServiceAccount's token contains the account, its audiences and
 optionally the object that it is bound to, in Kubernetes' format ("Managing Service Accounts", bound tokens). Code that
-accepts such a token must also check that these objects still exist (master/service_accounts.py). Every token expires at
-its ``exp``.
+accepts such a token must also check that these objects still exist (master/access/service_accounts.py). Every token
+expires at its ``exp``.
 
 The signature is ES256, with the key that every master has. Only one algorithm, only the cluster's keys and only a
 bounded length are accepted, so nothing in a token can influence how it is verified. Third parties verify tokens with

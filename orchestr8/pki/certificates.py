@@ -3,7 +3,8 @@
     subject    CN                    O                          used as
     master     system:master:NAME    system:masters-internal    server and client, with its addresses
     node       system:node:NAME      system:nodes               client only, so it cannot impersonate a master
-    kubelet    system:node:NAME      system:nodes               server only, as master/kubelet_access.py allows
+    kubelet    system:node:NAME      system:nodes               server only, as master/apiserver/kubelet_access.py
+    allows
     admin      kubernetes-admin      system:masters             client
     viewer     NAME                  orchestr8:viewers          client
     person     NAME                  any number of groups       client, with permissions from role bindings

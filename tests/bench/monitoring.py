@@ -12,9 +12,9 @@ import trio
 from orchestr8.api import kinds
 from orchestr8.api.meta import with_metadata
 from orchestr8.master.apiserver.messages import Request
+from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.metrics.requests import RequestMetrics
-from orchestr8.master.status import cluster_status
+from orchestr8.master.status.report import cluster_status
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.metrics.test_endpoint import POD
 from tests.unit.master.problems.test_listing import NOW, condition, made

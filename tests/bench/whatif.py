@@ -13,7 +13,7 @@ import trio
 
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.object_client import ObjectClient
-from orchestr8.master.batches import key_of
+from orchestr8.master.state.batches import key_of
 from orchestr8.master.whatif.route import WhatIf
 from orchestr8.master.whatif.trial import Trial
 from orchestr8.store.command import Put, Txn

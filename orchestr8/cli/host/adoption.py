@@ -18,7 +18,7 @@ import msgspec
 from orchestr8 import config
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.host import units
-from orchestr8.master import state_lock
+from orchestr8.master.state import lock
 from orchestr8.pki import certificates, files
 from orchestr8.util.settings_sources import as_toml, read_file
 from orchestr8.worker import lifecycle
@@ -78,7 +78,7 @@ def stop_up() -> None:
     """Stop `up` if it is running, and remove its records. Raises Failure."""
     data_dir, worker = config.STATE_DIR / "master", config.load_worker().worker
     pid = lifecycle.running_pid(Path(worker.run_dir))
-    if state_lock.is_held(data_dir) and not units.main_pid("master"):
+    if lock.is_held(data_dir) and not units.main_pid("master"):
         if not pid or pid == units.main_pid("worker"):
             hint = "stop it with Ctrl-C (its pods keep running), then repeat this command"
             raise Failure(f"a master that systemd did not start is running on {data_dir}", hint, 4)

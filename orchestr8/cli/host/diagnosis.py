@@ -19,7 +19,7 @@ from orchestr8.doctor.host import check_host
 from orchestr8.doctor.host_checks import certificate_check, daemon_check
 from orchestr8.doctor.model import CheckResult, Examination, PortOfHost
 from orchestr8.doctor.report import HostAnswer
-from orchestr8.master import state_lock
+from orchestr8.master.state import lock
 from orchestr8.pki import certificates, files
 from orchestr8.rpc.network import split_address
 from orchestr8.worker import lifecycle
@@ -67,7 +67,7 @@ def _check_master(settings: MasterSettings, is_set_up: bool, masters: Mapping[st
     master, directory = settings.master, Path(settings.master.data_dir)
     checks, targets = check_host(master.name, master=master, running=is_set_up), []
     if is_set_up:
-        checks.append(daemon_check("master", master.name, state_lock.is_held(directory)))
+        checks.append(daemon_check("master", master.name, lock.is_held(directory)))
         checks += _check_certificate("master", master.name, directory)
         # [members] dates from when this master joined, but the kubeconfig may point to another cluster.
         is_own_cluster = masters.get(master.name) == config.own_rpc_address(settings)

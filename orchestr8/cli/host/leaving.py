@@ -23,7 +23,7 @@ from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.cli.objects.evictions import drain_for_removal
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
-from orchestr8.master.state_lock import exclusive_state
+from orchestr8.master.state.lock import exclusive_state
 from orchestr8.pki import files, kubeconfig
 from orchestr8.util.settings_sources import read_file
 from orchestr8.worker import lifecycle, removal

@@ -90,14 +90,14 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
         from orchestr8 import config
         from orchestr8.cli.host import sudo_user
         from orchestr8.cli.host.installation import prepare_for_up
-        from orchestr8.master import state_lock
+        from orchestr8.master.state import lock
 
         with _loading_role():
             from orchestr8.up import run_up
 
         host = name or host_name()
         base = data_dir or config.STATE_DIR
-        if state_lock.is_held(base / "master"):  # check first, so that a running master's files are not modified
+        if lock.is_held(base / "master"):  # check first, so that a running master's files are not modified
             raise ConfigError(f"a master is already running in {base / 'master'}; to see its cluster: orchestr8 status")
         prepare_for_up(host, data_dir)
         load = functools.partial(

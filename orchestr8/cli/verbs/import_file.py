@@ -30,7 +30,7 @@ from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Inv
 from orchestr8.manifests import portable
 from orchestr8.manifests.manifest_text import Manifest, ManifestError, parse
 from orchestr8.master.apiserver.versions.local_conversion import decode_object
-from orchestr8.master.controllers.gateway import installation
+from orchestr8.master.ingress.gateway import installation
 from orchestr8.util import text_files
 
 _FILE_BYTES = 4 * limits.STORE_BYTES  # YAML is larger than the JSON in a full store

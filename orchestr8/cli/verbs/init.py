@@ -319,7 +319,7 @@ def restore_cluster(
     import trio
 
     from orchestr8.backup import new_cluster
-    from orchestr8.master.state_lock import exclusive_state
+    from orchestr8.master.state.lock import exclusive_state
 
     if not force and new_cluster.holds_data(directory):
         raise Failure(f"{directory} already contains a master's data", "add --force to move it aside and continue", 4)

@@ -55,7 +55,7 @@ list the other survivors as lost.
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")
 def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, config: Path | None) -> None:
     """Recover from a permanent loss of the quorum."""
-    from orchestr8.master.state_lock import exclusive_state
+    from orchestr8.master.state.lock import exclusive_state
     from orchestr8.pki import authorities
     from orchestr8.raft.files.journal import last_written
     from orchestr8.raft.membership.lost_quorum import check_lost

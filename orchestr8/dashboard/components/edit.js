@@ -1,6 +1,6 @@
 // The YAML editor for one object. Nothing is saved until the user has seen the diff, the server's dry run and the
 // effect on pods. A draft is kept until it is saved or discarded. The server parses and formats the YAML
-// (apiserver/verbs/edit.py).
+// (dashboard/edit.py).
 
 import { modal } from "../lib/dialog.js";
 import { action, announce, api, failure, field, fill, h, missingPermission, notice } from "../lib/ui.js";

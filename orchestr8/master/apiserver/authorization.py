@@ -3,7 +3,7 @@
 All permissions come from bindings, including those of ``orchestr8:viewers`` and nodes; only ``system:masters`` needs
 none. The bindings are indexed by subject, and the index is cached until a binding or role changes, so a request only
 looks up its own user and groups. Rule matching is in api/access/rules.py, and the default roles are in
-controllers/default_roles.py.
+controllers/cluster/default_roles.py.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from orchestr8.api.access.rbac import ClusterRoleBinding, PolicyRule, Role, Role
 from orchestr8.api.access.rules import ALL, Attributes, RuleIndex, allows
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Forbidden
-from orchestr8.master import settings
 from orchestr8.master.apiserver.messages import Identity
-from orchestr8.master.controllers.default_roles import ROLES, cluster_role, cluster_role_bindings
+from orchestr8.master.controllers.cluster.default_roles import ROLES, cluster_role, cluster_role_bindings
 from orchestr8.master.nodes.assignments import needed_objects, registry_secrets
+from orchestr8.master.state import cluster_settings
 from orchestr8.pki.bearer_tokens import account_user
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.pki.signers import NODE
@@ -240,6 +240,6 @@ def belongs_to_node(node: str, attributes: Attributes, view: View) -> bool:
 
 def _is_needed(node: str, key: Key, view: View) -> bool:
     """Return whether one of the node's pods references the object, or all nodes need it to pull images."""
-    return key in registry_secrets(settings.cluster_settings(view)) or any(
+    return key in registry_secrets(cluster_settings.cluster_settings(view)) or any(
         key in needed_objects(view, pod) for pod in view.pods_on(node)
     )

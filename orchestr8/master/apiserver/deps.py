@@ -18,7 +18,7 @@ from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.apiserver.messages import AnyResponse, Identity, Request, Response, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.audit_log import AuditEntry
+from orchestr8.master.audit.log import AuditEntry
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import RecentStatus
@@ -54,7 +54,7 @@ class ApiStore(Protocol):
 
 
 class ClusterMasters(Protocol):
-    """The cluster's masters and their membership (master/masters.py)."""
+    """The cluster's masters and their membership (master/status/masters.py)."""
 
     async def describe(self) -> dict[str, Any]: ...
     def host_names(self) -> frozenset[str]: ...
@@ -72,7 +72,7 @@ class WorkerStream(Protocol):
 
 
 class BackupEndpoints(Protocol):
-    """Handler for /orchestr8/v1/backups and for the backup metrics in /metrics (verbs/backups.py)."""
+    """Handler for /orchestr8/v1/backups and for the backup metrics in /metrics (backups/route.py)."""
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response | StreamResponse: ...
     def metrics(self) -> str: ...
@@ -99,7 +99,7 @@ class Sessions(Protocol):
 
 
 class AuditRecorder(Protocol):
-    """The audit log (master/audit_log.py). ``record`` never blocks."""
+    """The audit log (master/audit/log.py). ``record`` never blocks."""
 
     def record(self, entry: AuditEntry) -> None: ...
 

@@ -66,7 +66,7 @@ from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
 from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
-from orchestr8.master.audit_log import audit_entry, is_recorded
+from orchestr8.master.audit.log import audit_entry, is_recorded
 
 _READS = ("get", "list", "watch")
 _PROCESS_PATHS = ("/healthz", "/livez", "/metrics")  # still served by a replaced master

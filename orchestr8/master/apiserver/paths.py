@@ -10,13 +10,14 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import discover
 from orchestr8.master.apiserver.fairness.classify import BACKUPS_PATH
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Identity, Request, Response, json_response
+from orchestr8.master.apiserver.metrics_endpoint import MetricsEndpoint
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.apiserver.verbs import hosts, images, masters
 from orchestr8.master.apiserver.verbs.tokens import TokenHandler
-from orchestr8.master.apiserver.verbs.volumes import VolumeHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
-from orchestr8.master.metrics.endpoint import MetricsEndpoint
+from orchestr8.master.hosts import control, images
+from orchestr8.master.status import masters_route
+from orchestr8.master.volumes.route import VolumeHandler
 
 _PATHS = (
     "/.well-known/openid-configuration",
@@ -62,13 +63,13 @@ class PathHandler:
         if parts[:3] == ["orchestr8", "v1", "volumes"]:
             return await self._volumes.answer(request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "masters"]:
-            return await masters.answer(self._deps, request, parts[3:])
+            return await masters_route.answer(self._deps, request, parts[3:])
         if parts[:3] == ["orchestr8", "v1", "upgrade"] and self._deps.upgrades is not None:
             return await self._deps.upgrades.answer(request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "images"]:
             return await images.answer(self._deps, request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "nodes"]:
-            return await hosts.control(self._deps, request, parts[3:], identity)
+            return await control.control(self._deps, request, parts[3:], identity)
         if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
             return json_response(await self._deps.doctor_fn())  # POST only, because viewers may GET every path here
         if parts[:3] == ["orchestr8", "v1", "certificates"] and self._deps.certificates is not None:

@@ -31,18 +31,18 @@ from orchestr8.errors import (
     TooManyRequests,
     Unavailable,
 )
-from orchestr8.master import events
+from orchestr8.master.controller_registry import ControllerSettings, controllers
 from orchestr8.master.controllers import Controller, Moment
-from orchestr8.master.controllers.failure_detector import (
+from orchestr8.master.controllers.key_queue import KeyQueue
+from orchestr8.master.controllers.node.failure_detector import (
     NO_HOST_EVIDENCE,
     FailureDetector,
     HeartbeatTimes,
     HostEvidenceSource,
 )
-from orchestr8.master.controllers.key_queue import KeyQueue
-from orchestr8.master.controllers.registry import ControllerSettings, controllers
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
-from orchestr8.master.protocols import StateReader, TransactionProposer
+from orchestr8.master.state import events
+from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.store.command import Key, Txn
 from orchestr8.store.plan import Plan, PlannedEvent
 from orchestr8.store.view import Change, View

@@ -28,9 +28,9 @@ from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.jobs import Job
-from orchestr8.master import pod_admission
-from orchestr8.master.batches import batches, key_of, put, unchanged
-from orchestr8.master.namespace_limits.quota_enforcement import QuotaCharges, has_limits, limit_violation
+from orchestr8.master.policy import pod_admission
+from orchestr8.master.policy.namespace_limits.quota_enforcement import QuotaCharges, has_limits, limit_violation
+from orchestr8.master.state.batches import batches, key_of, put, unchanged
 from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, UpdateQuota, UpdateStatus, Write
 from orchestr8.store.view import View

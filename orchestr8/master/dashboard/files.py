@@ -17,7 +17,7 @@ import msgspec
 from orchestr8.api import kinds
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Request, Response
-from orchestr8.master.controllers import gateway
+from orchestr8.master.ingress import gateway
 from orchestr8.util.dashboard_addresses import DASHBOARD_PATH
 
 STATIC_DIR = Path(__file__).parents[2] / "dashboard"

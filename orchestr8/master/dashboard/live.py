@@ -25,7 +25,7 @@ from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Respons
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, is_custom_path, resource_target
 from orchestr8.master.apiserver.statuses import error_response
-from orchestr8.master.apiserver.verbs.problems import visible_problems
+from orchestr8.master.status.problems_route import visible_problems
 from orchestr8.util.wakeup import next_tick
 
 _LIST_IN_A_GROUP = re.compile(r"/apis/[a-z0-9][a-z0-9.-]*/[a-z0-9]+(/namespaces/[a-z0-9-]+)?/[a-z0-9-]+")

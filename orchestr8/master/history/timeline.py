@@ -10,9 +10,9 @@ from typing import Any
 import msgspec
 
 from orchestr8.manifests import differences
-from orchestr8.master.batches import key_of
 from orchestr8.master.history.access import KindNames
 from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry, Ledger
+from orchestr8.master.state.batches import key_of
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 

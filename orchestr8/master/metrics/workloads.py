@@ -17,7 +17,7 @@ from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.master.controllers.rollout import resolve_percentage
+from orchestr8.master.controllers.workloads.rollout import resolve_percentage
 from orchestr8.master.metrics.object_series import ObjectSeries, amount, word
 
 _PHASES = ("Pending", "Succeeded", "Failed", "Unknown", "Running")

@@ -31,10 +31,10 @@ from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import ZONE_LABEL
-from orchestr8.master import settings
-from orchestr8.master.batches import batches
 from orchestr8.master.nodes.network_policies import NodePolicySelection, PolicyPeerSets
 from orchestr8.master.nodes.reports import must_remove_directory
+from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.batches import batches
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
@@ -143,7 +143,7 @@ class NodeAssignments:
         old = self._pods.pop(key, frozenset())
         new: frozenset[Key] = frozenset()
         if key.kind == "ClusterSettings":
-            self._pods[key] = new = registry_secrets(settings.cluster_settings(view))
+            self._pods[key] = new = registry_secrets(cluster_settings.cluster_settings(view))
         elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_assigned(view, pod):
             # Logs of deleted pods are stored under the namespace's uid, so that a re-created namespace cannot read
             # them.

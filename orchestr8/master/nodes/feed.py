@@ -19,7 +19,7 @@ from orchestr8.api.pods.status import PodStatus
 from orchestr8.errors import Expired
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes, is_own_report
 from orchestr8.master.nodes.network_policies import PolicyPeerSets
-from orchestr8.master.protocols import NodeStore
+from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.service import MessageStream
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change

@@ -1,4 +1,4 @@
-"""Ping the hosts of nodes that have stopped sending heartbeats, for controllers/failure_detector.py.
+"""Ping the hosts of nodes that have stopped sending heartbeats, for controllers/node/failure_detector.py.
 
 Runs on the leader. The leader and two other nodes ping the host concurrently, and repeat this while the result can
 affect eviction. One reply is enough. Nodes that run an older version cannot ping and are ignored.
@@ -16,10 +16,10 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.controllers.failure_detector import HostEvidence
+from orchestr8.master.controllers.node.failure_detector import HostEvidence
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.sessions import WorkerSessions
-from orchestr8.master.protocols import NodeStore
+from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.ping import reachable_address
 from orchestr8.util.wakeup import next_tick
 

@@ -18,9 +18,9 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.images.loaded_image import LOADED, LoadedImage, LoadedImageStatus, LoadedOn
 from orchestr8.errors import Conflict, Forbidden, NotFound, Unavailable
-from orchestr8.master.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.nodes.sessions import WorkerSessions, node_name
-from orchestr8.master.protocols import NodeStore
+from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.service import NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator

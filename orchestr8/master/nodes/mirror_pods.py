@@ -26,10 +26,10 @@ from orchestr8.api.pods.mirror_pods import MIRROR, STATIC_PODS_MAX, mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
 from orchestr8.errors import NotFound
-from orchestr8.master import pod_admission
-from orchestr8.master.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.master.nodes.sessions import node_name
-from orchestr8.master.protocols import NodeStore
+from orchestr8.master.policy import pod_admission
+from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
+from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key
 from orchestr8.store.view import View

@@ -28,9 +28,9 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Forbidden, NotFound
-from orchestr8.master.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.master.nodes.sessions import node_name
-from orchestr8.master.protocols import NodeStore
+from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
+from orchestr8.master.state.protocols import NodeStore
 from orchestr8.pki.pod_certificates import requested_key
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import Delete

@@ -26,9 +26,9 @@ from orchestr8.api.pods.status import PodStatus
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, LEFT_ON, NODE_FINALIZER, PersistentVolume
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
-from orchestr8.master.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.events import EventReport, EventSubject
-from orchestr8.master.volume_matching import node_holding
+from orchestr8.master.scheduler.volume_matching import node_holding
+from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
+from orchestr8.master.state.events import EventReport, EventSubject
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.view import View
 

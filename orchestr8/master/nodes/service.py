@@ -22,8 +22,6 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
 from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Unavailable
-from orchestr8.master.batches import TransactionStep, key_of, put, step_batches, transaction, unchanged
-from orchestr8.master.events import EventReport, event_write
 from orchestr8.master.nodes import registration, reports
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
@@ -31,7 +29,9 @@ from orchestr8.master.nodes.loaded_images import LoadedImageService
 from orchestr8.master.nodes.reports import RejectedReport
 from orchestr8.master.nodes.sessions import Dial, WorkerSessions, node_name
 from orchestr8.master.nodes.usage import NodeUsage, UsageCache, newest_usage
-from orchestr8.master.protocols import NodeStore
+from orchestr8.master.state.batches import TransactionStep, key_of, put, step_batches, transaction, unchanged
+from orchestr8.master.state.events import EventReport, event_write
+from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete
 from orchestr8.store.view import View

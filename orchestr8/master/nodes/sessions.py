@@ -20,7 +20,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import Forbidden, Orchestr8Error, Unavailable
 from orchestr8.master.nodes.heartbeats import Heartbeats
-from orchestr8.master.protocols import PeerConnection
+from orchestr8.master.state.protocols import PeerConnection
 from orchestr8.pki.signers import NODE
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.util.wakeup import next_tick

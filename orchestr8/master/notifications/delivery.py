@@ -21,8 +21,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
-from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
 from orchestr8.master.notifications.channels import HTTP, HTTPS, SMTP, SMTPS, Settings, blocked_address_message
+from orchestr8.master.policy.address_guard import AddressGuard, AddressRefused, resolve
 from orchestr8.outbound.connections import connect_to_proxy, open_tunnel, proxy_for
 from orchestr8.outbound.proxies import HttpProxy, ProxyError
 from orchestr8.util.names import host_port

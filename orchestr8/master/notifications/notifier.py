@@ -18,13 +18,13 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.address_guard import AddressGuard, cluster_guard
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications import decide, message, record
 from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.notifications.record import ChannelFailure, NotificationRecord
+from orchestr8.master.policy.address_guard import AddressGuard, cluster_guard
 from orchestr8.problems import FAILURE, Problem
 from orchestr8.raft.leadership import Leadership
 from orchestr8.store.command import Delete, Txn

@@ -27,8 +27,7 @@ from heapq import heapify, heappop, heappush
 
 import msgspec
 
-from orchestr8.master.batches import TransactionStep
-from orchestr8.master.controllers.disruption import EvictionAllowance
+from orchestr8.master.controllers.workloads.disruption import EvictionAllowance
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator, PlacedPods
 from orchestr8.master.scheduler.affinity.index import EffectiveConstraints
@@ -38,6 +37,7 @@ from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodFamily, PodInfo
 from orchestr8.master.scheduler.preemption import Nomination, Preemption
 from orchestr8.master.scheduler.scores import DYNAMIC_SCORES, ZONE_WEIGHT, zone_rating
+from orchestr8.master.state.batches import TransactionStep
 
 SAMPLE_ABOVE_NODES = 500
 SAMPLE_PODS_MAX = 20  # a family with more pods in the round searches every node

@@ -22,9 +22,9 @@ from orchestr8.api.pods.host_ports import HostPort
 from orchestr8.api.pods.pod import NodeSelectorTerm, PreferredSchedulingTerm, Toleration
 from orchestr8.api.storage.volume import VOLUMES_PATH, TopologySelectorTerm
 from orchestr8.api.well_known import HOSTNAME_LABEL, ZONE_LABEL
-from orchestr8.master.batches import TransactionStep
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints
 from orchestr8.master.scheduler.pod_requests import PodRequests, resource_amount
+from orchestr8.master.state.batches import TransactionStep
 
 _PLAIN_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage", "pods"})
 SCHEDULER_NAMES = (None, "", "default-scheduler")

@@ -19,10 +19,7 @@ import structlog
 import trio
 
 from orchestr8.errors import AlreadyExists, Conflict, Expired, NotFound, Orchestr8Error
-from orchestr8.master import protocols
-from orchestr8.master.batches import TransactionStep, step_batches, transaction
-from orchestr8.master.controllers.disruption import eviction_allowance
-from orchestr8.master.protocols import TransactionProposer
+from orchestr8.master.controllers.workloads.disruption import eviction_allowance
 from orchestr8.master.scheduler.cluster import SchedulerCache, in_dependency_order
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.decisions import (
@@ -35,6 +32,9 @@ from orchestr8.master.scheduler.decisions import (
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.queue import SchedulingQueue
+from orchestr8.master.state import protocols
+from orchestr8.master.state.batches import TransactionStep, step_batches, transaction
+from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator

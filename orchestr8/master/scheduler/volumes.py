@@ -20,7 +20,7 @@ from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, TopologySelectorTerm, class_of
-from orchestr8.master import volume_matching as rules
+from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
 from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult, free_storage_bytes, short_size
 from orchestr8.master.scheduler.info import (

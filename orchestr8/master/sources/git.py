@@ -24,7 +24,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.manifests.manifest_text import SUFFIXES
-from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
+from orchestr8.master.policy.address_guard import AddressGuard, AddressRefused, resolve
 from orchestr8.master.sources.proxy_relay import relay_to
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.outbound.connections import proxy_for

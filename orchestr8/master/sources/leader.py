@@ -13,13 +13,13 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
-from orchestr8.master.address_guard import cluster_guard
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.protocols import TransactionProposer
+from orchestr8.master.policy.address_guard import cluster_guard
 from orchestr8.master.sources import record
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
+from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds

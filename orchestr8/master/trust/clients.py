@@ -15,7 +15,7 @@ from orchestr8.api.access.rbac import ClusterRoleBinding, RoleBinding
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import SERVICE_ACCOUNT_TOKEN_SECRET
-from orchestr8.master.batches import TransactionStep, key_of, put, unchanged
+from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.trust.rotation import NODE, Participant, Rotation
 from orchestr8.pki.certificates import ADMIN_BINDING_PREFIX
 from orchestr8.pki.trust import Trust

@@ -18,9 +18,10 @@ import trio
 
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
-from orchestr8.master import watching
-from orchestr8.master.trust import record, rotation
-from orchestr8.master.trust.record import Record
+from orchestr8.master.access import trust_record
+from orchestr8.master.access.trust_record import Record
+from orchestr8.master.state import watching
+from orchestr8.master.trust import rotation
 from orchestr8.master.trust.rotation import MASTER, NODE, Participant
 from orchestr8.pki import authorities, bearer_tokens, revocations
 from orchestr8.pki.authorities import Authorities, Step
@@ -113,7 +114,7 @@ class TrustKeeper:
                 get_logger().debug("certificates not synchronised yet", why=error.message)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cancel_when_due, nursery.cancel_scope, is_settled)
-                await watching.wait_changed(self.store, record.KEY, since)
+                await watching.wait_changed(self.store, trust_record.KEY, since)
                 nursery.cancel_scope.cancel()
 
     async def _cancel_when_due(self, scope: trio.CancelScope, is_settled: bool) -> None:
@@ -136,7 +137,7 @@ class TrustKeeper:
 
     async def update(self, change: Callable[[Record], Record]) -> Record:
         """Change the record like ``record.update``."""
-        return await record.update(self.store, change, self.clock, self._names)
+        return await trust_record.update(self.store, change, self.clock, self._names)
 
     async def ask_all(self, method: str) -> dict[str, MasterProgress]:
         """Return the progress of this master and of all others that respond to ``method`` (PROGRESS or SYNC)."""
@@ -159,7 +160,7 @@ class TrustKeeper:
             return True
         if peer.certificate.issuer not in self.trust.authorities.retired_names:
             return False
-        last = record.read(self.store.view()).rotation
+        last = trust_record.read(self.store.view()).rotation
         host = Participant(MASTER if MASTERS in peer.roles else NODE, peer.short_name)
         return last is None or not last.has_confirmed(host, Step.SIGN)
 
@@ -197,7 +198,7 @@ class TrustKeeper:
         )
 
     def _merge_revocations(self) -> None:
-        revoked = revocations.merged(self.trust.revoked, record.read(self.store.view()).revoked, self.clock.now())
+        revoked = revocations.merged(self.trust.revoked, trust_record.read(self.store.view()).revoked, self.clock.now())
         if revoked != self.trust.revoked:
             self.trust.use(self.trust.authorities, revoked)
 
@@ -207,7 +208,7 @@ class TrustKeeper:
         if self._storage is not None and (revoked := self.trust.revoked) != self._saved:
             await self._storage.save_revocations(revoked)
             self._saved = revoked
-        wanted, own = record.read(self.store.view()).rotation, self.trust.authorities
+        wanted, own = trust_record.read(self.store.view()).rotation, self.trust.authorities
         is_behind = wanted is not None and wanted.version > own.version
         if (
             wanted is not None
@@ -217,7 +218,7 @@ class TrustKeeper:
             await self.adopt(own.at_step(wanted.step))
         elif is_behind or self._is_isolated():
             await self._fetch_authorities()
-        stored = record.read(self.store.view())
+        stored = trust_record.read(self.store.view())
         if self._merge_local_state(stored) != stored:
             await self.update(self._merge_local_state)
         own = self.trust.authorities

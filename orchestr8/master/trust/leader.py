@@ -15,11 +15,12 @@ import trio
 
 from orchestr8.errors import Forbidden, Orchestr8Error
 from orchestr8.logs import get_logger
-from orchestr8.master import watching
+from orchestr8.master.access import trust_record
+from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.deps import Sessions
-from orchestr8.master.trust import record, rotation
+from orchestr8.master.state import watching
+from orchestr8.master.trust import rotation
 from orchestr8.master.trust.keeper import PROGRESS, MasterProgress, TrustKeeper
-from orchestr8.master.trust.record import Record
 from orchestr8.master.trust.rotation import MASTER, NODE, Participant, Rotation
 from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Step
@@ -32,7 +33,7 @@ _NODE_SECONDS = 15.0  # a node first renews the tokens of all its pods
 async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
     """Drive each rotation to completion, until cancelled."""
     while True:
-        since, running = keeper.store.revision, record.read(keeper.store.view()).rotation
+        since, running = keeper.store.revision, trust_record.read(keeper.store.view()).rotation
         is_idle = running is None or running.finished_at is not None
         if running is not None and not is_idle:
             try:
@@ -40,7 +41,7 @@ async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
             except (Orchestr8Error, OSError) as error:
                 get_logger().warning("the CA rotation is blocked", why=str(error))
         with trio.move_on_after(math.inf if is_idle else _ROUND_SECONDS):
-            await watching.wait_changed(keeper.store, record.KEY, since)
+            await watching.wait_changed(keeper.store, trust_record.KEY, since)
 
 
 async def ask_nodes(
@@ -96,7 +97,7 @@ async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> 
         after = rotation.advanced(rotation.with_answers(stored.rotation, answers, now), keeper.hosts(), now)
         return msgspec.structs.replace(stored, rotation=after)
 
-    stored = record.read(keeper.store.view())
+    stored = trust_record.read(keeper.store.view())
     if apply_results(stored) != stored:
         await keeper.update(apply_results)
 

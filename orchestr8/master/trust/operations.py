@@ -19,15 +19,16 @@ import trio
 from orchestr8.api import kinds
 from orchestr8.errors import BadRequest, Conflict, CorruptState, Forbidden, NotFound, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.master.access import trust_record
+from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.batches import step_batches, transaction
-from orchestr8.master.trust import clients, record, rotation
+from orchestr8.master.state.batches import step_batches, transaction
+from orchestr8.master.trust import clients, rotation
 from orchestr8.master.trust.keeper import PROGRESS, SYNC, TrustKeeper
 from orchestr8.master.trust.leader import ask_nodes
-from orchestr8.master.trust.record import Record
 from orchestr8.master.trust.rotation import MASTER, NODE, Participant, Rotation
 from orchestr8.pki import certificates
 from orchestr8.pki.authorities import Step
@@ -93,7 +94,7 @@ class CertificateOperations:
             await keeper.store.read_barrier()
         masters, nodes = await keeper.ask_all(PROGRESS), await self._ask_nodes("pki.certificate")
         view, hosts, own = keeper.store.view(), keeper.hosts(), keeper.trust.authorities
-        stored = record.read(view)
+        stored = trust_record.read(view)
         host_certificates = {Participant(MASTER, name).title: each.certificate for name, each in masters.items()}
         host_certificates |= {Participant(NODE, name).title: _certificate(answer) for name, answer in nodes.items()}
         known = [*stored.issued, *(client for each in masters.values() for client in each.clients)]
@@ -126,7 +127,7 @@ class CertificateOperations:
     async def _rotate(self, params: _RotateParams) -> dict[str, Any]:
         keeper = self._keeper
         await keeper.store.read_barrier()
-        if not rotation.is_running(record.read(keeper.store.view()).rotation):
+        if not rotation.is_running(trust_record.read(keeper.store.view()).rotation):
             await self._check_masters("the CA cannot be rotated")
             older = sorted(
                 name for name, answer in (await self._ask_nodes("pki.certificate")).items() if answer is None
@@ -161,7 +162,10 @@ class CertificateOperations:
         await keeper.store.read_barrier()
         await self._check_masters("certificates cannot be revoked")
         masters = await keeper.ask_all(PROGRESS)
-        known = [*record.read(keeper.store.view()).issued, *(one for each in masters.values() for one in each.clients)]
+        known = [
+            *trust_record.read(keeper.store.view()).issued,
+            *(one for each in masters.values() for one in each.clients),
+        ]
         # A master whose clock runs ahead has issued certificates with later dates, which must be covered too.
         now = keeper.clock.now().timestamp()
         latest = int(min(max(each.at for each in masters.values()), now + BACKDATED.total_seconds() / 2))

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master import watching
+from orchestr8.master.state import watching
 from orchestr8.master.upgrade import record
 from orchestr8.master.upgrade.decide import Copy, NextSteps, Observation, after_restore, decide
 from orchestr8.master.upgrade.hosts import ClusterHosts

@@ -19,8 +19,8 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, VolumeNodeAffinity, class_of
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import BadRequest, Conflict, NotFound
-from orchestr8.master import volume_matching as rules
-from orchestr8.master.batches import TransactionStep, put, unchanged
+from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.store.view import View
 
 HOLD_SECONDS = 30

@@ -18,7 +18,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiStore, Sessions, WorkerStream
-from orchestr8.master.batches import TransactionStep, transaction
+from orchestr8.master.state.batches import TransactionStep, transaction
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.store.view import View

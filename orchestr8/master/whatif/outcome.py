@@ -16,11 +16,11 @@ from orchestr8.api.meta import controller_of
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.controllers import ingress
-from orchestr8.master.controllers.object_state import is_active
-from orchestr8.master.problems.cluster import top_owner
+from orchestr8.master.ingress import classic
 from orchestr8.master.scheduler.explain import remedies
 from orchestr8.master.scheduler.info import PodFamily
+from orchestr8.master.state.object_state import is_active
+from orchestr8.master.status.problems.cluster import top_owner
 from orchestr8.master.whatif.trial import Trial
 from orchestr8.store.view import View
 
@@ -239,7 +239,7 @@ def _pod_outcome(
 def is_tied_to_node(pod: Pod) -> bool:
     """Return whether the pod is a static pod, a daemon pod or a cluster proxy, which a drain never evicts."""
     controller = controller_of(pod)
-    is_proxy = pod.metadata.namespace == ingress.NAMESPACE and ingress.POD_LABEL in pod.metadata.labels
+    is_proxy = pod.metadata.namespace == classic.NAMESPACE and classic.POD_LABEL in pod.metadata.labels
     return bool(is_proxy or mirrored_uid(pod) or (controller is not None and controller.kind == "DaemonSet"))
 
 

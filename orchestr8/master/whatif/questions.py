@@ -20,9 +20,9 @@ from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.controllers.disruption import budgets_for, current_status
-from orchestr8.master.controllers.node_lifecycle import is_mass_failure
-from orchestr8.master.controllers.object_state import is_active
+from orchestr8.master.controllers.node.node_lifecycle import is_mass_failure
+from orchestr8.master.controllers.workloads.disruption import budgets_for, current_status
+from orchestr8.master.state.object_state import is_active
 from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings, is_tied_to_node
 from orchestr8.master.whatif.trial import Trial
 from orchestr8.pki.certificates import ADMINS

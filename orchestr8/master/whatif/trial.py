@@ -28,18 +28,18 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error, from_code
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
-from orchestr8.master.batches import TransactionStep, transaction
+from orchestr8.master.controller_registry import ControllerSettings, controllers
 from orchestr8.master.controllers import Controller, Moment
-from orchestr8.master.controllers.disruption import eviction_allowance
-from orchestr8.master.controllers.failure_detector import FailureDetector
 from orchestr8.master.controllers.key_queue import KeyQueue
-from orchestr8.master.controllers.registry import ControllerSettings, controllers
+from orchestr8.master.controllers.node.failure_detector import FailureDetector
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
+from orchestr8.master.controllers.workloads.disruption import eviction_allowance
 from orchestr8.master.scheduler.cluster import SchedulerCache
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.decisions import binding_decisions, pending_decision, transaction_step
 from orchestr8.master.scheduler.loop import next_round, read_cache
 from orchestr8.master.scheduler.queue import SchedulingQueue
+from orchestr8.master.state.batches import TransactionStep, transaction
 from orchestr8.master.whatif.workers import LONG_AGO_SECONDS, Workers
 from orchestr8.store.command import Key, Result, Txn, encode_batch
 from orchestr8.store.state import State

@@ -20,8 +20,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from orchestr8.master.controllers.ingress import caddy, routing
-from orchestr8.master.controllers.routes.backends import routes_of
+from orchestr8.master.ingress.classic import caddy, routing
+from orchestr8.master.ingress.routes.backends import routes_of
 from tests.bench import machine
 from tests.bench.figures import Figure, Series
 from tests.cluster.api import until

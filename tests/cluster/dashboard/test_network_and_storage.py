@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from playwright.sync_api import expect
 
-from orchestr8.master.controllers.gateway import installation
+from orchestr8.master.ingress.gateway import installation
 from tests.cluster import manifests
 from tests.cluster.api import until
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN

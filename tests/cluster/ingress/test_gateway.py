@@ -8,7 +8,7 @@ import json
 
 import pytest
 
-from orchestr8.master.controllers.gateway import installation
+from orchestr8.master.ingress.gateway import installation
 from tests.cluster.api import Refused, until
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble

@@ -15,9 +15,9 @@ from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.pods.pod import Pod
 from orchestr8.backup.folder import BackupEntry
 from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
+from orchestr8.master.access import trust_record
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
-from orchestr8.master.trust import record
 from orchestr8.pki import ca, certificates
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.rpc.service import RpcService
@@ -246,7 +246,9 @@ async def test_a_restored_backup_undoes_neither_a_rotation_nor_a_revocation(auto
         await rotation_when(world, lambda each: each["finished"])
         view = world.stores()[0].view()
         assert view.get(ConfigMap, "default", "kube-root-ca.crt").data["ca.crt"].encode() == own(world)[0].bundle_pem
-        assert list(record.read(view).revoked) == ["jo"] and {each.version for each in own(world)} == {(1, Step.DROP)}
+        assert list(trust_record.read(view).revoked) == ["jo"] and {each.version for each in own(world)} == {
+            (1, Step.DROP)
+        }
 
 
 async def test_a_node_of_an_older_version_is_named_and_nothing_starts(
@@ -257,7 +259,7 @@ async def test_a_node_of_an_older_version_is_named_and_nothing_starts(
         await with_pods(world)
         status, answer = await call(world, "POST", f"{CERTIFICATES}/rotate")
         assert (status, answer["message"][-10:]) == (409, "upgrade w1")
-        assert record.read(world.stores()[0].view()).rotation is None
+        assert trust_record.read(world.stores()[0].view()).rotation is None
 
 
 async def test_a_persons_access_ends_at_once_and_a_new_certificate_works(autojump_clock: MockClock) -> None:
@@ -304,8 +306,8 @@ async def test_a_persons_access_ends_at_once_and_a_new_certificate_works(autojum
         again = admin(world, "jo")
         assert [await statuses(world, each) for each in (*jos, ann, again)] == [{401}, {401}, {200}, {200}]
         await done(world, "POST", f"{CERTIFICATES}/revoke", {"name": "jo"})
-        await done(world, "DELETE", f"/api/v1/namespaces/kube-system/secrets/{record.KEY.name}")
-        await until(lambda: record.read(world.stores()[0].view()).revoked)
+        await done(world, "DELETE", f"/api/v1/namespaces/kube-system/secrets/{trust_record.KEY.name}")
+        await until(lambda: trust_record.read(world.stores()[0].view()).revoked)
         await world.masters["m1"].kill()
         await world.masters["m1"].start()
         assert await statuses(world, again) == {401}

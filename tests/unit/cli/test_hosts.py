@@ -14,7 +14,7 @@ from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.cli.node_control import master_on, missing_for_quorum
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.controllers import reboot
+from orchestr8.master.controllers.node import reboot
 from orchestr8.master.whatif.route import WhatIf
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key

@@ -18,7 +18,7 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.audit_log import FILE_NAME, AuditEntry, AuditLog, RotatingFile
+from orchestr8.master.audit.log import FILE_NAME, AuditEntry, AuditLog, RotatingFile
 from tests.unit.master.apiserver.local_api import ADMIN, Api
 from tests.unit.master.apiserver.samples import PODS, config_map
 

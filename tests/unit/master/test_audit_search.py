@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from orchestr8.errors import Unavailable
-from orchestr8.master.audit_log import AuditEntry, RotatingFile
-from orchestr8.master.audit_search import AuditFilter, AuditSearch, search
-from orchestr8.master.protocols import MasterStreams
+from orchestr8.master.audit.log import AuditEntry, RotatingFile
+from orchestr8.master.audit.search import AuditFilter, AuditSearch, search
+from orchestr8.master.state.protocols import MasterStreams
 from tests.unit.master.history.cluster import ANN, BOB, VIEWER, HistoryApi
 from tests.unit.rpc.memory import MASTER, pair
 

@@ -9,7 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.doctor.pairs import ahead_seconds, clock_skew
-from orchestr8.master.cluster_status import ApiPortChecks, probe_port
+from orchestr8.master.status.cluster_status import ApiPortChecks, probe_port
 from tests.simulation.cluster.world import world_of
 
 

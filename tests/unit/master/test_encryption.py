@@ -11,7 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8 import limits
-from orchestr8.master.encryption import StateEncryption, generation_due, status_json
+from orchestr8.master.state.encryption import StateEncryption, generation_due, status_json
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.store.command import Key, Put, Txn
 from tests.simulation.raft.cluster import Cluster, put, running

@@ -5,7 +5,7 @@ from __future__ import annotations
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.workloads.replication_controller import ReplicationController
-from orchestr8.master.events import record_events
+from orchestr8.master.state.events import record_events
 from orchestr8.store.plan import PlannedEvent
 from tests.unit.master.controllers.cluster import World, replica_set
 

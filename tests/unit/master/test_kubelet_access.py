@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.kubelet_access import server_names
+from orchestr8.master.apiserver.kubelet_access import server_names
 from orchestr8.pki import ca, certificates
 from tests.unit.master.apiserver.fakes import AUTHORITY
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api.network.service import Endpoints, EndpointSlice, Service
-from orchestr8.master.kubernetes_service import decide
+from orchestr8.master.controllers.network.kubernetes_service import decide
 from orchestr8.store.plan import NOTHING, Create, Update
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.controllers.cluster import World

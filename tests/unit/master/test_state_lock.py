@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from orchestr8.errors import ConfigError
-from orchestr8.master.state_lock import exclusive_state
+from orchestr8.master.state.lock import exclusive_state
 
-_HOLD = "import sys; from pathlib import Path; from orchestr8.master.state_lock import exclusive_state\n" + (
+_HOLD = "import sys; from pathlib import Path; from orchestr8.master.state.lock import exclusive_state\n" + (
     "with exclusive_state(Path(sys.argv[1])): print('held', flush=True); sys.stdin.read()"
 )
 

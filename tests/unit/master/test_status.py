@@ -19,7 +19,14 @@ from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.nodes.usage import NodeUsage
-from orchestr8.master.status import cluster_status, has_quorum, master_list, one_line, why_not_ready, with_disk_age
+from orchestr8.master.status.report import (
+    cluster_status,
+    has_quorum,
+    master_list,
+    one_line,
+    why_not_ready,
+    with_disk_age,
+)
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.health.stats import AuditStatus, RaftStatus
 from orchestr8.raft.membership.members import INVITED, Member, Members, founding_members

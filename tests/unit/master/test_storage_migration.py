@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.master import storage_migration
+from orchestr8.master.apiserver.versions import storage_migration
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.test_every_kind import MERGE, TIMED, path_of
 from tests.unit.master.apiserver.versions.converter import converted, converting, old

@@ -9,9 +9,9 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.core.events import Event
-from orchestr8.master import store_health
-from orchestr8.master.problems.masters import STATE_DIFFERS, store_problems
-from orchestr8.master.status import cluster_status
+from orchestr8.master.status import store_health
+from orchestr8.master.status.problems.masters import STATE_DIFFERS, store_problems
+from orchestr8.master.status.report import cluster_status
 from orchestr8.raft.health.stats import AuditStatus, StaleDisk, StoreStats
 from orchestr8.raft.membership.founding import KEPT
 from tests.simulation.cluster.world import world_of

@@ -15,9 +15,9 @@ from orchestr8.api.admission.webhooks import WebhookClientConfig
 from orchestr8.api.images.names import parse
 from orchestr8.backup.s3 import S3Target
 from orchestr8.config import S3Credentials
-from orchestr8.master.acme.client import web_request
-from orchestr8.master.address_guard import AddressGuard
 from orchestr8.master.apiserver.webhook_client import connect_to_webhook
+from orchestr8.master.ingress.acme.client import web_request
+from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.proxy_relay import relay_to
 from orchestr8.master.sources.record import SourceFailure, SourceSpec

@@ -11,7 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.errors import ConfigError, Conflict, MasterReplaced, NoQuorum, NotFound
-from orchestr8.master.status import one_line, quorum_problem
+from orchestr8.master.status.report import one_line, quorum_problem
 from orchestr8.raft.files.disk import SyncFailed
 from orchestr8.raft.membership.lost_quorum import check_lost, continue_as_only_voter, read_surviving_copy
 from orchestr8.raft.membership.members import AddMember, DemoteMember

@@ -38,7 +38,6 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.replication_controller import PodTemplate
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.errors import BadRequest, Cause, Forbidden
-from orchestr8.master import pod_admission
 from orchestr8.master.apiserver.admission.certificates import DECISIONS, with_requester
 from orchestr8.master.apiserver.admission.checks import check
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest, Admitted
@@ -56,8 +55,9 @@ from orchestr8.master.apiserver.admission.status_updates import with_metadata_of
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.local_conversion import fit_to_schema
-from orchestr8.master.controllers import service_addresses
-from orchestr8.master.volume_matching import default_class
+from orchestr8.master.controllers.network import service_addresses
+from orchestr8.master.policy import pod_admission
+from orchestr8.master.scheduler.volume_matching import default_class
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 

@@ -25,7 +25,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass, class_of
 from orchestr8.api.validation.object_warnings import object_warnings
 from orchestr8.errors import Forbidden
-from orchestr8.master import pod_admission, service_accounts, settings
+from orchestr8.master.access import service_accounts
 from orchestr8.master.apiserver.admission.certificates import check_signable, check_signing
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.device_claims import check_admin_access
@@ -36,9 +36,11 @@ from orchestr8.master.apiserver.admission.unsupported import check_unsupported
 from orchestr8.master.apiserver.authorization import requesting_node
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.namespace_limits import limit_ranges
 from orchestr8.master.nodes.registration import may_set_label
-from orchestr8.master.volume_matching import requested_bytes
+from orchestr8.master.policy import pod_admission
+from orchestr8.master.policy.namespace_limits import limit_ranges
+from orchestr8.master.scheduler.volume_matching import requested_bytes
+from orchestr8.master.state import cluster_settings
 
 _MAX_TYPO_WARNINGS = 32
 Check = Callable[[AdmissionRequest], tuple[str, ...]]
@@ -195,7 +197,10 @@ def _check_host_addresses(request: AdmissionRequest) -> tuple[str, ...]:
     view = request.view
     api = view.get(EndpointSlice, *reservations.API_SERVICE)
     reserved = reservations.host_reservations(
-        settings.cluster_settings(view), view.list(Node) if service else (), api, request.context.master_addresses_fn()
+        cluster_settings.cluster_settings(view),
+        view.list(Node) if service else (),
+        api,
+        request.context.master_addresses_fn(),
     )
     old_problems = {
         problem for _, problem in _address_problems(msgspec.structs.replace(request, new=request.old), reserved)

@@ -15,7 +15,7 @@ from orchestr8.api.fields import change, fill
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import AlreadyExists
 from orchestr8.master.apiserver.admission.context import AdmissionContext
-from orchestr8.master.controllers.overlay_mode import with_status
+from orchestr8.master.controllers.network.overlay_mode import with_status
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 

@@ -10,10 +10,10 @@ import msgspec
 
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.validation.objects import with_current_defaults
-from orchestr8.master import settings
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.controllers.service_ranges import ServiceRanges
+from orchestr8.master.controllers.network.service_ranges import ServiceRanges
+from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator
 
@@ -30,7 +30,7 @@ class AdmissionContext(msgspec.Struct, frozen=True):
 
     def current_ranges(self, view: View) -> ServiceRanges:
         """Return the address ranges, including the IPv6 range from the current cluster settings."""
-        return self.ranges.with_ipv6(settings.cluster_settings(view).spec.network.service_cidr_v6)
+        return self.ranges.with_ipv6(cluster_settings.cluster_settings(view).spec.network.service_cidr_v6)
 
 
 class Admitted(msgspec.Struct, frozen=True):

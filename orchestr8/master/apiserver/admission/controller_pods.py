@@ -21,7 +21,7 @@ from orchestr8.master.apiserver.authentication import AUTHENTICATED
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.controllers.service_ranges import ServiceRanges
+from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.command import ABSENT, Compare, Delete, Put, Txn
 
 _ADMISSION_KINDS = tuple(

@@ -16,7 +16,7 @@ from orchestr8.api.access.rules import Attributes, find_uncovered
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.master.apiserver.authorization import effective_rules, is_allowed, role_rules
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
-from orchestr8.master.controllers.default_roles import ROLES
+from orchestr8.master.controllers.cluster.default_roles import ROLES
 
 if TYPE_CHECKING:
     from orchestr8.master.apiserver.admission.context import AdmissionRequest

@@ -15,7 +15,7 @@ from orchestr8.errors import BadRequest, Cause, Conflict, Forbidden
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import InvalidObject, StatusSubject
-from orchestr8.master.controllers.cluster_defaults import NAMESPACES
+from orchestr8.master.controllers.cluster.cluster_defaults import NAMESPACES
 from orchestr8.store.view import View
 
 

@@ -21,7 +21,7 @@ from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.errors import Cause
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
-from orchestr8.master.pod_admission import has_previous_version, rejects_unsupported
+from orchestr8.master.policy.pod_admission import has_previous_version, rejects_unsupported
 
 _CLAIMS_TOO_EARLY = Cause(
     "spec.resourceClaims",

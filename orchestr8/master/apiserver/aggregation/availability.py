@@ -19,10 +19,10 @@ from orchestr8.master.apiserver.aggregation.client import AGGREGATOR, ExtensionC
 from orchestr8.master.apiserver.aggregation.requests import remote_services
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.pod_connections import ready_endpoints
-from orchestr8.master.batches import key_of
-from orchestr8.master.controllers.api_services import group_version, with_availability
+from orchestr8.master.controllers.cluster.api_services import group_version, with_availability
 from orchestr8.master.controllers.transactions import transactions
-from orchestr8.master.protocols import TransactionProposer
+from orchestr8.master.state.batches import key_of
+from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, UpdateStatus
 from orchestr8.store.view import View

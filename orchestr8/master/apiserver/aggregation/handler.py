@@ -26,7 +26,7 @@ from orchestr8.master.apiserver.messages import RelayedResponse, Request, Respon
 from orchestr8.master.apiserver.verbs.proxy.headers import is_upgrade_request
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
-from orchestr8.master.controllers.api_services import group_version
+from orchestr8.master.controllers.cluster.api_services import group_version
 
 _DISCOVERY_SECONDS = 3.0  # the longest that an unresponsive server can delay a client's discovery
 _CURRENT_SECONDS = 60.0

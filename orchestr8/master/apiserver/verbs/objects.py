@@ -49,7 +49,7 @@ from orchestr8.master.apiserver.verbs.options import (
 from orchestr8.master.apiserver.verbs.selection import catch_up, parse_revision, parse_selection
 from orchestr8.master.apiserver.verbs.writes import REMOVED, ChargedWrite, Removed, Written
 from orchestr8.master.apiserver.versions import conversion, local_conversion
-from orchestr8.master.controllers.service_ranges import ServiceRanges
+from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 

@@ -37,8 +37,8 @@ from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.objects import ObjectHandler, patch_type
 from orchestr8.master.apiserver.verbs.options import request_field_manager, warning_headers, write_options
 from orchestr8.master.apiserver.versions.conversion import to_requested_version
-from orchestr8.master.controllers import disruption
-from orchestr8.master.controllers.disruption import with_disruption_target
+from orchestr8.master.controllers.workloads import disruption
+from orchestr8.master.controllers.workloads.disruption import with_disruption_target
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 

@@ -1,7 +1,7 @@
 """Issue and review ServiceAccount tokens, and publish the keys that verify them.
 
 ``kubectl create token`` requests a token, a TokenReview lets other programs authenticate one, and the OpenID documents
-let them verify tokens offline. master/service_accounts.py defines a token's contents.
+let them verify tokens offline. master/access/service_accounts.py defines a token's contents.
 
 Source: Kubernetes, "Configure Service Accounts for Pods" (issuer discovery) and its API reference, "TokenReview".
 """
@@ -16,7 +16,7 @@ from orchestr8.api.access.reviews import TokenRequest, TokenReview, TokenReviewS
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.errors import BadRequest, Invalid, Unauthenticated
-from orchestr8.master import service_accounts
+from orchestr8.master.access import service_accounts
 from orchestr8.master.apiserver.authentication import with_default_group
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import bodies

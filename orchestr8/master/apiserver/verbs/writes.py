@@ -24,9 +24,9 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import NameTaken, StatusSubject
 from orchestr8.master.apiserver.versions import conversion
 from orchestr8.master.apiserver.versions.local_conversion import to_requested_version, to_storage_version
-from orchestr8.master.batches import put, unchanged
-from orchestr8.master.namespace_limits import quota_enforcement
-from orchestr8.master.namespace_limits.quota_enforcement import QuotaCharges
+from orchestr8.master.policy.namespace_limits import quota_enforcement
+from orchestr8.master.policy.namespace_limits.quota_enforcement import QuotaCharges
+from orchestr8.master.state.batches import put, unchanged
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Result, Txn
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View

@@ -33,7 +33,7 @@ from orchestr8.master.apiserver.formats import bodies
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.webhook_client import WebhookCallFailed, post_review
-from orchestr8.master.batches import batches
+from orchestr8.master.state.batches import batches
 from orchestr8.store.stored import StoredObject
 
 _TIMEOUT_SECONDS = 30  # as in Kubernetes; not configurable

@@ -17,13 +17,13 @@ from orchestr8.api.devices.claims import ResourceClaim
 from orchestr8.api.devices.node_devices import DRIVER, attribute_text
 from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.batches import TransactionStep, put, unchanged
 from orchestr8.master.scheduler.devices.allocator import Allocator, Pick
 from orchestr8.master.scheduler.devices.index import DeviceIndex, PublishedDevice
 from orchestr8.master.scheduler.devices.results import allocated
 from orchestr8.master.scheduler.devices.selectors import AllocationFailed, attribute
 from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult
 from orchestr8.master.scheduler.info import DeviceRefusal, NodeAllocation, NodeInfo, PodFamily
+from orchestr8.master.state.batches import TransactionStep, put, unchanged
 
 
 class PodDevices:

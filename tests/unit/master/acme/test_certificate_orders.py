@@ -6,9 +6,9 @@ import datetime as dt
 from typing import Any
 
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
-from orchestr8.master.acme import certificate_orders
-from orchestr8.master.acme.certificate_orders import HOSTS_ANNOTATION, RENEW_AT_ANNOTATION, CertificateOrder
-from orchestr8.master.controllers import ingress as names
+from orchestr8.master.ingress import classic as names
+from orchestr8.master.ingress.acme import certificate_orders
+from orchestr8.master.ingress.acme.certificate_orders import HOSTS_ANNOTATION, RENEW_AT_ANNOTATION, CertificateOrder
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.ingress.objects import NOW, ingress, service, tls, view_of
 from tests.unit.master.controllers.ingress.objects import settings as switched_on

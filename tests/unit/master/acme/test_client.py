@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from trio.testing import MockClock
 
 from orchestr8.errors import RemoteProtocolError
-from orchestr8.master.acme.client import AcmeClient, AcmeError, WebResponse
+from orchestr8.master.ingress.acme.client import AcmeClient, AcmeError, WebResponse
 from orchestr8.pki.acme import AccountKey, new_key_pem
 
 BASE = "https://ca.example.com"

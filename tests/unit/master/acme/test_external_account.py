@@ -16,8 +16,8 @@ import trio
 
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.events import Event
-from orchestr8.master.acme.client import WebResponse, web_request
-from orchestr8.master.acme.issuer import run_issuer
+from orchestr8.master.ingress.acme.client import WebResponse, web_request
+from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.pki import ca, certificates
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator

@@ -14,10 +14,10 @@ import trio
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
-from orchestr8.master.acme.certificate_orders import RENEW_AT_ANNOTATION
-from orchestr8.master.acme.client import WebResponse
-from orchestr8.master.acme.issuer import run_issuer
-from orchestr8.master.controllers import ingress as names
+from orchestr8.master.ingress import classic as names
+from orchestr8.master.ingress.acme.certificate_orders import RENEW_AT_ANNOTATION
+from orchestr8.master.ingress.acme.client import WebResponse
+from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.pki import ca, certificates
 from orchestr8.pki.acme import certificate_id
 from orchestr8.util.clock import Clock

@@ -15,7 +15,7 @@ from click.testing import CliRunner
 
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.cli.main import main
-from orchestr8.master.controllers import custom_resource_definitions
+from orchestr8.master.controllers.cluster import custom_resource_definitions
 from tests.unit.master.apiserver.kubectl import Kubectl, kubectl_for
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, SERVICES, config_map, deployment, service

@@ -17,7 +17,7 @@ from orchestr8.backup import archive, folder, recovery_keys
 from orchestr8.backup.peers import BackupPeers
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
-from orchestr8.master.apiserver.verbs.backups import BackupHandler
+from orchestr8.master.backups.route import BackupHandler
 from orchestr8.util.names import NameGenerator
 from tests.unit.backup import build
 from tests.unit.backup.build import KEY

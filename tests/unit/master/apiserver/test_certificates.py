@@ -18,7 +18,7 @@ from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.expiry import CertificateRequests
+from orchestr8.master.controllers.cleanup.expiry import CertificateRequests
 from orchestr8.pki import ca, certificates
 from orchestr8.store.command import Key
 from tests.unit.master.apiserver.fakes import AUTHORITY

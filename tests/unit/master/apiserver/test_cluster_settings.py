@@ -9,7 +9,7 @@ import pytest
 
 from orchestr8.api.cluster.settings import ClusterSettings, defaults, with_defaults, without_defaults
 from orchestr8.api.meta import with_metadata
-from orchestr8.master.controllers import overlay_mode
+from orchestr8.master.controllers.network import overlay_mode
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create
 from orchestr8.worker.agent.eviction import manager

@@ -3,7 +3,7 @@
 import pytest
 
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.apiserver.verbs import edit
+from orchestr8.master.dashboard import edit
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import DEPLOYMENTS, deployment
 

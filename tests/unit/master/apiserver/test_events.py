@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.master.controllers import expiry
+from orchestr8.master.controllers.cleanup import expiry
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.versions.crontabs import control
 

@@ -6,7 +6,7 @@ import base64
 import dataclasses
 
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.verbs import ingress_certificates
+from orchestr8.master.ingress import certificates_route
 from orchestr8.pki import certificates
 from tests.unit.master.apiserver.local_api import AUTHORITY
 from tests.unit.master.apiserver.test_pod_questions import ANN, allow_ann
@@ -15,7 +15,7 @@ ROUTE = "/orchestr8/v1/ingress-certificates"
 
 
 async def test_only_the_dates_of_the_secrets_that_ingresses_name(api):
-    routes = {"ingress-certificates": ingress_certificates.answer}
+    routes = {"ingress-certificates": certificates_route.answer}
     api.handler = ApiHandler(dataclasses.replace(api.deps, routes=routes))
     pem = AUTHORITY.certificate_pem
     for name, content in (("site", pem), ("garbage", b"x"), ("unnamed", pem)):

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.verbs import pod_questions
+from orchestr8.master.explain import route
 from tests.unit.master.apiserver import samples
 from tests.unit.master.apiserver.local_api import Api
 
@@ -27,7 +27,7 @@ async def allow_ann(api, group, *resources):
 @pytest.fixture
 async def api():
     api = Api()
-    routes = {"why": pod_questions.why, "reach": pod_questions.reach}
+    routes = {"why": route.why, "reach": route.reach}
     api.handler = ApiHandler(dataclasses.replace(api.deps, routes=routes))
     await allow_ann(api, "", "pods")
     return api

@@ -11,7 +11,7 @@ import trio
 from orchestr8.api.cluster.resource_quota import ResourceQuota
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request, Response
-from orchestr8.master.controllers import resource_quotas
+from orchestr8.master.controllers.cluster import resource_quotas
 from tests.unit.master.apiserver.kubectl import kubectl_for
 from tests.unit.master.apiserver.local_api import ADMIN, Api
 from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS, SERVICES, config_map, pod, service

@@ -6,8 +6,9 @@ import functools
 
 import trio
 
-from orchestr8.master.apiserver.verbs import workload_revisions
-from orchestr8.master.controllers import Moment, deployment
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.workloads import deployment
+from orchestr8.master.history import workload_revisions
 from orchestr8.store.command import Key
 from tests.unit.cli.test_rollback import APPS, with_revisions
 from tests.unit.master.apiserver import samples

@@ -14,9 +14,10 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.jobs import CronJob, CronJobSpec, Job, JobSpec, JobTemplateSpec
 from orchestr8.api.workloads.replication_controller import ReplicationController, ReplicationControllerSpec
 from orchestr8.errors import Conflict
-from orchestr8.master.controllers import cronjob, resource_quotas, statefulset
-from orchestr8.master.controllers.replicaset import decide
+from orchestr8.master.controllers.cluster import resource_quotas
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
+from orchestr8.master.controllers.workloads import cronjob, statefulset
+from orchestr8.master.controllers.workloads.replicaset import decide
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, key, replica_set, template
 from tests.unit.master.controllers.test_statefulset import DB, stateful_set

@@ -11,8 +11,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, controller_of, owner_reference
 from orchestr8.api.validation.objects import validate_create
 from orchestr8.api.workloads.jobs import CronJob, Job, JobCondition
-from orchestr8.master.controllers.cronjob import decide
-from orchestr8.master.controllers.job_status import deadline
+from orchestr8.master.controllers.workloads.cronjob import decide
+from orchestr8.master.controllers.workloads.job_status import deadline
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from tests.unit.master.controllers.cluster import EPOCH, World

@@ -23,12 +23,12 @@ from orchestr8.api.pods.pod import (
 )
 from orchestr8.api.workloads.daemon_set import DaemonSet, DaemonSetSpec, DaemonSetUpdateStrategy, RollingUpdateDaemonSet
 from orchestr8.api.workloads.stateful import ControllerRevision
-from orchestr8.master.controllers import daemonset_nodes
-from orchestr8.master.controllers.daemonset import affected, decide
-from orchestr8.master.controllers.daemonset_nodes import NodeFit, node_of, with_daemon_tolerations
-from orchestr8.master.controllers.object_state import is_active, is_available
+from orchestr8.master.controllers.workloads import daemonset_nodes
+from orchestr8.master.controllers.workloads.daemonset import affected, decide
+from orchestr8.master.controllers.workloads.daemonset_nodes import NodeFit, node_of, with_daemon_tolerations
 from orchestr8.master.scheduler.cluster import SchedulerCache as Scheduled
 from orchestr8.master.scheduler.cycle import schedule
+from orchestr8.master.state.object_state import is_active, is_available
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, node, template
 

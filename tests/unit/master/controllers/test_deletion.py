@@ -17,7 +17,8 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.replication_controller import ReplicationController, ReplicationControllerSpec
-from orchestr8.master.controllers import cluster_defaults, expiry, garbage_collector, namespaces
+from orchestr8.master.controllers.cleanup import expiry, garbage_collector, namespaces
+from orchestr8.master.controllers.cluster import cluster_defaults
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, deployment, pod, replica_set, template
 

@@ -13,8 +13,8 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict
-from orchestr8.master.controllers import deployment, replicaset, revisions, rollout
 from orchestr8.master.controllers.transactions import transactions
+from orchestr8.master.controllers.workloads import deployment, replicaset, revisions, rollout
 from orchestr8.store.command import Key
 from tests.unit.master.controllers import cluster as build
 from tests.unit.master.controllers.cluster import World, key, template

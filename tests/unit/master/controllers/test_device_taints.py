@@ -11,7 +11,7 @@ from orchestr8.api.devices.slices import DeviceTaintRule
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.controllers import device_taints
+from orchestr8.master.controllers.devices import device_taints
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World
 from tests.unit.master.scheduler.devices import claim, claiming_pod, manifest, stored

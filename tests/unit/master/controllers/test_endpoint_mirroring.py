@@ -14,7 +14,7 @@ from orchestr8.api.network.service import (
     EndpointSubset,
     Service,
 )
-from orchestr8.master.controllers import endpoint_mirroring
+from orchestr8.master.controllers.network import endpoint_mirroring
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World
 

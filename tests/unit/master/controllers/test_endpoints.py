@@ -9,7 +9,7 @@ from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.service import Endpoints, EndpointSlice, Service, ServicePort, ServiceSpec
 from orchestr8.api.pods.pod import Container, ContainerPort, Pod
 from orchestr8.api.pods.status import PodIP
-from orchestr8.master.controllers import endpoint_slices, endpoints
+from orchestr8.master.controllers.network import endpoint_slices, endpoints
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, node, pod
 

@@ -16,8 +16,8 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network import load_balancer as api
 from orchestr8.api.network.load_balancer import AddressPool, LoadBalancerSettings
 from orchestr8.api.network.service import Endpoint, EndpointConditions, EndpointSlice, Service, ServicePort, ServiceSpec
-from orchestr8.master.controllers import load_balancers
-from orchestr8.master.controllers.failure_detector import FailureDetector
+from orchestr8.master.controllers.network import load_balancers
+from orchestr8.master.controllers.node.failure_detector import FailureDetector
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, node
 

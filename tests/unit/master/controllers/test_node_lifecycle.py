@@ -12,8 +12,8 @@ from orchestr8.api.meta import OwnerReference, with_metadata
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec, Toleration
 from orchestr8.api.well_known import NOT_READY_TAINT, OUT_OF_SERVICE_TAINT, UNREACHABLE_TAINT
-from orchestr8.master.controllers import node_lifecycle
-from orchestr8.master.controllers.failure_detector import FailureDetector, HostEvidence, is_dead
+from orchestr8.master.controllers.node import node_lifecycle
+from orchestr8.master.controllers.node.failure_detector import FailureDetector, HostEvidence, is_dead
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, node, pod
 

@@ -9,7 +9,7 @@ from orchestr8.api.cluster.network_settings import NetworkSettings, NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.controllers import overlay_mode
+from orchestr8.master.controllers.network import overlay_mode
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World
 

@@ -14,8 +14,10 @@ from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.ip_addresses import IPAddress, ServiceCIDR
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.validation.objects import validate_create
-from orchestr8.master.controllers import expiry, flow_control, ip_addresses
-from orchestr8.master.controllers.service_ranges import ServiceRanges
+from orchestr8.master.controllers.cleanup import expiry
+from orchestr8.master.controllers.cluster import flow_control
+from orchestr8.master.controllers.network import ip_addresses
+from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.state import State
 from tests.unit.api.valid_objects import good
 from tests.unit.master.controllers.cluster import World, key

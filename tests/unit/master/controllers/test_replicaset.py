@@ -13,7 +13,7 @@ from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta, controller_of, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
-from orchestr8.master.controllers import replicaset
+from orchestr8.master.controllers.workloads import replicaset
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, key, pod, replica_set, template
 

@@ -13,7 +13,7 @@ from orchestr8.api.devices.pod_claims import PROTECTION, claim_names, reserved_f
 from orchestr8.api.fields import change
 from orchestr8.api.meta import owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.controllers import resource_claims
+from orchestr8.master.controllers.devices import resource_claims
 from orchestr8.store.plan import PlannedEvent
 from tests.unit.master.controllers.cluster import World, pod
 from tests.unit.master.scheduler.devices import claim, claiming_pod, exactly, manifest, stored

@@ -8,7 +8,7 @@ from orchestr8.api.devices.claims import DeviceClass
 from orchestr8.api.devices.slices import ResourceSlice
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.master.controllers import resource_slices
+from orchestr8.master.controllers.devices import resource_slices
 from orchestr8.store.state import State
 from tests.unit.master.controllers.cluster import World, node
 

@@ -11,8 +11,8 @@ from orchestr8.api.access.rbac import AUTOUPDATE, AggregationRule, ClusterRole, 
 from orchestr8.api.access.rules import Attributes, allows
 from orchestr8.api.meta import LabelSelector, ObjectMeta, with_metadata
 from orchestr8.api.validation.objects import validate_create
-from orchestr8.master.controllers import cluster_roles as roles
-from orchestr8.master.controllers.default_roles import BINDINGS, ROLES
+from orchestr8.master.controllers.cluster import cluster_roles as roles
+from orchestr8.master.controllers.cluster.default_roles import BINDINGS, ROLES
 from tests.unit.master.controllers.cluster import World
 
 RULE = PolicyRule(verbs=("get",), api_groups=("example.com",), resources=("boats",))

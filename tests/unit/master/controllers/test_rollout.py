@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestr8.master.controllers.rollout import (
+from orchestr8.master.controllers.workloads.rollout import (
     ReplicaSetSize,
     RolloutBounds,
     new_replicas,

@@ -4,7 +4,7 @@ import pytest
 
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.controllers.cluster_defaults import RootCertificate
+from orchestr8.master.controllers.cluster.cluster_defaults import RootCertificate
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key

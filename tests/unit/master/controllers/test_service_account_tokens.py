@@ -8,8 +8,8 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unauthenticated
-from orchestr8.master.controllers import service_account_tokens
-from orchestr8.master.service_accounts import verify_token
+from orchestr8.master.access.service_accounts import verify_token
+from orchestr8.master.controllers.cluster import service_account_tokens
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key

@@ -15,9 +15,9 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.ip_addresses import IPAddress, IPAddressSpec, ParentReference
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec
 from orchestr8.errors import Invalid
-from orchestr8.master.controllers import node_ipam, service_addresses
-from orchestr8.master.controllers.service_addresses import affected
-from orchestr8.master.controllers.service_ranges import ServiceRanges
+from orchestr8.master.controllers.network import node_ipam, service_addresses
+from orchestr8.master.controllers.network.service_addresses import affected
+from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING
 from tests.unit.master.controllers.cluster import World, node

@@ -9,8 +9,8 @@ from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.ip_addresses import ServiceCIDR, ServiceCIDRSpec
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service, ServiceSpec
 from orchestr8.errors import Invalid
-from orchestr8.master.controllers import service_addresses, service_cidrs
-from orchestr8.master.controllers.service_ranges import ServiceRanges
+from orchestr8.master.controllers.network import service_addresses, service_cidrs
+from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.plan import NOTHING
 from tests.unit.master.controllers.cluster import World, key, node
 

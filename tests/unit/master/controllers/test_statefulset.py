@@ -22,7 +22,7 @@ from orchestr8.api.workloads.stateful import (
     StatefulSetSpec,
     StatefulSetUpdateStrategy,
 )
-from orchestr8.master.controllers.statefulset import decide
+from orchestr8.master.controllers.workloads.statefulset import decide
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, template
 

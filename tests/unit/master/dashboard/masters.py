@@ -13,7 +13,7 @@ import msgspec
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unauthenticated
-from orchestr8.master import service_accounts
+from orchestr8.master.access import service_accounts
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.dashboard import live

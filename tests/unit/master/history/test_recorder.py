@@ -7,7 +7,7 @@ import trio.testing
 
 from orchestr8.errors import Unavailable
 from orchestr8.master.history.recorder import History
-from orchestr8.master.protocols import MasterStreams
+from orchestr8.master.state.protocols import MasterStreams
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk

@@ -17,9 +17,9 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Unavailable
-from orchestr8.master import usage_history
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.hosts import usage_history
 from orchestr8.master.logs.route import LogsRoute
 from orchestr8.store.command import Delete, Key, Txn
 from tests.unit.master.apiserver.local_api import Api

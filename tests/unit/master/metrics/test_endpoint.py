@@ -11,8 +11,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
+from orchestr8.master.apiserver import request_metrics
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.metrics import requests
 from orchestr8.master.metrics.object_series import MAX_SAMPLES_PER_OBJECT
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.problems import RecentStatus
@@ -174,7 +174,7 @@ async def test_requests_are_counted_with_the_labels_of_kube_apiserver(monkeypatc
     for path in (f"{CONFIG_MAPS}/none", f"{CONFIG_MAPS}/none", CONFIG_MAPS, "/apis/apps/v1/deployments", "/no/such"):
         await api.call("GET", path)
     await api.ask("GET", f"{CONFIG_MAPS}?watch=true")
-    monkeypatch.setattr(requests, "_MAX_KEYS", 1)
+    monkeypatch.setattr(request_metrics, "_MAX_KEYS", 1)
     await api.call("GET", "/api/v1/pods")
     found = await scraped(api)
     names = ("verb", "code", "dry_run", "group", "resource", "scope")

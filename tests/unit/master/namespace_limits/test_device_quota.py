@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from orchestr8.master.namespace_limits.quota_enforcement import limit_violation
-from orchestr8.master.namespace_limits.quota_usage import total_usage
+from orchestr8.master.policy.namespace_limits.quota_enforcement import limit_violation
+from orchestr8.master.policy.namespace_limits.quota_usage import total_usage
 from tests.unit.master.controllers.cluster import World
 from tests.unit.master.namespace_limits.test_quota_usage import quota
 from tests.unit.master.scheduler.devices import claim, exactly, stored

@@ -12,10 +12,10 @@ from orchestr8.api.cluster.resource_quota import ResourceQuota
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.controllers import resource_quotas
+from orchestr8.master.controllers.cluster import resource_quotas
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
-from orchestr8.master.namespace_limits.quota_enforcement import QuotaCharges
-from orchestr8.master.namespace_limits.quota_usage import total_usage
+from orchestr8.master.policy.namespace_limits.quota_enforcement import QuotaCharges
+from orchestr8.master.policy.namespace_limits.quota_usage import total_usage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan
 from orchestr8.store.view import View

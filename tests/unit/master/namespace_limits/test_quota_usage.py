@@ -12,7 +12,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, with_metadata
-from orchestr8.master.namespace_limits.quota_usage import total_usage, usage_of
+from orchestr8.master.policy.namespace_limits.quota_usage import total_usage, usage_of
 from tests.unit.master.controllers.cluster import World
 
 

@@ -12,7 +12,7 @@ import trio
 
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.controllers.failure_detector import is_dead
+from orchestr8.master.controllers.node.failure_detector import is_dead
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from tests.unit.master.nodes.fakes import Masters, masters

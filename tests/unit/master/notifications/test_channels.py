@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
-from orchestr8.master.address_guard import cluster_guard
 from orchestr8.master.notifications import message
 from orchestr8.master.notifications.channels import SECRET_TYPE, channels, parse_settings
 from orchestr8.master.notifications.decide import Notice
-from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.policy.address_guard import cluster_guard
+from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.problems import Problem, by_id
 from orchestr8.util.addresses import parse_address
 from tests.unit.master.problems.test_listing import NOW, made

@@ -9,9 +9,9 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
-from orchestr8.master.address_guard import AddressGuard
 from orchestr8.master.notifications import message
 from orchestr8.master.notifications.delivery import deliver
+from orchestr8.master.policy.address_guard import AddressGuard
 from tests.ports import free_port
 from tests.unit.master.notifications.receivers import LOGIN, Mailbox, Webhook, babbler, server_tls
 from tests.unit.master.notifications.test_channels import ENVELOPE, MAIL, notice_of, parsed

@@ -19,7 +19,7 @@ from orchestr8.master.notifications import decide, record
 from orchestr8.master.notifications.notifier import POLL_SECONDS, Notifier
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.notifications.route import NotificationRoute
-from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, RecentStatus, by_id
 from orchestr8.store.command import Key, Put, Txn
 from tests.simulation.cluster.world import world_of

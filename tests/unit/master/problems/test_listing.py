@@ -12,9 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.doctor.host_checks import no_forwarding
-from orchestr8.master.controllers.proxy import secret
-from orchestr8.master.metrics.endpoint import write_problems
-from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.apiserver.metrics_endpoint import write_problems
+from orchestr8.master.ingress.proxy import secret
+from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.pki import ca, certificates
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, as_message, merged, problem_lines
 from orchestr8.util.exposition import Exposition

@@ -12,14 +12,14 @@ import trio
 from orchestr8.backup.manager import BackupStatus, backup_problems
 from orchestr8.doctor.pairs import clock_skew
 from orchestr8.doctor.report import doctor_report
-from orchestr8.master.cluster_status import ClockChecks
-from orchestr8.master.metrics.endpoint import write_problems
+from orchestr8.master.apiserver.metrics_endpoint import write_problems
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.notifications.decide import next_notice
 from orchestr8.master.notifications.record import NotificationRecord
-from orchestr8.master.problems.certificates import certificate_problems
-from orchestr8.master.problems.proxies import Verdict, refused_configuration
-from orchestr8.master.status import cluster_status
+from orchestr8.master.status.cluster_status import ClockChecks
+from orchestr8.master.status.problems.certificates import certificate_problems
+from orchestr8.master.status.problems.proxies import Verdict, refused_configuration
+from orchestr8.master.status.report import cluster_status
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.problems import Problem, by_id

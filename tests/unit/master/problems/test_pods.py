@@ -21,9 +21,9 @@ from orchestr8.api.pods.pod import (
     PodStatus,
 )
 from orchestr8.api.workloads.replicas import ReplicaSet
-from orchestr8.master.problems import cluster
-from orchestr8.master.problems.cluster import cluster_problems
-from orchestr8.master.problems.pods import problem_of
+from orchestr8.master.status.problems import cluster
+from orchestr8.master.status.problems.cluster import cluster_problems
+from orchestr8.master.status.problems.pods import problem_of
 from orchestr8.problems import PROBLEMS_SHOWN, problem_lines
 from tests.unit.master.nodes.fakes import FakeStore
 from tests.unit.master.scheduler.cluster import NOON, pod

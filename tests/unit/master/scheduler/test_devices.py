@@ -15,7 +15,7 @@ from orchestr8.api.devices.node_devices import CLAIMS_FEATURE, class_name
 from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.errors import Conflict, OutcomeUnknown
-from orchestr8.master.controllers import resource_slices
+from orchestr8.master.controllers.devices import resource_slices
 from orchestr8.master.scheduler.explain import explain
 from tests.unit.master.controllers.cluster import World
 from tests.unit.master.nodes.fakes import FakeStore

@@ -12,8 +12,8 @@ from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import Forbidden
-from orchestr8.master import service_accounts
-from orchestr8.master.service_accounts import NodeTokenService
+from orchestr8.master.access import service_accounts
+from orchestr8.master.access.service_accounts import NodeTokenService
 from orchestr8.rpc.service import NODES, RpcPeer
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import PODS, pod

@@ -9,7 +9,7 @@ from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import Conflict, Invalid, NotFound, Unauthenticated
-from orchestr8.master import service_accounts
+from orchestr8.master.access import service_accounts
 from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.store.view import View

@@ -10,12 +10,13 @@ from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.master import controller_registry
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.controllers import loop, registry
-from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.controllers import loop
 from orchestr8.master.sources import record, route
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.leader import run_sources
+from orchestr8.master.status.problems.listing import state_problems
 from tests.git_server import git_server
 from tests.unit.cli.kubectl_comparison import both
 from tests.unit.master.apiserver.local_api import Api
@@ -156,7 +157,9 @@ async def test_drift_is_put_back_and_shown_until_the_next_commit_but_an_autoscal
 async def test_a_new_kind_is_waited_for_and_what_holds_data_or_is_anothers_is_not_pruned(leader, nursery):
     deps, version = leader.api.deps, {"name": "v1", "served": True, "storage": True}
     wanted = [
-        each for each in registry.controllers(registry.ControllerSettings(), deps.names, None) if "defin" in each.name
+        each
+        for each in controller_registry.controllers(controller_registry.ControllerSettings(), deps.names, None)
+        if "defin" in each.name
     ]
     nursery.start_soon(partial(loop.run, wanted, deps.store, deps.store, deps.clock, deps.names))
     version["schema"] = {"openAPIV3Schema": {"type": "object"}}

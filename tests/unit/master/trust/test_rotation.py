@@ -8,7 +8,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from orchestr8.master.problems.certificates import certificate_problems
+from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.trust import rotation
 from orchestr8.master.trust.rotation import MASTER, NODE, Participant
 from orchestr8.pki import ca

@@ -12,8 +12,8 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, TypedLocalObjectReference, VolumeResourceRequirements
 from orchestr8.api.storage.volume import OLD_CLASS, PersistentVolume, StorageClass
-from orchestr8.master.controllers import volume_binding
-from orchestr8.master.controllers.cluster_defaults import LocalStorageClass
+from orchestr8.master.controllers.cluster.cluster_defaults import LocalStorageClass
+from orchestr8.master.controllers.storage import volume_binding
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from tests.unit.master.controllers.cluster import World

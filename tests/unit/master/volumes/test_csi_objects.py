@@ -8,8 +8,8 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.storage.attachment import VolumeAttributesClass
 from orchestr8.api.storage.csi import CSINode
-from orchestr8.master import volume_matching
-from orchestr8.master.controllers import csi_nodes, volume_attributes
+from orchestr8.master.controllers.storage import csi_nodes, volume_attributes
+from orchestr8.master.scheduler import volume_matching
 from tests.kubernetes.scheduler import of_case
 from tests.kubernetes.test_storage_scheduling import DRIVER, SPACE, bound, objects, pod, room, storage
 from tests.unit.master.controllers.cluster import World

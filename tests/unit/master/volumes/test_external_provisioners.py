@@ -9,7 +9,7 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass
-from orchestr8.master.volume_matching import claim_reference
+from orchestr8.master.scheduler.volume_matching import claim_reference
 from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
 from tests.unit.master.volumes.test_binding import bind
 from tests.unit.master.volumes.test_lifecycle import delete, settle, volumes, world

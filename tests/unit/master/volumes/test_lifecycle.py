@@ -12,7 +12,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.master.controllers import volume_binding, volume_lifecycle
+from orchestr8.master.controllers.storage import volume_binding, volume_lifecycle
 from orchestr8.master.nodes import reports as node_volumes
 from orchestr8.master.nodes.reports import VolumeDirectoryReport
 from orchestr8.store.command import Key, Txn

@@ -14,7 +14,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
-from orchestr8.master.controllers import volume_binding
+from orchestr8.master.controllers.storage import volume_binding
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.store.command import Key, Result, Txn

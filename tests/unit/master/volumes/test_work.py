@@ -13,8 +13,8 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.errors import BadRequest, Conflict, NotFound
-from orchestr8.master.batches import TransactionStep
-from orchestr8.master.controllers import volume_binding
+from orchestr8.master.controllers.storage import volume_binding
+from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volumes import listing
 from orchestr8.store.command import Key, Txn
 from tests.unit.master.controllers.cluster import World

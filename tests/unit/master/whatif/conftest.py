@@ -17,9 +17,9 @@ from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.batches import key_of
 from orchestr8.master.controllers.loop import run_controllers
 from orchestr8.master.scheduler.loop import schedule_while_leading
+from orchestr8.master.state.batches import key_of
 from orchestr8.master.whatif.route import WhatIf
 from orchestr8.store.command import Delete, Txn
 from tests.unit.master.apiserver.local_api import Api

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.master.controllers import api_services, custom_resource_definitions
+from orchestr8.master.controllers.cluster import api_services, custom_resource_definitions
 from tests.cluster.api import Refused
 from tests.kubernetes.server import Server
 from tests.unit.master.apiserver.local_api import Api

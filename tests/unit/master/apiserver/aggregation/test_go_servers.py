@@ -33,7 +33,8 @@ from orchestr8.api.network.service import (
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.messages import HttpError, Identity
-from orchestr8.master.controllers import Moment, extension_authentication
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.cluster import extension_authentication
 from orchestr8.pki import ca, certificates, files, front_proxy
 from orchestr8.store.command import Key
 from tests.cluster.api import until

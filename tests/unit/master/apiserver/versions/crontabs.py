@@ -5,14 +5,10 @@ from __future__ import annotations
 from types import ModuleType
 from typing import Any
 
-from orchestr8.master.controllers import (
-    Moment,
-    custom_resource_definitions,
-    garbage_collector,
-    namespaces,
-    volume_attributes,
-    volume_lifecycle,
-)
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.cleanup import garbage_collector, namespaces
+from orchestr8.master.controllers.cluster import custom_resource_definitions
+from orchestr8.master.controllers.storage import volume_attributes, volume_lifecycle
 from orchestr8.master.controllers.transactions import transactions
 from tests.unit.master.apiserver.local_api import Api
 

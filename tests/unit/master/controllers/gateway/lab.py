@@ -24,11 +24,11 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.controller_registry import ControllerSettings, controllers
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.failure_detector import FailureDetector
-from orchestr8.master.controllers.proxy import secret
-from orchestr8.master.controllers.registry import ControllerSettings, controllers
+from orchestr8.master.controllers.node.failure_detector import FailureDetector
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
+from orchestr8.master.ingress.proxy import secret
 from orchestr8.store.command import Delete, Put, Txn
 from orchestr8.util.names import NameGenerator
 from tests.unit.master.apiserver.local_api import EPOCH_SECONDS, Api

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
-from orchestr8.master.acme.certificate_orders import due_orders
-from orchestr8.master.controllers import ingress as names
+from orchestr8.master.ingress import classic as names
+from orchestr8.master.ingress.acme.certificate_orders import due_orders
 from tests.unit.master.controllers.gateway.manifests import (
     ALL,
     core,

@@ -7,9 +7,9 @@ import datetime as dt
 import msgspec
 import pytest
 
-from orchestr8.master.controllers.gateway.status import SUPPORTED_FEATURES
-from orchestr8.master.controllers.proxy import secret
-from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.ingress.gateway.status import SUPPORTED_FEATURES
+from orchestr8.master.ingress.proxy import secret
+from orchestr8.master.status.problems.listing import state_problems
 from tests.unit.master.controllers.cluster import node
 from tests.unit.master.controllers.gateway.conftest import SITE
 from tests.unit.master.controllers.gateway.lab import POOL

@@ -11,7 +11,7 @@ import yaml
 
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.controllers.gateway import installation
+from orchestr8.master.ingress.gateway import installation
 from tests.unit.master.controllers.gateway.conftest import SITE, own_address, service
 from tests.unit.master.controllers.gateway.lab import path, running_lab
 from tests.unit.master.controllers.gateway.manifests import (

@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from orchestr8.master.controllers.proxy import secret
-from orchestr8.master.controllers.proxy.pods import SUPERVISOR
-from orchestr8.master.problems.proxies import ingress_problems
+from orchestr8.master.ingress.proxy import secret
+from orchestr8.master.ingress.proxy.pods import SUPERVISOR
+from orchestr8.master.status.problems.proxies import ingress_problems
 from tests.unit.master.controllers.gateway.lab import POOL
 from tests.unit.master.controllers.gateway.manifests import ALL, gateway, ingress, listener, route, rule
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.status.problems.listing import state_problems
 from tests.unit.master.controllers.gateway.lab import NODE_ADDRESS, POOL
 from tests.unit.master.controllers.gateway.manifests import (
     ALL,

@@ -6,7 +6,7 @@ import datetime as dt
 
 import pytest
 
-from orchestr8.master.controllers.routes.model import Certificate
+from orchestr8.master.ingress.routes.model import Certificate
 from orchestr8.pki import ca, certificates
 from tests.unit.master.controllers.gateway.conftest import BACKEND, own_address, service
 from tests.unit.master.controllers.gateway.manifests import (

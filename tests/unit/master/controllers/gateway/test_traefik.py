@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.master.controllers.gateway import CONTROLLER
+from orchestr8.master.ingress.gateway import CONTROLLER
 from tests.cluster.api import until
 from tests.unit.master.apiserver.kubectl import kubectl_for
 from tests.unit.master.controllers.gateway.conftest import own_address

@@ -8,9 +8,9 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from orchestr8.master.controllers.ingress import routing
-from orchestr8.master.controllers.proxy import haproxy
-from orchestr8.master.controllers.routes.model import Routes
+from orchestr8.master.ingress.classic import routing
+from orchestr8.master.ingress.proxy import haproxy
+from orchestr8.master.ingress.routes.model import Routes
 from tests.unit.master.controllers.proxy.conftest import echoes, proxy
 from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS
 

@@ -14,10 +14,10 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress, IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.ingress import controller
-from orchestr8.master.controllers.ingress.caddy import caddy_pod
-from orchestr8.master.controllers.proxy.pods import haproxy_pod, node_proxies
-from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.ingress.classic import controller
+from orchestr8.master.ingress.classic.caddy import caddy_pod
+from orchestr8.master.ingress.proxy.pods import haproxy_pod, node_proxies
+from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from orchestr8.master.controllers.ingress import nginx, routing
+from orchestr8.master.ingress.classic import nginx, routing
 from tests.unit.master.controllers.ingress.objects import ingress, service, tls, view_of
 from tests.unit.master.controllers.ingress.test_other_namespaces import of, plain_host
 from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, shown

@@ -20,10 +20,10 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
-from orchestr8.master.acme import certificate_orders
-from orchestr8.master.controllers.ingress import caddy, routing
-from orchestr8.master.controllers.routes.backends import routes_of
-from orchestr8.master.problems.cluster import cluster_problems
+from orchestr8.master.ingress.acme import certificate_orders
+from orchestr8.master.ingress.classic import caddy, routing
+from orchestr8.master.ingress.routes.backends import routes_of
+from orchestr8.master.status.problems.cluster import cluster_problems
 from orchestr8.pki import certificates
 from orchestr8.store.view import View
 from tests.cluster.api import until

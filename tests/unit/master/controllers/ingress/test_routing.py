@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.master.controllers.ingress import caddy, routing
+from orchestr8.master.ingress.classic import caddy, routing
 from orchestr8.pki import ca
 from orchestr8.store.view import View
 from tests.unit.master.controllers.ingress.objects import ingress, service, settings, tls, view_of

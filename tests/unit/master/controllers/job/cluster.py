@@ -9,9 +9,9 @@ from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
 from orchestr8.api.pods.pod import ContainerState, ContainerStateTerminated, ContainerStatus, Pod, PodCondition
 from orchestr8.api.workloads.jobs import Job
-from orchestr8.master.controllers.job import decide
-from orchestr8.master.controllers.job_pods import index_of
-from orchestr8.master.controllers.object_state import is_active
+from orchestr8.master.controllers.workloads.job import decide
+from orchestr8.master.controllers.workloads.job_pods import index_of
+from orchestr8.master.state.object_state import is_active
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from tests.unit.master.controllers.cluster import World, key

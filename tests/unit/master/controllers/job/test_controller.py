@@ -10,8 +10,8 @@ import pytest
 from orchestr8.api.cluster.priority import PriorityClass
 from orchestr8.api.meta import ObjectMeta, controller_of, with_metadata
 from orchestr8.api.pods.pod import ContainerStatus, Pod
-from orchestr8.master.controllers.job import affected, all_keys, decide
-from orchestr8.master.controllers.job_pods import TRACKING
+from orchestr8.master.controllers.workloads.job import affected, all_keys, decide
+from orchestr8.master.controllers.workloads.job_pods import TRACKING
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import key, pod
 from tests.unit.master.controllers.job.cluster import ON_FAILURE, SUM, Cluster, is_there

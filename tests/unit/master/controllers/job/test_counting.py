@@ -12,9 +12,10 @@ from hypothesis import strategies as st
 from orchestr8 import limits
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.controllers import job_status, transactions
-from orchestr8.master.controllers.job import decide
-from orchestr8.master.controllers.job_pods import counts_as_finished, is_tracked
+from orchestr8.master.controllers import transactions
+from orchestr8.master.controllers.workloads import job_status
+from orchestr8.master.controllers.workloads.job import decide
+from orchestr8.master.controllers.workloads.job_pods import counts_as_finished, is_tracked
 from tests.unit.master.controllers.job.cluster import SUM, Cluster, is_there
 
 

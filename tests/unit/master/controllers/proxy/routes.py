@@ -6,7 +6,7 @@ import datetime as dt
 
 from cryptography import x509
 
-from orchestr8.master.controllers.routes.model import (
+from orchestr8.master.ingress.routes.model import (
     Certificate,
     HostPattern,
     Listener,

@@ -14,9 +14,9 @@ import time
 import pytest
 import websocket
 
-from orchestr8.master.controllers.proxy import haproxy
-from orchestr8.master.controllers.routes.model import Match, Routes, Rule, RuleBackend
-from orchestr8.master.problems.proxies import denied_signals, last_verdict
+from orchestr8.master.ingress.proxy import haproxy
+from orchestr8.master.ingress.routes.model import Match, Routes, Rule, RuleBackend
+from orchestr8.master.status.problems.proxies import denied_signals, last_verdict
 from tests.cluster.api import until
 from tests.haproxy import Http2Stream, running_proxy
 from tests.unit.master.controllers.cluster import pod

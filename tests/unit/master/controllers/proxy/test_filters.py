@@ -13,7 +13,7 @@ import dns.rdatatype
 import dns.rrset
 import pytest
 
-from orchestr8.master.controllers.routes.model import (
+from orchestr8.master.ingress.routes.model import (
     AccessRules,
     BackendTls,
     BasicAuth,

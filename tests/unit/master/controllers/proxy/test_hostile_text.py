@@ -9,8 +9,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from orchestr8.master.controllers.proxy.checks import rule_problem
-from orchestr8.master.controllers.routes import model as m
+from orchestr8.master.ingress.proxy.checks import rule_problem
+from orchestr8.master.ingress.routes import model as m
 from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, to
 from tests.unit.master.controllers.proxy.test_filters import SECRET_HASH
 

@@ -6,7 +6,7 @@ import datetime as dt
 
 import pytest
 
-from orchestr8.master.controllers.routes.model import ClientCertificates, Routes
+from orchestr8.master.ingress.routes.model import ClientCertificates, Routes
 from orchestr8.pki import ca
 from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, shown, to
 

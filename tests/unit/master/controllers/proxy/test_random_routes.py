@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from orchestr8.master.controllers.routes.model import (
+from orchestr8.master.ingress.routes.model import (
     HostPattern,
     Listener,
     Match,

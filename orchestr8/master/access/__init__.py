@@ -1,0 +1,1 @@
+"""Identities, service account tokens, and the stored record of revocations and CA rotations."""

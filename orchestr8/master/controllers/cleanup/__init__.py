@@ -1,0 +1,1 @@
+"""Controllers that delete objects: garbage collection, namespace deletion and expiry."""

@@ -1,0 +1,127 @@
+"""Create the objects that every cluster starts with, and re-create them if they are deleted. Pure.
+
+Each class is one controller, listed in registry.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from orchestr8.api.cluster.priority import SYSTEM_CLASSES, PriorityClass
+from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.core.service_account import ServiceAccount
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.pods.token_volume import ROOT_CA, ROOT_CA_ENTRY
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.volume import StorageClass
+from orchestr8.master.access import trust_record
+from orchestr8.master.controllers import Moment
+from orchestr8.master.state.object_state import new_kinds_at
+from orchestr8.pki.trust import Trust
+from orchestr8.store.command import Key
+from orchestr8.store.plan import NOTHING, Create, Plan, Update, Write
+from orchestr8.store.view import Change, View
+
+NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
+_ALL_NAMESPACES = Key("Namespace", "", "")
+_LOCAL_CLASS = Key("StorageClass", "", storage.LOCAL_CLASS)
+
+
+class InitialObjects:
+    """Controller for the initial namespaces, each namespace's default ServiceAccount and the system PriorityClasses.
+
+    Source: Kubernetes, "Namespaces" (initial namespaces) and "Service Accounts".
+    """
+
+    @staticmethod
+    def decide(view: View, key: Key, now: Moment) -> Plan:
+        """Reconcile all of these objects at once; ``key`` is constant."""
+        writes: list[Write] = []
+        for name in NAMESPACES:
+            if view.get(Namespace, "", name) is None:
+                writes.append(Create(apply_defaults(Namespace(metadata=ObjectMeta(name=name)))))
+        for namespace in view.list(Namespace):
+            name = namespace.metadata.name
+            if namespace.metadata.deletion_timestamp is None and view.get(ServiceAccount, name, "default") is None:
+                writes.append(Create(ServiceAccount(metadata=ObjectMeta(name="default", namespace=name))))
+        if (wake_at := new_kinds_at(view, now.wall)) is not None:  # older masters cannot decode PriorityClasses
+            return Plan(tuple(writes), wake_at=wake_at)
+        missing = [each for each in SYSTEM_CLASSES if view.get(PriorityClass, "", each.metadata.name) is None]
+        return Plan((*writes, *(Create(each) for each in missing)))
+
+    @staticmethod
+    def affected(change: Change, view: View) -> Iterator[Key]:
+        if change.key.kind in ("Namespace", "PriorityClass") or (change.key.name == "default" and change.after is None):
+            yield _ALL_NAMESPACES
+
+    @staticmethod
+    def all_keys(view: View) -> Iterable[Key]:
+        return (_ALL_NAMESPACES,)
+
+
+class RootCertificate:
+    """Controller that publishes the cluster's CA certificates in every namespace, so that pods can verify the API.
+
+    Source: Kubernetes, "Projected Volumes" and "Managing Service Accounts" (kube-root-ca.crt).
+    """
+
+    @staticmethod
+    def decide(view: View, key: Key, now: Moment, trust: Trust | None) -> Plan:
+        """Reconcile the ConfigMap of one namespace."""
+        namespace = view.get(Namespace, "", key.name)
+        if trust is None or namespace is None or namespace.metadata.deletion_timestamp is not None:
+            return NOTHING
+        stored, data = view.get(ConfigMap, key.name, ROOT_CA), {ROOT_CA_ENTRY: trust.authorities.bundle_pem.decode()}
+        if stored is None:
+            return Plan((Create(ConfigMap(metadata=ObjectMeta(name=ROOT_CA, namespace=key.name), data=data)),))
+        return NOTHING if stored.data == data else Plan((Update(msgspec.structs.replace(stored, data=data)),))
+
+    @staticmethod
+    def affected(change: Change, view: View) -> Iterator[Key]:
+        if change.key.kind == "Namespace":
+            yield change.key
+        elif change.key == trust_record.KEY:
+            yield from RootCertificate.all_keys(view)
+        elif change.key.name == ROOT_CA:
+            yield Key("Namespace", "", change.key.namespace)
+
+    @staticmethod
+    def all_keys(view: View) -> Iterator[Key]:
+        for stored in view.stored_list("Namespace"):
+            yield stored.key
+
+
+class LocalStorageClass:
+    """Controller for the StorageClass ``local``, which provisions directories on the nodes' own disks.
+
+    The class always exists and starts as the default. To choose another default, remove its annotation. A volume is
+    provisioned when the claim's first pod is scheduled, because a directory is usable on only one node.
+    """
+
+    @staticmethod
+    def decide(view: View, key: Key, now: Moment) -> Plan:
+        """Reconcile the StorageClass; ``key`` is constant."""
+        if view.get(StorageClass, "", storage.LOCAL_CLASS) is not None:
+            return NOTHING
+        if (wake_at := new_kinds_at(view, now.wall)) is not None:
+            return Plan(wake_at=wake_at)
+        local_class = StorageClass(
+            metadata=ObjectMeta(name=storage.LOCAL_CLASS, annotations={storage.DEFAULT_CLASS: "true"}),
+            provisioner=storage.PROVISIONER,
+            volume_binding_mode="WaitForFirstConsumer",
+            allow_volume_expansion=True,
+        )
+        return Plan((Create(apply_defaults(local_class)),))
+
+    @staticmethod
+    def affected(change: Change, view: View) -> Iterator[Key]:
+        if change.key == _LOCAL_CLASS and change.after is None:
+            yield _LOCAL_CLASS
+
+    @staticmethod
+    def all_keys(view: View) -> Iterable[Key]:
+        return (_LOCAL_CLASS,)

@@ -1,0 +1,1 @@
+"""Controllers of Service addresses, endpoints, load balancers and the pod network."""

@@ -1,0 +1,1 @@
+"""Controllers that follow the health and capacity of nodes."""

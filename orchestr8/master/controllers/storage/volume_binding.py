@@ -1,0 +1,358 @@
+"""Bind each claim to a volume: an existing one, a new directory on a node, or one from an external provisioner."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import datetime
+
+import msgspec
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.events import Event
+from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.meta import Object, ObjectMeta, with_metadata
+from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod
+from orchestr8.api.pods.volume_claims import claims_of, uses_claim
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.volume import (
+    LocalVolumeSource,
+    PersistentVolume,
+    PersistentVolumeSpec,
+    PersistentVolumeStatus,
+    StorageClass,
+    VolumeNodeAffinity,
+    class_of,
+)
+from orchestr8.api.validation.unsupported_fields import find_unsupported
+from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.master.controllers import Moment
+from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.state.events import EventReport, EventSubject, event_name
+from orchestr8.store.command import Key
+from orchestr8.store.plan import Create, Plan, PlannedEvent, Update, Write
+from orchestr8.store.view import Change, View
+from orchestr8.util.clock import to_seconds
+
+BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
+_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
+# External provisioners handle only the claims that name them in these annotations. Older ones read the second.
+_PROVISIONER_ANNOTATIONS = ("volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
+NAME = "persistentvolume-controller"
+_ALL = Key("PersistentVolumeClaim", "", "")
+
+
+def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> PersistentVolume:
+    """Return a local volume for the claim. ``node`` creates the directory when the first pod starts."""
+    name = f"pvc-{claim.metadata.uid}"
+    on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(node),))
+    term = NodeSelectorTerm(match_expressions=(on_node,))
+    volume = PersistentVolume(
+        metadata=ObjectMeta(
+            name=name,
+            annotations={storage.PROVISIONED_BY: storage.PROVISIONER},
+            finalizers=(storage.NODE_FINALIZER,),
+        ),
+        spec=PersistentVolumeSpec(
+            access_modes=claim.spec.access_modes,
+            capacity={"storage": storage_of(claim)},
+            local=LocalVolumeSource(path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{name}/data"),
+            mount_options=storage_class.mount_options,
+            node_affinity=VolumeNodeAffinity(required=NodeSelector(node_selector_terms=(term,))),
+            persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",
+            storage_class_name=storage_class.metadata.name,
+        ),
+    )
+    return apply_defaults(volume)
+
+
+def bound_volume(volume: PersistentVolume, claim: PersistentVolumeClaim, now: datetime) -> PersistentVolume:
+    """Return the volume, bound to the claim."""
+    meta = claim.metadata
+    reference = volume.spec.claim_ref
+    if reference is not None and reference.uid == meta.uid and volume.status.phase == "Bound":
+        return volume
+    status = PersistentVolumeStatus(phase="Bound", last_phase_transition_time=to_seconds(now))
+    return msgspec.structs.replace(
+        volume, spec=msgspec.structs.replace(volume.spec, claim_ref=rules.claim_reference(claim)), status=status
+    )
+
+
+def bound_claim(claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
+    """Return the claim, bound to the volume. The CSI resizer reports later changes of size and attributes."""
+    annotations = {BIND_COMPLETED: "yes"} if claim.spec.volume_name else {BIND_COMPLETED: "yes", _BY_CONTROLLER: "yes"}
+    claim = with_metadata(claim, annotations={**annotations, **claim.metadata.annotations})
+    status = msgspec.structs.replace(claim.status, phase="Bound", access_modes=volume.spec.access_modes)
+    if claim.status.phase != "Bound" or volume.spec.csi is None:
+        attributes = volume.spec.volume_attributes_class_name
+        status = msgspec.structs.replace(
+            status, capacity=volume.spec.capacity, current_volume_attributes_class_name=attributes
+        )
+    spec = msgspec.structs.replace(claim.spec, volume_name=volume.metadata.name)
+    return msgspec.structs.replace(claim, spec=spec, status=status)
+
+
+def with_phase(claim: PersistentVolumeClaim, phase: str) -> PersistentVolumeClaim:
+    return msgspec.structs.replace(claim, status=msgspec.structs.replace(claim.status, phase=phase))
+
+
+def decide(view: View, key: Key, now: Moment) -> Plan:
+    """Reconcile all claims at once; ``key`` is constant."""
+    return _Binder(view, now.wall).plan()
+
+
+def affected(change: Change, view: View) -> Iterator[Key]:
+    sides = [side.obj for side in (change.before, change.after) if side is not None]
+    newest = sides[-1]
+    if isinstance(newest, PersistentVolumeClaim | PersistentVolume | StorageClass):
+        yield _ALL
+    elif isinstance(newest, Pod):
+        before = change.before.obj if change.before is not None else None
+        if newest.spec.node_name and not _node_of(before) and claims_of(newest):
+            yield _ALL
+    elif isinstance(newest, Node) and (
+        change.before is None or change.after is None or _distinct_disk_states(sides) > 1
+    ):
+        yield _ALL
+
+
+def all_keys(view: View) -> Iterable[Key]:
+    return (_ALL,)
+
+
+class _Binder:
+    def __init__(self, view: View, now: datetime) -> None:
+        self._view = view
+        self._now = now
+        self._classes = {each.metadata.name: each for each in view.list(StorageClass)}
+        self._volumes = {each.metadata.name: each for each in view.list(PersistentVolume)}
+        self._nodes = view.list(Node)
+        self._writes: list[Write] = []
+        self._events: list[PlannedEvent] = []
+
+    def plan(self) -> Plan:
+        for claim in sorted(self._view.list(PersistentVolumeClaim), key=_age):
+            if claim.metadata.deletion_timestamp is None:
+                self._sync_claim(claim)
+        return Plan(tuple(self._writes), tuple(self._events))
+
+    def _sync_claim(self, stored: PersistentVolumeClaim) -> None:
+        claim = stored
+        if class_of(claim) is None and not claim.spec.volume_name:
+            storage_class = rules.default_class(self._classes.values())
+            if storage_class is not None:
+                spec = msgspec.structs.replace(claim.spec, storage_class_name=storage_class.metadata.name)
+                claim = msgspec.structs.replace(claim, spec=spec)
+        claim = self._bind_to_named_volume(claim) if claim.spec.volume_name else self._find_or_provision(claim)
+        if claim != stored:
+            self._writes.append(Update(claim))
+
+    # -- Claims that name a volume --
+
+    def _bind_to_named_volume(self, claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
+        volume = self._volumes.get(claim.spec.volume_name or "")
+        if volume is None:
+            if BIND_COMPLETED in claim.metadata.annotations:
+                self._record_event(
+                    claim, "Warning", "ClaimLost", f"the bound volume {claim.spec.volume_name} no longer exists"
+                )
+                return with_phase(claim, "Lost")
+            self._record_event(
+                claim, "Normal", "FailedBinding", f'volume "{claim.spec.volume_name}" does not exist yet'
+            )
+            return claim
+        if rules.is_reserved_for(volume, claim):
+            return self._expand(self._bind(claim, volume), volume)
+        if volume.spec.claim_ref is not None:
+            message = f'volume "{volume.metadata.name}" already bound to a different claim.'
+            self._record_event(claim, "Warning", "FailedBinding", message)
+            return with_phase(claim, "Lost" if claim.status.phase == "Bound" else "Pending")
+        if problem := _mismatch(claim, volume):
+            self._record_event(
+                claim,
+                "Warning",
+                "VolumeMismatch",
+                f'Cannot bind to requested volume "{volume.metadata.name}": {problem}',
+            )
+            return claim
+        return self._bind(claim, volume)
+
+    # -- Claims that accept any matching volume --
+
+    def _find_or_provision(self, claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
+        reserved = next((each for each in self._volumes.values() if rules.is_reserved_for(each, claim)), None)
+        if reserved is not None and reserved.metadata.deletion_timestamp is None:
+            return self._bind(claim, reserved)
+        storage_class = self._classes.get(class_of(claim) or "")
+        node: Node | None = None
+        if rules.waits_for_pod(storage_class):
+            node = self._node_for(claim)
+            if node is None:
+                message = "waiting for first consumer to be created before binding"
+                self._record_event(claim, "Normal", "WaitForFirstConsumer", message)
+                return claim
+        free_volume = rules.smallest_match(self._volumes.values(), claim, node)
+        if free_volume is not None:
+            return self._bind(claim, free_volume)
+        if storage_class is not None and rules.has_external_provisioner(storage_class):
+            return self._delegate_provisioning(claim, storage_class, node)
+        if not rules.is_local(storage_class) or storage_class is None:
+            self._record_event(claim, *_no_volume_event(claim, storage_class))
+            return claim
+        if message := _local_provisioning_problem(claim):
+            self._record_event(claim, "Warning", "ProvisioningFailed", message)
+            return claim
+        return self._provision_local(claim, storage_class, node)
+
+    def _delegate_provisioning(
+        self, claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node | None
+    ) -> PersistentVolumeClaim:
+        """Annotate the claim with its external provisioner and its selected node."""
+        message = (
+            f"Waiting for a volume to be created either by the external provisioner '{storage_class.provisioner}'"
+            " or manually by the system administrator. If volume creation is delayed, please verify that the"
+            " provisioner is running and correctly registered."
+        )
+        self._record_event(claim, "Normal", "ExternalProvisioning", message)
+        annotations = {
+            **claim.metadata.annotations,
+            **dict.fromkeys(_PROVISIONER_ANNOTATIONS, storage_class.provisioner),
+        }
+        if node is not None:
+            annotations[storage.SELECTED_NODE] = node.metadata.name
+        return with_metadata(claim, annotations=annotations)
+
+    def _node_for(self, claim: PersistentVolumeClaim) -> Node | None:
+        """Return the node of the claim's first pod, either selected by the scheduler or set in the pod's nodeName."""
+        name = rules.selected_node(claim)
+        if not name:
+            pods = self._view.list(Pod, claim.metadata.namespace)
+            name = next(
+                (p.spec.node_name or "" for p in pods if p.spec.node_name and uses_claim(p, claim.metadata.name)), ""
+            )
+        return next((node for node in self._nodes if node.metadata.name == name), None)
+
+    def _provision_local(
+        self, claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node | None
+    ) -> PersistentVolumeClaim:
+        size_bytes = rules.requested_bytes(claim)
+        allowed = [
+            each for each in ([node] if node is not None else self._nodes) if rules.allows_node(storage_class, each)
+        ]
+        fitting = [each for each in allowed if self._free_bytes(each) >= size_bytes]
+        if not fitting:
+            subject = f"node {node.metadata.name} does not have" if node is not None else "no node has"
+            message = f"{subject} {quantity.format_bytes(size_bytes)} free for volumes: see `orchestr8 volume list`"
+            self._record_event(claim, "Warning", "ProvisioningFailed", message)
+            return claim
+        emptiest = max(fitting, key=lambda each: (self._free_bytes(each), each.metadata.name))
+        volume = bound_volume(provision_local_volume(claim, storage_class, emptiest), claim, self._now)
+        self._volumes[volume.metadata.name] = volume
+        self._record_event(
+            claim, "Normal", "ProvisioningSucceeded", f"Successfully provisioned volume {volume.metadata.name}"
+        )
+        self._writes.append(Create(volume))
+        return bound_claim(claim, volume)
+
+    def _free_bytes(self, node: Node) -> int:
+        hostname = rules.hostname_of(node)
+        ours = (
+            each
+            for each in self._volumes.values()
+            if storage.is_locally_provisioned(each) and storage.node_of(each) == hostname
+        )
+        return rules.disk_bytes(node) - sum(map(rules.capacity_bytes, ours))
+
+    # -- Shared steps --
+
+    def _bind(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
+        bound = bound_volume(volume, claim, self._now)
+        if bound != volume:
+            self._volumes[volume.metadata.name] = bound
+            self._writes.append(Update(bound))
+        return bound_claim(claim, bound)
+
+    def _expand(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
+        """Expand the volume to the claim's request, if the class and disk allow it. A directory has no fixed size."""
+        extra_bytes = rules.requested_bytes(claim) - rules.capacity_bytes(volume)
+        storage_class = self._classes.get(class_of(claim) or "")
+        if (
+            extra_bytes <= 0
+            or not storage.is_locally_provisioned(volume)
+            or storage_class is None
+            or not storage_class.allow_volume_expansion
+        ):
+            return claim
+        node = rules.node_holding(volume, self._nodes)
+        if node is None or self._free_bytes(node) < extra_bytes:
+            message = (
+                f"node {storage.node_of(volume)} does not have another {quantity.format_bytes(extra_bytes)} free for "
+                "volumes"
+            )
+            self._record_event(claim, "Warning", "VolumeResizeFailed", message)
+            return claim
+        spec = msgspec.structs.replace(volume.spec, capacity={**volume.spec.capacity, "storage": storage_of(claim)})
+        larger = msgspec.structs.replace(volume, spec=spec)
+        self._volumes[volume.metadata.name] = larger
+        self._writes.append(Update(larger))
+        self._record_event(
+            claim, "Normal", "FileSystemResizeSuccessful", f"the volume was resized to {storage_of(claim)}"
+        )
+        return bound_claim(claim, larger)
+
+    def _record_event(self, claim: PersistentVolumeClaim, type_: str, reason: str, message: str) -> None:
+        """Record an event unless it already exists, because every change to any claim reconciles all claims."""
+        meta = claim.metadata
+        report = EventReport(EventSubject(claim.kind, meta.name, meta.namespace, meta.uid), type_, reason, message)
+        if self._view.get(Event, meta.namespace, event_name(report, NAME, "")) is None:
+            self._events.append(PlannedEvent(claim, type_, reason, message))
+
+
+def _no_volume_event(claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> tuple[str, str, str]:
+    name = class_of(claim)
+    if not name:
+        return "Normal", "FailedBinding", "no persistent volumes available for this claim and no storage class is set"
+    if storage_class is None:
+        return "Warning", "ProvisioningFailed", f'storageclass.storage.k8s.io "{name}" not found'
+    return (
+        "Warning",
+        "ProvisioningFailed",
+        ("no existing volume matches, and the storage class does not provision volumes"),
+    )
+
+
+def _local_provisioning_problem(claim: PersistentVolumeClaim) -> str:
+    """Return why an empty local directory cannot satisfy the claim, or ""."""
+    if claim.spec.selector is not None:
+        return "a claim with a selector can only bind to an existing volume"
+    return next((f"{cause.field}: {cause.message}" for cause in find_unsupported(claim)[1]), "")
+
+
+def _mismatch(claim: PersistentVolumeClaim, volume: PersistentVolume) -> str:
+    """Return why the volume that a claim names does not satisfy it, or ""."""
+    if (class_of(volume) or "") != (class_of(claim) or ""):
+        return "storageClassName does not match"
+    if (volume.spec.volume_mode or "Filesystem") != (claim.spec.volume_mode or "Filesystem"):
+        return "incompatible volumeMode"
+    if (volume.spec.volume_attributes_class_name or "") != (claim.spec.volume_attributes_class_name or ""):
+        return "volumeAttributesClassName does not match"
+    if not set(claim.spec.access_modes) <= set(volume.spec.access_modes):
+        return "incompatible accessMode"
+    if rules.capacity_bytes(volume) < rules.requested_bytes(claim):
+        return "requested PV is too small"
+    return ""
+
+
+def _age(claim: PersistentVolumeClaim) -> tuple[float, str, str]:
+    meta = claim.metadata
+    return (meta.creation_timestamp.timestamp() if meta.creation_timestamp else 0.0, meta.namespace, meta.name)
+
+
+def _node_of(side: Object | None) -> str:
+    return side.spec.node_name or "" if isinstance(side, Pod) else ""
+
+
+def _distinct_disk_states(sides: list[Object]) -> int:
+    """Return the number of distinct (disk size, hostname) pairs before and after a node change."""
+    return len({(rules.disk_bytes(side), rules.hostname_of(side)) for side in sides if isinstance(side, Node)})

@@ -1,0 +1,78 @@
+"""Diagnostics for one pod, available to users who may read it.
+
+GET /orchestr8/v1/why/NAMESPACE/POD      why it is not running, or why it was placed on its node
+GET /orchestr8/v1/reach/NAMESPACE/POD    which pods can connect to it, and which pods it can connect to
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+import msgspec
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.pods.pod import Pod
+from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
+from orchestr8.master.apiserver.messages import Response, json_response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.apiserver.stale import accepts_stale
+from orchestr8.master.explain.reach import compute_reach, load_neighbourhood
+from orchestr8.master.scheduler import explain
+from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
+from orchestr8.problems import problem_json
+
+
+async def why(deps: ApiDeps, call: Call) -> Response:
+    """Explain a pod's state. Details about nodes and other pods require permission to list them.
+
+    Permission to get the path itself, which the viewer role has, also gives the full response.
+    """
+    namespace, name = await _requested_pod(deps, call)
+    has_path = call.may(Attributes("get", path=call.request.path))
+    if not has_path:
+        call.require(Attributes("get", resource="pods", namespace=namespace, name=name))
+    sees_cluster = has_path or all(call.may(Attributes("list", resource=each)) for each in ("nodes", "pods"))
+    now, view = deps.clock.now(), deps.store.view()
+    explanation = explain.explain(view, namespace, name, now)
+    pod = view.get(Pod, namespace, name)
+    assert pod is not None  # explain() would have raised
+    if not sees_cluster:
+        explanation = explain.without_others(explanation, pod.spec.node_name)
+    problem = pod_problem(view, pod, now)
+    text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
+    problem_data = problem_json(problem.id, problem) if problem is not None else None
+    return json_response({"text": text, "explanation": explanation, "problem": problem_data})
+
+
+async def reach(deps: ApiDeps, call: Call) -> Response:
+    """List a pod's peers in the namespaces where the caller may list pods and network policies."""
+    namespace, name = await _requested_pod(deps, call)
+    for permission in _peer_permissions(namespace):
+        call.require(permission)
+
+    def is_visible(other: str) -> bool:
+        return all(map(call.may, _peer_permissions(other)))
+
+    neighbourhood = load_neighbourhood(deps.store.view(), namespace, name, is_visible)
+    result = msgspec.to_builtins(
+        await run_within_cpu_limit(partial(compute_reach, neighbourhood), "the NetworkPolicies")
+    )
+    return json_response({**result, "allNamespaces": is_visible("")})
+
+
+def _peer_permissions(namespace: str) -> tuple[Attributes, ...]:
+    return (
+        Attributes("list", resource="pods", namespace=namespace),
+        Attributes("list", "networking.k8s.io", "networkpolicies", namespace=namespace),
+    )
+
+
+async def _requested_pod(deps: ApiDeps, call: Call) -> tuple[str, str]:
+    if call.request.method not in ("GET", "HEAD") or len(call.rest) != 2:
+        raise NotFound(NO_SUCH_RESOURCE)
+    if not accepts_stale(call.request):
+        await deps.store.read_barrier()
+    return call.rest[0], call.rest[1]

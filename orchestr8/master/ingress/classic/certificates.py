@@ -1,0 +1,86 @@
+"""Select the certificates that the proxies load, and the hosts for which they present them. Pure.
+
+A host belongs to the namespace of the oldest Ingress that names it. Only that namespace can supply or order
+certificates for the host. Invalid Secrets are skipped, because one would make the proxy reject the whole configuration.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+from orchestr8.api.network.ingress import Ingress, IngressTLS
+from orchestr8.master.ingress.routes.certificates import read_certificate
+from orchestr8.master.ingress.routes.model import Certificate
+from orchestr8.pki.brought import host_names
+from orchestr8.store.view import View
+
+
+def host_owners(ingresses: Iterable[Ingress]) -> dict[str, str]:
+    """Return host -> owning namespace; "" is the catch-all host. ``ingresses`` must be sorted oldest first."""
+    owners: dict[str, str] = {}
+    for ingress in ingresses:
+        for host in named_hosts(ingress):
+            owners.setdefault(host, ingress.metadata.namespace)
+    return owners
+
+
+def named_hosts(ingress: Ingress) -> list[str]:
+    named = [(rule.host or "").lower() for rule in ingress.spec.rules]
+    named += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
+    return [*named, *([""] if ingress.spec.default_backend is not None else [])]
+
+
+def ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str]) -> str:
+    """Return an error message if another namespace owns one of the hosts in ``tls``, or ""."""
+    others = [host for host in tls.hosts if owned.get(host.lower()) != ingress.metadata.namespace]
+    return f"{', '.join(others)} belongs to an older Ingress in another namespace" if others else ""
+
+
+def certificates(
+    view: View, ingresses: Sequence[Ingress]
+) -> tuple[tuple[Certificate, ...], dict[str, tuple[Certificate, ...]], dict[str, list[str]]]:
+    """Return all valid certificates, the certificates per host, and the problems per Ingress (namespace/name)."""
+    owned = host_owners(ingresses)
+    by_secret: dict[str, Certificate] = {}
+    problems: dict[str, list[str]] = defaultdict(list)
+    by_host: dict[str, list[Certificate]] = defaultdict(list)
+    for ingress in ingresses:
+        namespace, name = ingress.metadata.namespace, ingress.metadata.name
+        for tls in ingress.spec.tls:
+            if foreign := ownership_problem(ingress, tls, owned):
+                problems[f"{namespace}/{name}"].append(foreign)
+            if not tls.secret_name:
+                continue
+            found = read_certificate(view, namespace, tls.secret_name)
+            if isinstance(found, str):
+                problems[f"{namespace}/{name}"].append(f"secret {namespace}/{tls.secret_name} {found}")
+                continue
+            by_secret[found.secret] = found
+            for host in tls.hosts:
+                if owned[host.lower()] == namespace and found not in by_host[host.lower()]:
+                    by_host[host.lower()].append(found)
+    readable = tuple(by_secret[secret] for secret in sorted(by_secret))
+    return readable, _certificates_by_host(owned, by_host, readable), dict(problems)
+
+
+def _certificates_by_host(
+    owned: Mapping[str, str], by_host: Mapping[str, list[Certificate]], readable: Iterable[Certificate]
+) -> dict[str, tuple[Certificate, ...]]:
+    """Return each host's certificates.
+
+    A host without its own falls back to the matching certificates of its namespace, or else to any one of them.
+    """
+    by_namespace: dict[str, list[Certificate]] = defaultdict(list)
+    by_name: dict[tuple[str, str], list[Certificate]] = defaultdict(list)
+    for certificate in readable:
+        namespace = certificate.secret.partition("/")[0]
+        by_namespace[namespace].append(certificate)
+        for name in host_names(certificate.chain):
+            by_name[namespace, name].append(certificate)
+    presented = {}
+    for host, namespace in owned.items():
+        matching = by_name.get((namespace, host)) or by_name.get((namespace, f"*.{host.partition('.')[2]}"))
+        others = by_namespace[namespace] if host[:1] in ("", "*") else matching or by_namespace[namespace][:1]
+        presented[host] = tuple(by_host.get(host) or others)
+    return presented

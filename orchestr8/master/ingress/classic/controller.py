@@ -1,0 +1,211 @@
+"""Maintain the proxies, their configuration, the IngressClass and the status of Ingresses. Pure.
+
+The controller has a single key, because there is one configuration, which also includes the Gateway that shares the
+nodes' ports. If Ingress is disabled and there is no such Gateway, the generated objects are deleted. Ingresses are
+never deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from functools import partial
+
+import msgspec
+
+from orchestr8.api.cluster.ingress_settings import IngressSettings
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.network.ingress import (
+    DEFAULT_CLASS,
+    Ingress,
+    IngressClass,
+    IngressClassSpec,
+    IngressLoadBalancerIngress,
+    IngressLoadBalancerStatus,
+    IngressStatus,
+)
+from orchestr8.api.network.reservations import API_SERVICE
+from orchestr8.api.network.service import Service
+from orchestr8.api.pods.pod import Pod
+from orchestr8.master.controllers import Moment
+from orchestr8.master.ingress import classic as names
+from orchestr8.master.ingress.classic import caddy, nginx, routing
+from orchestr8.master.ingress.classic.certificates import named_hosts
+from orchestr8.master.ingress.gateway import objects, shared
+from orchestr8.master.ingress.gateway.inputs import changes_routes
+from orchestr8.master.ingress.gateway.no_room import config_full_events
+from orchestr8.master.ingress.gateway.survey import survey
+from orchestr8.master.ingress.proxy import pods, secret
+from orchestr8.master.ingress.routes.backends import routes_of
+from orchestr8.master.ingress.routes.model import Routes
+from orchestr8.master.ingress.routes.room import ConfigEntry
+from orchestr8.master.state import cluster_settings
+from orchestr8.store.command import Key
+from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
+from orchestr8.store.view import Change, View
+
+WATCHED_KINDS = (
+    *objects.KINDS,
+    "ClusterSettings",
+    "ConfigMap",
+    "EndpointSlice",
+    "Ingress",
+    "IngressClass",
+    "Namespace",
+    "Node",
+    "Pod",
+    "Secret",
+    "Service",
+)
+_ALL = Key("Ingress", "", "")
+_ALWAYS_RELEVANT_KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Node")
+_GENERATED_NAMES = (names.CADDY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
+_EVENTS_MAX = 30  # per Ingress and reason
+
+
+def decide(view: View, key: Key, now: Moment) -> Plan:
+    """Reconcile all Ingresses at once; ``key`` is constant."""
+    ingress_settings = cluster_settings.cluster_settings(view).spec.ingress
+    proxy_set, nodes = pods.node_proxies(ingress_settings), chosen_nodes(view)
+    known = view.get(Secret, names.NAMESPACE, proxy_set.secret)
+    served = routing.served_ingresses(view)
+    routes = node_routes(view)
+    left_out = secret.left_out(routes)
+    warnings = [*(_warning_events(view, served, left_out) if ingress_settings.enabled else ())]
+    warnings += config_full_events(view, left_out) if survey(view).shared else ()
+    writes = _class_writes(view) if ingress_settings.enabled else []
+    events: list[PlannedEvent] = []
+    try:  # configuration first, because a proxy cannot start without it
+        configured = secret.config_plan(view, proxy_set, routes, warnings)
+        writes += configured.writes
+        events += configured.events
+        writes += secret.secret_writes(view, names.CADDY_CONFIG, caddy_data(view))
+    except secret.TooLarge as error:
+        events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
+    by_caddy = partial(caddy.caddy_pod, proxy_set) if ingress_settings.enabled else None
+    writes += pods.proxy_writes(view, proxy_set, nodes, by_caddy)
+    if ingress_settings.enabled:
+        writes += _status_writes(served, _status(node_addresses(nodes, pods.proxies(view, proxy_set))))
+    elif known is not None or view.get(Secret, names.NAMESPACE, names.CADDY_CONFIG) is not None:
+        writes += _status_writes(served, IngressStatus())
+    return Plan(tuple(writes), tuple(events))
+
+
+def chosen_nodes(view: View) -> list[Node]:
+    """Return the nodes that should run a proxy on their host ports."""
+    spec = cluster_settings.cluster_settings(view).spec
+    selector = spec.ingress.node_selector if spec.ingress.enabled else spec.gateway.node_selector
+    nodes = view.list(Node) if spec.ingress.enabled or survey(view).shared else []
+    return [node for node in nodes if selector.items() <= node.metadata.labels.items()]
+
+
+def node_routes(view: View) -> Routes | None:
+    """Return the routes for the node proxies, or None if no proxies should run."""
+    is_enabled = cluster_settings.cluster_settings(view).spec.ingress.enabled
+    listeners = shared.merge_listeners(view, routing.ingress_routes(view).listeners if is_enabled else ())
+    return routes_of(view, listeners) if listeners else None
+
+
+def caddy_data(view: View) -> dict[str, bytes] | None:
+    """Return the Secret data for nodes without HAProxy, or None if there is no such node."""
+    have_haproxy = {pods.has_haproxy(node) for node in chosen_nodes(view)}
+    if False not in have_haproxy or not cluster_settings.cluster_settings(view).spec.ingress.enabled:
+        return None
+    config = caddy.config(view, beside_haproxy=True in have_haproxy)
+    return {names.CADDY_KEY: msgspec.json.encode(config, order="sorted")}
+
+
+def affected(change: Change, view: View) -> Iterator[Key]:
+    kind, namespace, name = change.key
+    if kind in _ALWAYS_RELEVANT_KINDS or (_may_share(view) and changes_routes(change, view)):
+        yield _ALL
+    elif kind == "Pod":
+        stored = change.after or change.before
+        if namespace == names.NAMESPACE and stored is not None and names.POD_LABEL in stored.obj.metadata.labels:
+            yield _ALL
+    elif (
+        (namespace == names.NAMESPACE and name in _GENERATED_NAMES)
+        or (namespace, name) == API_SERVICE  # ExternalName backends must not point to its addresses
+        or (kind in ("EndpointSlice", "Secret", "Service") and _is_referenced(view, kind, namespace, name))
+    ):
+        yield _ALL
+
+
+def _may_share(view: View) -> bool:
+    spec = cluster_settings.cluster_settings(view).spec
+    return bool(spec.gateway.enabled) and not spec.load_balancer.pools
+
+
+def all_keys(view: View) -> Iterable[Key]:
+    return (_ALL,)
+
+
+def _is_referenced(view: View, kind: str, namespace: str, name: str) -> bool:
+    for ingress in view.list(Ingress, namespace):
+        if kind == "Secret":
+            if name in (*(tls.secret_name for tls in ingress.spec.tls), *nginx.secret_names(ingress)):
+                return True
+            continue
+        backends = [ingress.spec.default_backend]
+        backends += [path.backend for rule in ingress.spec.rules if rule.http is not None for path in rule.http.paths]
+        services = {each.service.name for each in backends if each is not None and each.service is not None}
+        if kind == "Service" and name in services:
+            return True
+        if kind == "EndpointSlice" and any(
+            nginx.dials_pods(ingress) or _is_headless(view.get(Service, namespace, each)) for each in services
+        ):
+            return True
+    return False
+
+
+def _is_headless(service: Service | None) -> bool:
+    return service is not None and service.spec.cluster_ip == "None"
+
+
+def _class_writes(view: View) -> list[Write]:
+    """Create our IngressClass if it is missing. An operator's changes to it, or to the default class, are kept."""
+    if view.get(IngressClass, "", names.CLASS) is not None:
+        return []
+    default_annotation = {} if view.list(IngressClass) else {DEFAULT_CLASS: "true"}
+    meta = ObjectMeta(name=names.CLASS, annotations=default_annotation)
+    return [Create(IngressClass(metadata=meta, spec=IngressClassSpec(controller=names.CONTROLLER)))]
+
+
+def _status_writes(served: Iterable[Ingress], status: IngressStatus) -> list[Write]:
+    return [UpdateStatus(msgspec.structs.replace(each, status=status)) for each in served if each.status != status]
+
+
+def node_addresses(nodes: Iterable[Node], running: Iterable[Pod]) -> tuple[str, ...]:
+    """Return the address of each node with a ready proxy: its external address if it has one, else its internal one."""
+    ready = {pod.spec.node_name for pod in running if pod.is_ready}
+    addresses = set()
+    for node in nodes:
+        if node.metadata.name in ready:
+            by_type = {address.type: address.address for address in reversed(node.status.addresses)}
+            addresses.add(by_type.get("ExternalIP") or by_type.get("InternalIP") or "")
+    return tuple(sorted(addresses - {""}))
+
+
+def _status(addresses: Iterable[str]) -> IngressStatus:
+    entries = tuple(IngressLoadBalancerIngress(ip=address) for address in addresses)
+    return IngressStatus(load_balancer=IngressLoadBalancerStatus(ingress=entries))
+
+
+def problems(view: View) -> dict[str, tuple[str, ...]]:
+    """Return, for each Ingress (namespace/name), messages about the parts that are not served."""
+    own, taken = routing.ingress_routes(view).problems, shared.taken_from_ingresses(view)
+    return {name: (*taken.get(name, ()), *own.get(name, ())) for name in {**own, **taken}}
+
+
+def _warning_events(view: View, served: Iterable[Ingress], left_out: Collection[ConfigEntry]) -> Iterator[PlannedEvent]:
+    desired, unserved = routing.ingress_routes(view), problems(view)
+    for ingress in served:
+        name, namespace = routing.full_name(ingress), ingress.metadata.namespace
+        named = [*named_hosts(ingress), *(f"{namespace}/{tls.secret_name}" for tls in ingress.spec.tls)]
+        if lost := [each for each in named if ConfigEntry(namespace, each) in left_out]:
+            yield PlannedEvent(
+                ingress, "Warning", "TooMuch", f"{lost[0] or 'any host'} is not served: {secret.CONFIG_FULL_MESSAGE}"
+            )
+        for reason, texts in (("NotServed", unserved), ("AnnotationIgnored", desired.ignored)):
+            yield from (PlannedEvent(ingress, "Warning", reason, text) for text in texts.get(name, ())[:_EVENTS_MAX])

@@ -1,0 +1,132 @@
+"""Render a rule's request and response filters as HAProxy backend lines. Pure; raises ``Unfit``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from orchestr8.master.ingress.proxy import quoting
+from orchestr8.master.ingress.proxy.files import Files, digest
+from orchestr8.master.ingress.routes.model import (
+    AccessRules,
+    Cors,
+    HeaderChanges,
+    Listener,
+    Match,
+    PathChange,
+    Redirect,
+)
+
+REQUEST, RESPONSE = "http-request", "http-after-response"  # the latter also applies to the proxy's own responses
+RATES = "rates"
+BURST_SECONDS = 5  # a client can burst this many seconds' worth of requests, as in ingress-nginx
+_WELL_KNOWN_PORTS = {"http": 80, "https": 443}
+_REDIRECTS = (301, 302, 303, 307, 308)
+_INT_MAX = 2**31 - 1
+_TEXTS = {
+    400: "this path cannot be served",
+    403: "this address may not ask",
+    404: "no route matches this host and path",
+    413: "the request is too large",
+    421: "this host is served on a connection of its own",
+    500: "this route is not valid",
+    503: "this service is not available at the moment",
+}
+
+
+def answer(status: int, condition: str = "") -> str:
+    """Return the line that makes the proxy respond with ``status`` itself."""
+    text = _TEXTS.get(quoting.number(status, 400, 599), "not served")
+    return f'{REQUEST} return status {status} content-type text/plain string "{text}\\n"{condition}'
+
+
+def header_lines(when: str, changes: HeaderChanges, condition: str = "") -> Iterator[str]:
+    for verb, pairs in (("set", changes.set), ("add", changes.add)):
+        for name, value in pairs:
+            yield f"{when} {verb}-header {quoting.changed_header(name)} {quoting.literal(value)}{condition}"
+    for name in changes.remove:
+        yield f"{when} del-header {quoting.changed_header(name)}{condition}"
+
+
+def address_lines(access: AccessRules, files: Files) -> Iterator[str]:
+    for word, networks in (("if", access.denied), ("unless", access.allowed)):
+        if networks:
+            yield answer(403, f" {word} {{ src -f {files.file('list', map(quoting.network, networks))} }}")
+
+
+def limit_lines(access: AccessRules, files: Files) -> Iterator[str]:
+    if access.requests_per_second is not None:
+        burst = quoting.number(access.requests_per_second, 1, _INT_MAX // BURST_SECONDS) * BURST_SECONDS
+        yield f"{REQUEST} track-sc0 src,concat(/{digest(access.counter)}) table {RATES}"
+        yield answer(503, f" if {{ sc_gpc0_rate(0) ge {burst} }}")
+        yield f"{REQUEST} sc-inc-gpc0(0)"
+    if access.body_bytes_max is not None:
+        yield answer(413, f" if {{ req.hdr_val(content-length) gt {quoting.number(access.body_bytes_max, 0, 2**62)} }}")
+    if (auth := access.basic_auth) is not None:
+        users = [
+            f"user {quoting.word(name)} password {quoting.password_hash(hashed)}"
+            for name, hashed in dict(auth.users).items()
+        ]
+        realm = auth.realm.replace("\\", "\\\\").replace('"', '\\"')
+        challenge = quoting.literal(f'Basic realm="{realm}"')
+        unless_authenticated = f" unless {{ http_auth({files.section('userlist', users)}) }}" if users else ""
+        yield f"{REQUEST} return status 401 hdr www-authenticate {challenge}{unless_authenticated}"
+
+
+def cors_lines(cors: Cors) -> Iterator[str]:
+    """Yield the lines that respond to preflights and add CORS headers for allowed origins."""
+    for origin in cors.origins:
+        yield f"acl listed req.fhdr(origin) -m reg {quoting.origin(origin)}"
+    if cors.origins:
+        yield f"{REQUEST} set-var(txn.origin) req.fhdr(origin) if listed"
+    yield "acl allowed var(txn.origin) -m found"
+    yield "acl preflight var(txn.method) -m found"
+    is_preflight = "METH_OPTIONS { req.fhdr(origin) -m found }"
+    yield f"{REQUEST} set-var(txn.method) req.fhdr(access-control-request-method) if {is_preflight}"
+    yield f"{REQUEST} set-var(txn.headers) req.fhdr(access-control-request-headers) if preflight"
+    yield f"{REQUEST} return status 204 if preflight"
+    set_header = f"{RESPONSE} set-header access-control"
+    for name in ("allow-origin", "allow-credentials"):  # the backend's own headers could allow more than the route does
+        yield f"{RESPONSE} del-header access-control-{name}"
+    yield f"{set_header}-allow-origin %[var(txn.origin)] if allowed"
+    yield f"{RESPONSE} add-header vary Origin"
+    if cors.credentials:
+        yield f"{set_header}-allow-credentials true if allowed"
+    if cors.expose:
+        yield f"{set_header}-expose-headers {quoting.literal(', '.join(cors.expose))} if allowed"
+    for name, listed, variable in (("methods", cors.methods, "txn.method"), ("headers", cors.headers, "txn.headers")):
+        if "*" in listed:  # browsers do not accept a wildcard together with credentials
+            yield f"{set_header}-allow-{name} %[var({variable})] if allowed {{ var({variable}) -m found }}"
+        elif listed:
+            yield f"{set_header}-allow-{name} {quoting.literal(', '.join(listed))} if allowed preflight"
+    yield f"{set_header}-max-age {quoting.number(cors.max_age_seconds, 0, _INT_MAX)} if allowed preflight"
+
+
+def path_lines(change: PathChange, match: Match) -> Iterator[str]:
+    if change.kind == "Full":
+        yield f"{REQUEST} set-path {quoting.new_path(change.value or '/')}"
+        return
+    if change.kind == "Regex":
+        pattern, new = quoting.regex(match.path), quoting.new_path(change.value, groups=True)
+    else:
+        segments = len(list(filter(None, match.path.split("/"))))
+        pattern = f"'^(?:/+[^/]+){{{quoting.number(segments, 0, 256)}}}(/.*)?$'"
+        kept = change.value.rstrip("/")
+        new = quoting.new_path(kept, rest="\\1") if kept else "'/\\1'"
+        pattern = pattern if kept else pattern.replace("(/.*)?", "(?:/+(.*))?")
+    # The rule matched the decoded path. Reject a path that matches only when decoded, since it cannot be rewritten.
+    yield answer(400, f" unless {{ path -m reg {pattern} }}")
+    yield f"{REQUEST} replace-path {pattern} {new}"
+    if change.kind == "Regex":  # a captured group may start with a slash
+        yield f"{REQUEST} replace-path '^//+(.*)' '/\\1'"
+
+
+def redirect_lines(redirect: Redirect, match: Match, listener: Listener) -> Iterator[str]:
+    if redirect.status not in _REDIRECTS:
+        raise quoting.InvalidProxyValue(redirect.status, "is not a redirect status")
+    scheme = quoting.scheme(redirect.scheme or ("http" if listener.protocol == "HTTP" else "https"))
+    port = redirect.port or (_WELL_KNOWN_PORTS[scheme] if redirect.scheme else listener.public_port or listener.port)
+    port_suffix = "" if port == _WELL_KNOWN_PORTS[scheme] else f":{quoting.number(port, 1, 65535)}"
+    host = quoting.host(redirect.host) if redirect.host else r"%[req.fhdr(host),regsub(:\d*$,)]"
+    if redirect.path is not None:
+        yield from path_lines(redirect.path, match)
+    yield f"{REQUEST} redirect location '{scheme}://{host}{port_suffix}%[pathq]' code {redirect.status}"

@@ -1,0 +1,152 @@
+"""Render the listeners of one port as HAProxy frontends. Pure.
+
+Invalid input affects only itself: an invalid host or match is omitted, and an invalid rule responds with 500. A port
+with TLS passthrough has a frontend that inspects the SNI and forwards all other connections to an inner frontend.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+
+from orchestr8.master.ingress.proxy import backends, filters, matches, quoting, server_names
+from orchestr8.master.ingress.proxy.files import CACHED, Files, section_text
+from orchestr8.master.ingress.proxy.filters import REQUEST
+from orchestr8.master.ingress.routes import order
+from orchestr8.master.ingress.routes.model import HostPattern, Listener, Match, Pairs, Rule
+
+CHALLENGE_PATH = "/.well-known/acme-challenge/"
+_CONNECTION = "tcp-request content"
+_HOST = "req.fhdr(host),field(1,:),rtrim(.),lower"
+# Match the normalized path, as backends will see it. Otherwise /%61dmin would bypass the rules for /admin.
+_PATH_LINES = (
+    f"{REQUEST} set-var(txn.path) path",
+    f"{REQUEST} set-var(txn.odd) bool(1) if {{ var(txn.path) -m sub % // /. }}",
+    "acl odd var(txn.odd) -m found",
+    f"{REQUEST} normalize-uri path-strip-dot if odd",
+    f"{REQUEST} normalize-uri path-strip-dotdot full if odd",
+    f"{REQUEST} set-var(txn.path) path,url_dec,regsub(//+,/,g) if odd",
+    "acl unclear path -m reg '%00|%(?![0-9A-Fa-f]{2})'",
+    r"acl unclear var(txn.path) -m reg '/\.\.?(/|$)'",
+    filters.answer(400, " if odd unclear"),
+)
+
+
+def port_sections(port: int, port_listeners: Sequence[Listener], challenges: Pairs, files: Files) -> Iterator[str]:
+    """Yield the frontends for the listeners on ``port``. The first listener determines whether the port uses TLS."""
+    is_plain = port_listeners[0].protocol == "HTTP"
+    listeners = order.by_host(
+        each for each in port_listeners if (each.protocol == "HTTP") == is_plain and _is_valid_host(each.host)
+    )
+    sites = [site for site in order.sites(listeners) if _is_valid_host(site.host)]
+    if is_plain:
+        lines = [*_binds(port, ""), *_challenges(challenges), *_http_lines(sites, "http", files)]
+        yield section_text(f"frontend http-{port}", lines)
+        return
+    tls = server_names.bind_options(sites, listeners, files)
+    if any(each.protocol == "TLS" for each in listeners.values()):
+        yield from _sni_frontends(port, sites, tls, files)
+    elif tls:
+        yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}"), *_http_lines(sites, "https", files)])
+
+
+def _is_valid_host(host: HostPattern) -> bool:
+    return not host.name or quoting.is_host(host.name)
+
+
+def _binds(port: int, options: str) -> list[str]:
+    return [f'bind "${{ADDRESS}}:{port}"{options}', ".if defined(IPV6)", f"bind :::{port} v6only{options}", ".endif"]
+
+
+def _challenges(challenges: Pairs) -> Iterator[str]:
+    for token, answer in challenges:
+        with contextlib.suppress(quoting.InvalidProxyValue):
+            condition = f"{{ path -m str {quoting.word(CHALLENGE_PATH + token)} }}"
+            yield f"{REQUEST} return status 200 content-type text/plain string {quoting.word(answer)} if {condition}"
+
+
+def _http_lines(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[str]:
+    yield "tcp-request session set-var(sess.client) src,concat()"  # converted to text once per connection
+    yield from _PATH_LINES
+    yield from matches.site_lines(REQUEST, _HOST, "txn.site", sites, files)
+    if scheme == "https":
+        yield from _misdirected_lines(sites, files)
+    yield f"{REQUEST} set-header x-forwarded-for %[var(sess.client)]"
+    yield f"{REQUEST} set-header x-real-ip %[var(sess.client)]"
+    yield f"{REQUEST} set-header x-forwarded-proto {scheme}"
+    yield f"{REQUEST} set-header x-forwarded-host %[req.fhdr(host)]"
+    yield f"{REQUEST} disable-l7-retry unless {{ method GET HEAD OPTIONS }}"
+    found = matches.Matches()
+    for number, site in enumerate(sites):
+        listener = site.listener
+        listener_key = Listener(port=listener.port, protocol=listener.protocol, public_port=listener.public_port)
+        for rank, (match, rule) in enumerate(site.steps if listener.protocol != "TLS" else ()):
+            backend, backend_files = _backend(rule, match, listener_key)
+            files.update(backend_files)
+            with contextlib.suppress(quoting.InvalidProxyValue):
+                found.add(number, rank, match, backend)
+    yield from found.lines(files)
+
+
+@lru_cache(maxsize=CACHED)
+def _backend(rule: Rule, match: Match, listener: Listener) -> tuple[str, Files]:
+    """Return the name of the backend for a match, and the section and files that it needs."""
+    files = Files()
+    try:
+        return files.section("backend", backends.http_lines(rule, match, listener, files)), files
+    except quoting.InvalidProxyValue:
+        files = Files()
+        return files.section("backend", [filters.answer(500)]), files
+
+
+def _misdirected_lines(sites: Sequence[order.Site], files: Files) -> Iterator[str]:
+    """Yield the lines that respond with 421 to a request for a strict listener over another listener's connection."""
+    numbers = {site.host: number for number, site in enumerate(sites)}
+    strict = {
+        number: site.listener
+        for number, site in enumerate(sites)
+        if site.listener.misdirected or site.listener.client_certificates is not None
+    }
+    if not strict:
+        return
+    listeners = files.file("map", (f"{number} {numbers[listener.host]}" for number, listener in strict.items()))
+    yield from matches.site_lines(REQUEST, "ssl_fc_sni,lower", "txn.named", sites, files)
+    yield f"{REQUEST} set-var(txn.listener) var(txn.site),map_str({listeners})"
+    yield f"acl same var(txn.named),map_str({listeners}),strcmp(txn.listener) eq 0"
+    yield filters.answer(421, " if { var(txn.listener) -m found } { ssl_fc_has_sni } !same")
+    guarded = [str(number) for number, each in strict.items() if getattr(each.client_certificates, "required", False)]
+    if guarded:
+        yield f"acl guarded var(txn.site) -m str -f {files.file('list', guarded)}"
+        yield filters.answer(421, " if guarded !same || guarded !{ ssl_c_used }")
+
+
+def _sni_frontends(port: int, sites: Sequence[order.Site], tls: str, files: Files) -> Iterator[str]:
+    inner = {protocol: f'"unix@${{RUN}}/{protocol}-{port}"' for protocol in ("HTTPS", "TLS")}
+    outer: list[str] = []
+    terminated: list[str] = []
+    for number, site in enumerate(sites):
+        listener = site.listener
+        if listener.certificates:
+            lines = ["mode tcp", "retry-on conn-failure", f"server inner {inner[listener.protocol]} send-proxy-v2"]
+            outer.append(f"{number} {files.section('backend', lines)}")
+        if listener.protocol == "TLS" and site.steps:
+            with contextlib.suppress(quoting.InvalidProxyValue):
+                lines = backends.tcp_lines(site.steps[0][1], files, is_decrypted=bool(listener.certificates))
+                backend = files.section("backend", lines)
+                (terminated if listener.certificates else outer).append(f"{number} {backend}")
+    await_hello = ["tcp-request inspect-delay 10s", f"{_CONNECTION} reject unless {{ req.ssl_hello_type 1 }}"]
+    choice = _tcp_lines("req.ssl_sni,lower", sites, outer, files)
+    yield section_text(f"frontend names-{port}", ["mode tcp", *_binds(port, ""), *await_hello, *choice])
+    if tls and any(site.listener.protocol == "HTTPS" for site in sites):
+        lines = [f"bind {inner['HTTPS']} accept-proxy {tls}", *_http_lines(sites, "https", files)]
+        yield section_text(f"frontend https-{port}", lines)
+    if terminated:
+        choice = _tcp_lines("ssl_fc_sni,lower", sites, terminated, files)
+        yield section_text(f"frontend tls-{port}", ["mode tcp", f"bind {inner['TLS']} accept-proxy {tls}", *choice])
+
+
+def _tcp_lines(name: str, sites: Sequence[order.Site], chosen: list[str], files: Files) -> Iterator[str]:
+    yield 'log-format "%ci %ft to %si:%sp failed: %ts"'
+    yield from matches.site_lines(_CONNECTION, name, "txn.site", sites, files)
+    yield f"use_backend %[var(txn.site),map_str({files.file('map', chosen)})]"

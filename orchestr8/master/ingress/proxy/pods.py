@@ -1,0 +1,175 @@
+"""Maintain one proxy pod on each selected node, with its configuration in a mounted Secret. Pure.
+
+Proxies are bound directly to their node, bypassing the scheduler. When the template changes they are replaced one node
+at a time, so that the others keep serving.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable
+from importlib import resources
+
+import msgspec
+
+from orchestr8.api.cluster.ingress_settings import (
+    HAPROXY_FEATURE,
+    HAPROXY_IMAGE,
+    HTTP_PORT,
+    HTTPS_PORT,
+    IngressSettings,
+)
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.priority import SYSTEM_CLASSES
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.pods.placement import Toleration
+from orchestr8.api.pods.pod import (
+    Capabilities,
+    Container,
+    ContainerPort,
+    EmptyDirVolumeSource,
+    Pod,
+    PodSpec,
+    Probe,
+    SecretVolumeSource,
+    SecurityContext,
+    TCPSocketAction,
+    Volume,
+    VolumeMount,
+)
+from orchestr8.master.ingress import classic as names
+from orchestr8.store.plan import Create, Remove, Write
+from orchestr8.store.view import View
+
+CONTAINER = "haproxy"
+SUPERVISOR_KEY = "supervisor.sh"
+SUPERVISOR = resources.files(__package__).joinpath(SUPERVISOR_KEY).read_bytes()
+_TEMPLATE = "orchestr8.io/ingress-template"  # annotation: hash of the pod's template inputs
+_CRITICAL = "system-node-critical"
+_STOP_SECONDS = 15
+_REPLACE_SECONDS = 2  # short, because the ports are closed meanwhile and one WebSocket would outlast any grace period
+
+
+class ProxySet(msgspec.Struct, frozen=True, kw_only=True):
+    """A set of pods, named ``NAME-NODE``, that serve one configuration.
+
+    ``ready_port`` is always open. ``ports``: the name and number of each declared container port.
+    """
+
+    name: str
+    host_network: bool
+    ready_port: int
+    ports: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def secret(self) -> str:
+        return f"orchestr8-{self.name}-haproxy"
+
+    @property
+    def label(self) -> str:
+        return "proxy" if self.host_network else self.name
+
+
+def node_proxies(settings: IngressSettings) -> ProxySet:
+    """Return the proxy set that listens on the nodes' host ports."""
+    http, https = settings.http_port or HTTP_PORT, settings.https_port or HTTPS_PORT
+    return ProxySet(name="ingress", host_network=True, ready_port=http, ports=(("http", http), ("https", https)))
+
+
+def has_haproxy(node: Node) -> bool:
+    return HAPROXY_FEATURE in node.status.declared_features
+
+
+def proxies(view: View, proxy_set: ProxySet) -> list[Pod]:
+    return [
+        pod for pod in view.list(Pod, names.NAMESPACE) if pod.metadata.labels.get(names.POD_LABEL) == proxy_set.label
+    ]
+
+
+def proxy_writes(
+    view: View, proxy_set: ProxySet, nodes: Iterable[Node], without_haproxy: Callable[[str], Pod] | None = None
+) -> list[Write]:
+    """Return the writes that put one proxy on each of ``nodes`` and remove all others.
+
+    ``without_haproxy`` builds the pod for a node that lacks the package. If it is None, such a node gets no proxy.
+    """
+    desired: dict[str, Pod] = {}
+    for node in nodes:
+        if has_haproxy(node):
+            desired[node.metadata.name] = haproxy_pod(proxy_set, node.metadata.name)
+        elif without_haproxy is not None:
+            desired[node.metadata.name] = without_haproxy(node.metadata.name)
+    pods = proxies(view, proxy_set)
+    writes: list[Write] = []
+    by_node: dict[str, Pod] = {}
+    for pod in pods:
+        node_name = pod.spec.node_name or ""
+        if node_name not in desired or node_name in by_node or pod.has_finished:
+            writes += _removal(pod)
+        else:
+            by_node[node_name] = pod
+    occupied = {pod.spec.node_name for pod in pods}  # includes terminating pods, which still hold the ports
+    writes += [Create(apply_defaults(pod)) for name, pod in desired.items() if name not in occupied]
+    stale = [pod for node, pod in sorted(by_node.items()) if _template_of(pod) != _template_of(desired[node])]
+    broken = [pod for pod in stale if not pod.is_ready]
+    others_serve = not writes and all(pod.is_ready and not pod.metadata.deletion_timestamp for pod in by_node.values())
+    for pod in broken or (stale[:1] if others_serve else []):
+        writes += _removal(pod, _REPLACE_SECONDS)
+    return writes
+
+
+def haproxy_pod(proxy_set: ProxySet, node: str) -> Pod:
+    command = ("/bin/bash", f"/config/{SUPERVISOR_KEY}", "/config", "/data", "/run/haproxy")
+    container = Container(name=CONTAINER, image=HAPROXY_IMAGE, command=command)
+    return proxy_pod(proxy_set, node, container, proxy_set.secret, [HAPROXY_IMAGE, proxy_set, SUPERVISOR])
+
+
+def proxy_pod(proxy_set: ProxySet, node: str, program: Container, secret: str, template_inputs: object) -> Pod:
+    """Return the pod that runs ``program``. A change in ``template_inputs`` causes the pod to be replaced."""
+    container = msgspec.structs.replace(
+        program,
+        image_pull_policy="Never",
+        ports=tuple(ContainerPort(name=name, container_port=number) for name, number in proxy_set.ports),
+        readiness_probe=Probe(tcp_socket=TCPSocketAction(port=proxy_set.ready_port), period_seconds=2),
+        security_context=SecurityContext(
+            allow_privilege_escalation=False,
+            read_only_root_filesystem=True,
+            capabilities=Capabilities(drop=("ALL",), add=("NET_BIND_SERVICE",)),
+        ),
+        volume_mounts=(
+            VolumeMount(name="config", mount_path="/config", read_only=True),
+            VolumeMount(name="data", mount_path="/data"),
+            VolumeMount(name="run", mount_path=f"/run/{program.name}"),
+        ),
+    )
+    return Pod(
+        metadata=ObjectMeta(
+            name=f"{proxy_set.name}-{node}"[:253],
+            namespace=names.NAMESPACE,
+            labels={names.POD_LABEL: proxy_set.label},
+            annotations={_TEMPLATE: hashlib.sha256(msgspec.json.encode(template_inputs)).hexdigest()[:12]},
+        ),
+        spec=PodSpec(
+            node_name=node,
+            host_network=proxy_set.host_network,
+            priority_class_name=_CRITICAL,
+            priority=next(each.value for each in SYSTEM_CLASSES if each.metadata.name == _CRITICAL),
+            termination_grace_period_seconds=_STOP_SECONDS,
+            tolerations=(Toleration(operator="Exists"),),
+            containers=(container,),
+            volumes=(
+                Volume(name="config", secret=SecretVolumeSource(secret_name=secret)),
+                Volume(name="data", empty_dir=EmptyDirVolumeSource()),
+                Volume(name="run", empty_dir=EmptyDirVolumeSource(medium="Memory")),
+            ),
+        ),
+    )
+
+
+def _template_of(pod: Pod) -> str:
+    return pod.metadata.annotations.get(_TEMPLATE, "")
+
+
+def _removal(pod: Pod, grace_seconds: int | None = None) -> list[Write]:
+    return [] if pod.metadata.deletion_timestamp is not None else [Remove(pod, grace_seconds)]

@@ -1,0 +1,1 @@
+"""Rules that apply to users and controllers alike: pod admission, quotas and outbound address checks."""

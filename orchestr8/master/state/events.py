@@ -1,0 +1,129 @@
+"""Record the Events of the scheduler, controllers and nodes, which users see with ``describe``. Pure.
+
+An Event's name is a hash of its content, so a repeated event increments the count instead of creating a second object.
+
+Source: Kubernetes, Event v1 (involvedObject, count, firstTimestamp, lastTimestamp).
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import hashlib
+from collections.abc import Iterable
+from datetime import datetime
+
+import msgspec
+
+from orchestr8.api.core.events import Event, EventSource
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.encoding import codec
+from orchestr8.api.meta import Object, ObjectMeta, ObjectReference
+from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
+from orchestr8.store.plan import PlannedEvent
+from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import NameGenerator
+
+MESSAGE_CHARS = 1_024  # Kubernetes' limit on the length of an event message
+# Where one of our controllers replaces two in Kubernetes, maps (controller, kind) to the second controller's name.
+_COMPONENTS = {("replicaset-controller", "ReplicationController"): "replication-controller"}
+
+
+class EventSubject(msgspec.Struct, frozen=True, rename="camel"):
+    """The object that an event is about, with the field names of an ObjectReference.
+
+    ``field_path`` is empty or a path such as ``spec.containers{web}``.
+    """
+
+    kind: str
+    name: str
+    namespace: str = ""
+    uid: str = ""
+    field_path: str = ""
+    api_version: str = "v1"
+
+
+class EventReport(msgspec.Struct, frozen=True):
+    """Content of an event."""
+
+    regarding: EventSubject
+    type: str
+    reason: str
+    message: str
+
+
+def event_name(report: EventReport, component: str, host: str) -> str:
+    """Return the name of the Event for this report. Identical reports get the same name."""
+    regarding, message = report.regarding, report.message[:MESSAGE_CHARS]
+    digest = hashlib.blake2b(
+        "\0".join((regarding.uid, regarding.field_path, report.type, report.reason, message, component, host)).encode(),
+        digest_size=8,
+    ).hexdigest()
+    return f"{regarding.name[:236]}.{digest}"
+
+
+def event_write(
+    view: View, report: EventReport, *, component: str, host: str, now: dt.datetime, uid: str
+) -> TransactionStep | None:
+    """Return the step that creates the Event with ``uid``, or increments its count if it exists.
+
+    Return None if the namespace is missing or being deleted.
+    """
+    regarding = report.regarding
+    namespace = regarding.namespace or "default"
+    stored_namespace = view.get(Namespace, "", namespace)
+    if stored_namespace is None or stored_namespace.metadata.deletion_timestamp is not None:
+        return None
+    message = report.message[:MESSAGE_CHARS]
+    name = event_name(report, component, host)
+    key = Key("Event", namespace, name)
+    timestamp = to_seconds(now)
+    existing = view.get(Event, namespace, name)
+    if existing is not None:
+        counted = msgspec.structs.replace(existing, count=(existing.count or 1) + 1, last_timestamp=timestamp)
+        return TransactionStep((unchanged(existing),), (put(counted),))
+    event = Event(
+        metadata=ObjectMeta(name=name, namespace=namespace, uid=uid, creation_timestamp=timestamp),
+        involved_object=ObjectReference(
+            api_version=regarding.api_version,
+            kind=regarding.kind,
+            name=regarding.name,
+            namespace=regarding.namespace or None,
+            uid=regarding.uid or None,
+            field_path=regarding.field_path or None,
+        ),
+        type=report.type,
+        reason=report.reason,
+        message=message,
+        count=1,
+        event_time=timestamp,  # events.k8s.io clients reject an event without it
+        first_timestamp=timestamp,
+        last_timestamp=timestamp,
+        source=EventSource(component=component, host=host or None),
+        reporting_component=component,
+        reporting_instance=host,
+    )
+    return TransactionStep((Compare(key, ABSENT),), (Put(key, codec.encode(event)),))
+
+
+def record_events(view: View, notes: Iterable[tuple[str, PlannedEvent]], now: datetime, names: NameGenerator) -> Txn:
+    """Return one transaction that records all ``notes``, given as (controller name, event) pairs.
+
+    The transaction is empty if there is nothing to record. Duplicates within ``notes`` are counted once.
+    """
+    steps: dict[Key, TransactionStep] = {}
+    for controller, note in notes:
+        component = _COMPONENTS.get((controller, note.regarding.kind), controller)
+        report = EventReport(_regarding(note.regarding), note.type, note.reason, note.message)
+        step = event_write(view, report, component=component, host="", now=now, uid=names.uid())
+        if step is not None:
+            steps[step.writes[0].key] = step
+    return transaction(names.uid(), list(steps.values()))
+
+
+def _regarding(obj: Object) -> EventSubject:
+    meta = obj.metadata
+    return EventSubject(
+        kind=obj.kind, name=meta.name, namespace=meta.namespace, uid=meta.uid, api_version=obj.api_version
+    )

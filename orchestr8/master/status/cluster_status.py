@@ -1,0 +1,254 @@
+"""Collect the data for `orchestr8 status` from all masters.
+
+Some faults are only visible by comparing masters. Clock skew affects neither leadership nor pods, because no timer uses
+the wall clock, but certificates, tokens and schedules depend on it. A firewall that allows only the masters' RPC port
+makes every API client of that master time out, and nothing else detects it: nodes report on their own firewalls, but a
+master-only host lacks the privileges to read its rules. Masters also query each other for local problems (backups and
+disk), so that they all show the same list.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.backup.manager import BackupManager, backup_problems, backup_summary
+from orchestr8.doctor.model import DROPPED
+from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
+from orchestr8.doctor.ports import api_port, knock
+from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.master.state.encryption import StateEncryption
+from orchestr8.master.status import report as status
+from orchestr8.master.status.masters import MasterMembership
+from orchestr8.master.status.problems.certificates import certificate_problems
+from orchestr8.master.status.problems.masters import Replication, disk_problems
+from orchestr8.master.status.proxy_checks import ProxyChecks
+from orchestr8.master.trust.keeper import TrustKeeper
+from orchestr8.problems import Problem, RecentStatus
+from orchestr8.raft.store import ReplicatedStore
+from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.util.clock import Clock
+
+CLOCK_METHOD = "master.clock"
+OWN_PROBLEMS_METHOD = "master.problems"
+_MIN_CACHE_SECONDS = 0.5  # minimum time for which the status is cached
+_CPU_SHARE = 0.02  # fraction of one CPU spent on the cached status, whatever the cluster size
+_MEASURE_INTERVAL_SECONDS = 5.0
+_FIRST_SEEN_SECONDS = 600.0
+_USAGE_AGE_SECONDS = 2 * limits.USAGE_KEPT_SECONDS  # a busy node may also report late
+_PROBE_CACHE_SECONDS = 30.0
+_TIMEOUT_SECONDS = 0.5  # return an incomplete status rather than a late one
+_PROBE_TIMEOUT_SECONDS = 0.4  # the status waits no longer for a port probe
+PortProbe = Callable[[str, int], Awaitable[bool]]  # returns False if the port does not respond at all
+
+
+class ClockAnswer(msgspec.Struct, frozen=True):
+    """Response to ``master.clock``. ``at`` is in seconds since the epoch."""
+
+    master: str
+    at: float
+
+
+class OwnProblems(msgspec.Struct, frozen=True):
+    """Response to ``master.problems``."""
+
+    master: str
+    problems: tuple[Problem, ...]
+
+
+class _Measured(msgspec.Struct):
+    """Data that other hosts returned before the timeout."""
+
+    progress: Replication
+    usage: Mapping[str, NodeUsage] = {}
+    encryption: Any = None
+    problems: list[Problem] = []
+
+
+class ClockChecks:
+    """Clock skew detection: serves this master's time and queries the other masters for theirs.
+
+    For ``ask_masters``, see WorkerSessions.ask_masters.
+    """
+
+    def __init__(self, me: str, clock: Clock, ask_masters: Callable[[str], Awaitable[list[Any]]]) -> None:
+        self._me = me
+        self._clock = clock
+        self._ask_masters = ask_masters
+
+    def service(self) -> RpcService:
+        return RpcService({CLOCK_METHOD: self._handle_clock}, roles=(MASTERS,))
+
+    async def problems(self, usage: Mapping[str, NodeUsage]) -> list[Problem]:
+        """Return a problem if the clocks of the responding masters differ. Older versions do not support the call.
+
+        Nodes are not queried. The timestamp of their last ``usage`` report reveals a clock that is ahead, or minutes
+        behind.
+        """
+        requested_at = self._clock.now()
+        responses = [msgspec.convert(response, ClockAnswer) for response in await self._ask_masters(CLOCK_METHOD)]
+        now = self._clock.now()
+        ahead = {each.master: ahead_seconds(each.at, requested_at.timestamp(), now.timestamp()) for each in responses}
+        ahead[self._me] = 0.0
+        oldest = requested_at.timestamp() - _USAGE_AGE_SECONDS
+        nodes_ahead = {name: ahead_seconds(each.at, oldest, now.timestamp()) for name, each in usage.items()}
+        skew = clock_skew(ahead) or clock_skew(nodes_ahead | ahead)
+        return [skew] if skew is not None else []
+
+    async def _handle_clock(self, _peer: RpcPeer, _params: Any) -> Any:
+        return msgspec.to_builtins(ClockAnswer(self._me, self._clock.now().timestamp()))
+
+
+class ApiPortChecks:
+    """Probes of the other masters' API ports, with cached results."""
+
+    def __init__(self, me: str, port: int, probe: PortProbe) -> None:
+        self._me = me
+        self._port = port
+        self._probe = probe
+        self._closed: list[Problem] = []
+        self._next_probe_at = -float("inf")
+
+    async def problems(self, connected: Mapping[str, str]) -> list[Problem]:
+        """Return a problem for each master whose API port drops packets.
+
+        ``connected`` holds the ``host:port`` of each connected master, by name.
+        """
+        if trio.current_time() >= self._next_probe_at:
+            closed: dict[str, Problem] = {}
+
+            async def check_port(name: str, address: str) -> None:
+                port = api_port(name, address, self._port)
+                if not await self._probe(port.address, port.port):
+                    closed[name] = closed_port(port, DROPPED, [self._me])
+
+            async with trio.open_nursery() as nursery:
+                for name, address in connected.items():
+                    nursery.start_soon(check_port, name, address)
+            self._closed = [closed[name] for name in sorted(closed)]
+            self._next_probe_at = trio.current_time() + _PROBE_CACHE_SECONDS
+        return self._closed
+
+
+async def probe_port(host: str, port: int) -> bool:
+    """Return whether the port responds. A refused connection counts as a response."""
+    return await knock(host, port, _PROBE_TIMEOUT_SECONDS) != DROPPED
+
+
+class ClusterStatus:
+    """Builder of the cluster status, which includes the responses that other masters send in time."""
+
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        masters: MasterMembership,
+        nodes: NodeService,
+        clock: Clock,
+        clocks: ClockChecks,
+        api_ports: ApiPortChecks | None,
+        encryption: StateEncryption | None,
+        backups: BackupManager | None,
+        keeper: TrustKeeper,
+    ) -> None:
+        self._store = store
+        self._masters = masters
+        self._nodes = nodes
+        self._clock = clock
+        self._clocks = clocks
+        self._api_ports = api_ports
+        self._encryption = encryption
+        self._backups = backups
+        self._keeper = keeper
+        self._proxies = ProxyChecks(nodes.workers)
+        # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
+        self._clock_problems: list[Problem] = []
+        self._peer_problems: dict[str, tuple[Problem, ...]] = {}
+        self._first_seen: dict[str, dt.datetime] = {}
+        self._measuring = trio.Lock()
+        self._measured: _Measured | None = None
+        self._recent: RecentStatus | None = None
+        self._measure_at = self._compute_at = self._forget_at = -float("inf")
+
+    def service(self) -> RpcService:
+        return RpcService({OWN_PROBLEMS_METHOD: self._handle_problems}, roles=(MASTERS,))
+
+    async def report(self) -> Mapping[str, Any]:
+        """Return the current status as JSON-compatible data, omitting late responses."""
+        return self._compute(await self._measure()).status
+
+    async def recent(self) -> RecentStatus:
+        """Return a cached status shared by all polling clients: browsers, Prometheus and notifications.
+
+        Other hosts are queried at most every few seconds. The more expensive the status is to compute, the longer it is
+        cached.
+        """
+        if self._recent is not None and trio.current_time() < self._compute_at:
+            return self._recent
+        async with self._measuring:
+            if self._measured is None or trio.current_time() >= self._measure_at:
+                self._measured = await self._measure()
+                self._measure_at = trio.current_time() + _MEASURE_INTERVAL_SECONDS
+            if self._recent is None or trio.current_time() >= self._compute_at:
+                started = self._clock.processor_seconds()
+                self._recent = self._compute(self._measured)
+                cost_seconds = self._clock.processor_seconds() - started
+                self._compute_at = trio.current_time() + max(_MIN_CACHE_SECONDS, cost_seconds / _CPU_SHARE)
+            return self._recent
+
+    async def _measure(self) -> _Measured:
+        store, ask_masters = self._store, self._nodes.workers.ask_masters
+        measured = _Measured(await self._masters.progress())
+        with trio.move_on_after(_TIMEOUT_SECONDS):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._fetch_peer_problems)
+                measured.usage = await self._nodes.usage()
+                self._clock_problems = await self._clocks.problems(measured.usage)
+                if self._encryption is not None:
+                    measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
+                if self._api_ports is not None:
+                    known, connected = store.members().members, store.status().connected
+                    addresses = {name: known[name].address for name in connected if name in known}
+                    measured.problems += await self._api_ports.problems(addresses)
+        measured.problems += await self._proxies.problems(store.view())
+        return measured
+
+    async def _fetch_peer_problems(self) -> None:
+        for response in await self._nodes.workers.ask_masters(OWN_PROBLEMS_METHOD):
+            own = msgspec.convert(response, OwnProblems)
+            self._peer_problems[own.master] = own.problems
+
+    async def _handle_problems(self, _peer: RpcPeer, _params: Any) -> Any:
+        problems = (*disk_problems(self._masters.status()), *self._backup_problems(self._clock.now()))
+        return msgspec.to_builtins(OwnProblems(self._store.node_id, problems))
+
+    def _backup_problems(self, now: dt.datetime) -> list[Problem]:
+        return backup_problems(self._backups.status, now) if self._backups is not None else []
+
+    def _compute(self, measured: _Measured) -> RecentStatus:
+        now, view, raft = self._clock.now(), self._store.view(), self._masters.status()
+        known = [
+            *self._clock_problems,
+            *measured.problems,
+            *self._backup_problems(now),
+            *(each for name in sorted(raft.connected) for each in self._peer_problems.get(name, ())),
+            *certificate_problems(view, self._keeper.hosts(), self._keeper.trust.authorities, now),
+        ]
+        if trio.current_time() >= self._forget_at:  # a problem seen long ago may have been resolved in the meantime
+            self._first_seen = {}
+        members = self._store.members()
+        result = status.cluster_status(
+            raft, members, measured.progress, view, measured.usage, now, known, self._first_seen
+        )
+        result["encryption"] = measured.encryption
+        if self._backups is not None:
+            result["backup"] = backup_summary(self._backups.status, now)
+        problems = {each["id"]: msgspec.convert(each, Problem) for each in result["problems"]}
+        self._first_seen = {id_: each.since or now for id_, each in problems.items()}
+        self._forget_at = trio.current_time() + _FIRST_SEEN_SECONDS
+        return RecentStatus(now, result, problems)

@@ -1,0 +1,113 @@
+"""List the problems of a cluster's pods, and explain the state of a single pod. Pure.
+
+Pods with the same owner and reason are reported as one problem of the owner. Ingresses that are not served are listed
+too.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from orchestr8.api.core.events import Event
+from orchestr8.api.meta import Object, controller_of
+from orchestr8.api.pods.pod import Pod
+from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
+from orchestr8.master.status.problems.proxies import ingress_problems
+from orchestr8.problems import Problem, hurts_of
+from orchestr8.store.view import View
+
+_GRACE_SECONDS = 10  # shorter problems are part of a normal startup
+_PROBE_GRACE_SECONDS = 30
+_MAX_OWNER_DEPTH = 4  # pod -> ReplicaSet -> Deployment, plus any owners that custom resources add
+
+
+def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
+    """Return why the pod is not running, or None."""
+    return problem_of(pod, _events(view).get(pod.metadata.uid or "", ()), now)
+
+
+def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
+    """Return pod problems, those that affect the most pods first, followed by Ingress problems.
+
+    Pods on an unresponsive node are omitted, because the node has a problem of its own.
+    """
+    groups: dict[str, list[Problem]] = defaultdict(list)
+    for pod in view.derived(frozenset({"Pod"}), _unhealthy_pods):
+        problem = pod_problem(view, pod, now)
+        if problem is not None and problem.reason != NODE_NOT_READY and _is_past_grace_period(problem, now):
+            owner_problem = msgspec.structs.replace(problem, hurts=top_owner(view, pod))
+            groups[owner_problem.id].append(owner_problem)
+    merged = map(_merge_group, groups.values())
+    return sorted([*merged, *ingress_problems(view)], key=lambda problem: (-problem.pods, problem.hurts))
+
+
+def _merge_group(group: Sequence[Problem]) -> Problem:
+    first = min(group, key=lambda problem: problem.since or dt.datetime.max.replace(tzinfo=dt.UTC))
+    return msgspec.structs.replace(first, pods=len(group))
+
+
+def _unhealthy_pods(view: View) -> list[Pod]:
+    return [pod for pod in view.list(Pod) if not (pod.has_finished or _is_healthy(pod))]
+
+
+def _is_healthy(pod: Pod) -> bool:
+    return pod.is_ready and not any(each.restart_count for each in pod.status.container_statuses)
+
+
+def _is_past_grace_period(problem: Problem, now: dt.datetime) -> bool:
+    grace_seconds = _PROBE_GRACE_SECONDS if problem.reason == "Unhealthy" else _GRACE_SECONDS
+    return problem.since is None or (now - problem.since).total_seconds() >= grace_seconds
+
+
+def top_owner(view: View, pod: Pod) -> str:
+    """Return the top-level owner, such as ``deployment default/web``, or the pod itself if it has no owner."""
+    namespace, owner = pod.metadata.namespace or "", ""
+    obj: Object = pod
+    for _ in range(_MAX_OWNER_DEPTH):
+        reference = controller_of(obj)
+        if reference is None:
+            break
+        owner = hurts_of(reference.kind, namespace, reference.name)
+        stored = view.stored(reference.kind, namespace, reference.name)
+        if stored is None:
+            break
+        obj = stored.obj
+    return owner or f"pod {namespace}/{pod.metadata.name}"
+
+
+def _events(view: View) -> Mapping[str, Sequence[Event]]:
+    """Return pod events by pod UID."""
+    return view.derived(frozenset({"Event"}), _index_events)
+
+
+def _index_events(view: View) -> Mapping[str, Sequence[Event]]:
+    events: dict[str, list[Event]] = defaultdict(list)
+    for event in view.list(Event):
+        if event.involved_object.kind == "Pod" and event.involved_object.uid:
+            events[event.involved_object.uid].append(event)
+    return events
+
+
+def explain_pod(pod: Pod, problem: Problem | None, placing: str, now: dt.datetime) -> str:
+    """Return the text that `orchestr8 why` prints for a pod.
+
+    ``placing`` is the scheduler's explanation. It is shown if the pod is unscheduled or is running normally.
+    """
+    node, name = pod.spec.node_name, f"Pod {pod.metadata.name}"
+    if problem is not None and (node or pod.status.phase == "Failed"):
+        location = f" on node {node}" if node else ""
+        return f"{name} is not running{location}{problem.age(now)}: {problem.cause}\nnext:  {problem.remedy}"
+    if not node or pod.status.phase not in ("Pending", "Running"):
+        return placing
+    if pod.metadata.deletion_timestamp is not None:
+        return f"{name} is terminating on node {node}."
+    if pod.status.phase == "Running":
+        return f"{name} is running on node {node}. If it were scheduled now:\n{placing}"
+    states = [each.state for each in (*pod.status.init_container_statuses, *pod.status.container_statuses)]
+    waiting = [each.waiting.message for each in states if each is not None and each.waiting is not None]
+    progress = next(filter(None, waiting), "")
+    return f"{name} is starting on node {node}" + (f": {progress}" if progress else ".")

@@ -1,0 +1,45 @@
+"""List every problem that can be derived from the cluster's state. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Callable, Iterable
+
+from orchestr8.master.status.problems import (
+    ageing,
+    cluster,
+    gateways,
+    newer_images,
+    nodes,
+    notifications,
+    proxies,
+    sources,
+    upgrade,
+    workloads,
+)
+from orchestr8.problems import Problem
+from orchestr8.store.view import View
+
+# In display order: causes come before their consequences.
+_FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
+    upgrade.upgrade_problems,
+    nodes.node_problems,
+    workloads.failed_images,
+    workloads.unserved_addresses,
+    workloads.rejected_pods,
+    workloads.pending_claims,
+    cluster.cluster_problems,
+    workloads.stuck_rollouts,
+    workloads.failed_jobs,
+    sources.failing_sources,
+    proxies.nodes_without_haproxy,
+    gateways.unserved_gateways,
+    proxies.expiring_certificates,
+    notifications.failing_channels,
+    ageing.unused_images,
+    newer_images.newer_images,
+)
+
+
+def state_problems(view: View, now: dt.datetime) -> list[Problem]:
+    return [problem for find in _FINDERS for problem in find(view, now)]

@@ -1,0 +1,103 @@
+"""Detect node problems from the conditions that workers and the node controller report. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections import Counter
+from collections.abc import Iterator
+
+import msgspec
+
+from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
+from orchestr8.api.cluster.node import Node, NodeCondition
+from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.pods.pod import Pod
+from orchestr8.doctor.host_checks import podman_unresponsive
+from orchestr8.master.state import cluster_settings
+from orchestr8.problems import FAILURE, WARNING, Problem, Severity, from_message
+from orchestr8.store.view import View
+
+_HARMLESS = ("LowLimit",)  # a node reports its most severe reason; this one alone does not stop pods
+
+
+def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
+    nodes = view.list(Node)
+    encrypted = bool(cluster_settings.cluster_settings(view).status.network.encrypted)
+    if unready := [node for node in nodes if not node.is_ready]:
+        pods = Counter(pod.spec.node_name for pod in view.list(Pod) if not pod.has_finished)
+        yield from (msgspec.structs.replace(_not_ready(node), pods=pods[node.metadata.name]) for node in unready)
+    for node in nodes:
+        yield from _slow_runtime(node)
+        yield from _under_pressure(node)
+        yield from _network_problems(node, encrypted)
+
+
+def _not_ready(node: Node) -> Problem:
+    name, ready, runtime = node.metadata.name, find_condition(node, "Ready"), find_condition(node, "RuntimeReady")
+    since = ready.last_transition_time if ready is not None else node.metadata.creation_timestamp
+    is_reporting = ready is not None and ready.status == "False"
+    if is_reporting and runtime is not None and runtime.status == "False":
+        podman_error = (runtime.message or "").partition(": ")[2]
+        return msgspec.structs.replace(podman_unresponsive(name, podman_error, of_systemd=True), since=since)
+    why = ready.message if is_reporting and ready is not None and ready.message else "its worker is not responding"
+    return Problem(
+        reason="NodeNotReady",
+        cause=f"node {name} is not ready: {why}",
+        hurts=f"node {name}",
+        remedy="orchestr8 doctor  # checks that the worker is running and can reach the masters",
+        severity=FAILURE,
+        hosts=(name,),
+        since=since,
+    )
+
+
+def _slow_runtime(node: Node) -> Iterator[Problem]:
+    name, runtime = node.metadata.name, find_condition(node, "RuntimeReady")
+    if node.is_ready and runtime is not None and runtime.reason == "PodmanSlow":
+        yield Problem(
+            reason="RuntimeSlow",
+            cause=f"node {name} keeps its running pods but accepts no new ones: {runtime.message}",
+            hurts=f"node {name}",
+            remedy="top  # shows whether the host is overloaded",
+            hosts=(name,),
+            since=runtime.last_transition_time,
+        )
+
+
+def _under_pressure(node: Node) -> Iterator[Problem]:
+    name = node.metadata.name
+    for each in node.status.conditions:
+        if each.status == "True" and "Pressure" in each.type:
+            yield Problem(
+                reason=each.type,
+                cause=f"node {name} is under pressure ({each.type}) and accepts no new pods",
+                hurts=f"node {name}",
+                remedy=f"orchestr8 describe node {name}",
+                since=each.last_transition_time,
+            )
+
+
+def _network_problems(node: Node, encrypted: bool) -> Iterator[Problem]:
+    for each in node.status.conditions:
+        if (each.type, each.status) in (("NetworkUnavailable", "True"), ("PathMTUVerified", "False")):
+            yield from _condition_problems(node, each, FAILURE)
+        elif (each.type, each.status) == (HOST_FITS_PODS, "False"):
+            yield from _condition_problems(node, each, WARNING if each.reason in _HARMLESS else FAILURE)
+        elif each.type == "TrafficEncrypted" and encrypted and each.status != "True":
+            yield from _condition_problems(node, each, WARNING)
+
+
+def _condition_problems(node: Node, condition: NodeCondition, severity: Severity) -> Iterator[Problem]:
+    """Yield a problem for each line of the condition's message. The condition's reason describes the first line."""
+    name = node.metadata.name
+    for number, line in enumerate((condition.message or "").splitlines()):
+        cause, remedy = from_message(line)
+        yield Problem(
+            reason=(condition.reason or condition.type) if number == 0 else "HostHindersPods",
+            cause=cause,
+            hurts=f"node {name}",
+            remedy=remedy or f"orchestr8 describe node {name}",
+            severity=severity,
+            hosts=(name,) if remedy and condition.type == HOST_FITS_PODS else (),
+            since=condition.last_transition_time,
+        )

@@ -1,0 +1,175 @@
+"""Detect problems with rollouts, Jobs, pod creation, volume claims, loaded images and external IPs. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.events import Event
+from orchestr8.api.images.loaded_image import LoadedImage
+from orchestr8.api.machinery.conditions import find_condition, has_condition
+from orchestr8.api.meta import Object, controller_of
+from orchestr8.api.network import reservations
+from orchestr8.api.network.service import EndpointSlice, Service
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import Job
+from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.master.state import cluster_settings
+from orchestr8.problems import Problem, hurts_of
+from orchestr8.store.view import View
+
+_CLAIM_SECONDS = 30  # a claim may be created before its class, and provisioning takes time
+_REPORT_FAILED_JOB_FOR = dt.timedelta(days=1)
+_WAITS_FOR_ITS_POD = ("WaitForFirstConsumer", "WaitForPodScheduled")
+_LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
+
+
+def stuck_rollouts(view: View, now: dt.datetime) -> Iterator[Problem]:
+    for deployment in view.list(Deployment):
+        progressing = find_condition(deployment, "Progressing")
+        if progressing is not None and progressing.reason == "ProgressDeadlineExceeded":
+            status = deployment.status
+            counts = f"{status.updated_replicas or 0} of {deployment.spec.replicas} pods are updated"
+            yield Problem(
+                reason=progressing.reason,
+                cause=f"the rollout is stuck: {counts}, {status.available_replicas or 0} are available",
+                hurts=_subject(deployment),
+                remedy=f"orchestr8 rollout undo {_object_arguments(deployment)}  # or fix the new pods",
+                since=progressing.last_transition_time,
+                lasting=True,
+            )
+
+
+def failed_jobs(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield each CronJob whose last finished run failed, and each other Job that failed in the past day."""
+    for job, failure in view.derived(frozenset({"Job"}), _last_failures):
+        owner, since = controller_of(job), failure.last_transition_time
+        is_run = owner is not None and owner.kind == "CronJob"
+        if is_run or now - (since or _LONG_AGO) < _REPORT_FAILED_JOB_FOR:
+            namespace, why = job.metadata.namespace, failure.message or failure.reason
+            yield Problem(
+                reason="JobFailed",
+                cause=f"{'the last run' if is_run else 'the Job'} failed: {why}",
+                hurts=hurts_of("CronJob", namespace, owner.name) if owner is not None and is_run else _subject(job),
+                remedy=f"orchestr8 logs {_object_arguments(job)} --deleted",
+                since=since,
+                lasting=True,
+            )
+
+
+def _last_failures(view: View) -> list[tuple[Job, Any]]:
+    last: dict[str | None, Job] = {}
+    for job in sorted(view.list(Job), key=lambda each: each.metadata.creation_timestamp or _LONG_AGO):
+        if has_condition(job, "Complete") or has_condition(job, "Failed"):
+            owner = controller_of(job)
+            last[owner.uid if owner is not None and owner.kind == "CronJob" else job.metadata.uid] = job
+    return [(job, find_condition(job, "Failed")) for job in last.values() if has_condition(job, "Failed")]
+
+
+def rejected_pods(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the workloads whose pods cannot be created, because a quota or another admission rule rejects them."""
+    for replica_set in view.list(ReplicaSet):
+        failure = find_condition(replica_set, "ReplicaFailure")
+        if failure is not None and failure.status == "True":
+            yield _create_failure(replica_set, failure.message or "", failure.last_transition_time)
+    # These kinds have no condition for a failed create. Their event outlives the failure, so it counts only while pods
+    # are missing.
+    missing_pods: list[Object] = [
+        *(each for each in view.list(StatefulSet) if each.status.replicas < (each.spec.replicas or 0)),
+        *(e for e in view.list(DaemonSet) if e.status.current_number_scheduled < e.status.desired_number_scheduled),
+        *(each for each in view.list(Job) if _has_no_pods(each)),
+    ]
+    for each in missing_pods:
+        event = _newest_events(view).get(each.metadata.uid or "")
+        if event is not None and event.reason == "FailedCreate":
+            yield _create_failure(each, (event.message or "").removeprefix("Error creating: "), event.first_timestamp)
+
+
+def _has_no_pods(job: Job) -> bool:
+    has_finished = any(each.type in ("Complete", "Failed") and each.status == "True" for each in job.status.conditions)
+    return not (has_finished or job.spec.suspend or job.status.active)
+
+
+def _create_failure(workload: Object, why: str, since: dt.datetime | None) -> Problem:
+    owner, namespace = controller_of(workload), workload.metadata.namespace
+    by_quota = "quota" in why
+    return Problem(
+        reason="QuotaRefuses" if by_quota else "FailedCreate",
+        cause=f"cannot create pods: {why}",
+        hurts=hurts_of(owner.kind, namespace, owner.name) if owner is not None else _subject(workload),
+        remedy=f"orchestr8 describe resourcequota -n {namespace}  # raise the quota, or request less"
+        if by_quota
+        else f"orchestr8 describe {_object_arguments(workload)}",
+        since=since,
+        lasting=True,
+    )
+
+
+def pending_claims(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the claims that lost their volume or cannot get one. Waiting for the first pod is not a problem."""
+    for claim in view.list(PersistentVolumeClaim):
+        created_at, phase = claim.metadata.creation_timestamp, claim.status.phase
+        if phase == "Bound" or claim.metadata.deletion_timestamp is not None:
+            continue
+        remedy = f"orchestr8 describe {_object_arguments(claim)}"
+        if phase == "Lost":
+            cause = f"its volume {claim.spec.volume_name} no longer exists"
+            yield Problem(reason="ClaimLost", cause=cause, hurts=_subject(claim), remedy=remedy, lasting=True)
+        elif created_at is not None and (now - created_at).total_seconds() >= _CLAIM_SECONDS:
+            event = _newest_events(view).get(claim.metadata.uid or "")
+            if event is not None and event.reason not in _WAITS_FOR_ITS_POD:
+                remedy = (
+                    "orchestr8 get storageclasses,persistentvolumes  # create a matching class or volume, or "
+                    "re-create the claim"
+                )
+                cause = f"no volume is available: {event.message}"
+                yield Problem(reason="ClaimWaits", cause=cause, hurts=_subject(claim), remedy=remedy, since=created_at)
+
+
+def failed_images(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the loaded images that a node failed to import. Failed pulls are reported as pod problems."""
+    for image in view.list(LoadedImage):
+        if failed := [each for each in image.status.nodes if each.state == "Failed"]:
+            yield Problem(
+                reason="ImageNotLoaded",
+                cause=f"failed to load on {', '.join(each.node for each in failed)}: {failed[0].message}",
+                hurts=f"image {next(iter(image.spec.names), image.metadata.name)}",
+                remedy="orchestr8 image load FILE",
+            )
+
+
+def unserved_addresses(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the Services with external IPs that an earlier version accepted but that nodes do not serve."""
+    reserved = reservations.host_reservations(
+        cluster_settings.cluster_settings(view), view.list(Node), view.get(EndpointSlice, *reservations.API_SERVICE)
+    )
+    for service in view.list(Service):
+        for address in service.spec.external_ips:
+            if why := reserved.address_problem(address) or reserved.external_ip_problem(address):
+                cause = f"{_subject(service)} is not reachable at one of its externalIPs: {why}"
+                remedy = f"orchestr8 edit {_object_arguments(service)}"
+                yield Problem(reason="AddressNotServed", cause=cause, hurts=_subject(service), remedy=remedy)
+
+
+def _subject(obj: Object) -> str:
+    return hurts_of(obj.kind, obj.metadata.namespace, obj.metadata.name)
+
+
+def _object_arguments(obj: Object) -> str:
+    """Return the command-line arguments that select the object."""
+    return f"{obj.kind.lower()}/{obj.metadata.name} -n {obj.metadata.namespace}"
+
+
+def _newest_events(view: View) -> Mapping[str, Event]:
+    """Return the newest event of each object other than pods, by UID."""
+    return view.derived(frozenset({"Event"}), _newest_by_uid)
+
+
+def _newest_by_uid(view: View) -> Mapping[str, Event]:
+    events = (each for each in view.list(Event) if each.involved_object.kind != "Pod")
+    ordered = sorted(events, key=lambda each: (each.last_timestamp or _LONG_AGO, each.type == "Warning"))
+    return {each.involved_object.uid or "": each for each in ordered}
