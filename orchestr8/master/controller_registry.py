@@ -25,6 +25,7 @@ from orchestr8.master.controllers.cluster import (
     service_account_tokens,
 )
 from orchestr8.master.controllers.devices import device_taints, resource_claims, resource_slices
+from orchestr8.master.controllers.loop import AdmitTransaction, run
 from orchestr8.master.controllers.network import (
     endpoint_mirroring,
     endpoints,
@@ -37,7 +38,12 @@ from orchestr8.master.controllers.network import (
 )
 from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.master.controllers.node import extended_resources, node_lifecycle, reboot
-from orchestr8.master.controllers.node.failure_detector import FailureDetector
+from orchestr8.master.controllers.node.failure_detector import (
+    NO_HOST_EVIDENCE,
+    FailureDetector,
+    HeartbeatTimes,
+    HostEvidenceSource,
+)
 from orchestr8.master.controllers.storage import (
     csi_nodes,
     ephemeral_claims,
@@ -57,7 +63,9 @@ from orchestr8.master.controllers.workloads import (
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.gateway import controller as gateway
 from orchestr8.master.ingress.gateway import installation
+from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.pki.trust import Trust
+from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
 _STATEFUL_SET_KINDS = ("StatefulSet", "Pod", "ControllerRevision", "PersistentVolumeClaim")
@@ -89,6 +97,22 @@ class ControllerSettings(msgspec.Struct, frozen=True, kw_only=True):
     node_port_range: str = "30000-32767"
     eviction_seconds: int = limits.EVICTION_SECONDS
     trust: Trust | None = None
+
+
+async def run_controllers(
+    leadership: TransactionProposer,
+    store: StateReader,
+    clock: Clock,
+    names: NameGenerator,
+    heartbeats: HeartbeatTimes,
+    settings: ControllerSettings | None = None,
+    admit: AdmitTransaction | None = None,
+    evidence_source: HostEvidenceSource = NO_HOST_EVIDENCE,
+) -> None:
+    """Run all controllers for one leadership term, until cancelled."""
+    settings = settings or ControllerSettings()
+    detector = FailureDetector(heartbeats, clock.monotonic_seconds(), settings.eviction_seconds, evidence_source)
+    await run(controllers(settings, names, detector), leadership, store, clock, names, admit, settings.eviction_seconds)
 
 
 def controllers(

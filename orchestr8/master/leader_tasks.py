@@ -15,8 +15,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.context import MasterContext
-from orchestr8.master.controller_registry import ControllerSettings
-from orchestr8.master.controllers.loop import run_controllers
+from orchestr8.master.controller_registry import ControllerSettings, run_controllers
 from orchestr8.master.controllers.network.kubernetes_service import maintain_kubernetes_service
 from orchestr8.master.controllers.node.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
 from orchestr8.master.ingress.acme.issuer import run_issuer

@@ -24,10 +24,10 @@ from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Unauthenticated, Unavailable
-from orchestr8.master.access.service_accounts import NodeTokenService, verify_token
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.service_accounts import verify_token
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.kubelet_access import kubelet_access_service
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit.log import open_log
@@ -42,10 +42,11 @@ from orchestr8.master.leader_tasks import leader_tasks
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.nodes.tokens import NodeTokenService
 from orchestr8.master.notifications.delivery import deliver
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.route import NotificationRoute
-from orchestr8.master.route_table import route_table
+from orchestr8.master.route_table import ADMIN_ROUTES, route_table
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.state.encryption import StateEncryption
@@ -304,6 +305,7 @@ def _api_deps(
         masters=masters,
         is_master=lambda name: name in store.members().members,
         status_fn=cluster_status.report,
+        admin_routes=ADMIN_ROUTES,
         recent_status_fn=cluster_status.recent,
         cluster_cidr=settings.network.cluster_cidr,
         service_cidr=settings.network.service_cidr,

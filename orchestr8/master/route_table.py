@@ -1,28 +1,39 @@
-"""Routes under /orchestr8/v1 that run with the caller's permissions (see apiserver/own_routes.py)."""
+"""The routes below /orchestr8/v1. Each handler lives with its feature, so the API server does not import any."""
 
 from __future__ import annotations
 
 import functools
+from collections.abc import Mapping
 
-from orchestr8.master.apiserver.deps import OwnRoute
+from orchestr8.master.apiserver.deps import AdminRoute, OwnRoute
 from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.dashboard import edit, live
 from orchestr8.master.dashboard.sessions import BrowserSessions
-from orchestr8.master.explain import route
+from orchestr8.master.explain import route as explain
 from orchestr8.master.history import route as history_route
 from orchestr8.master.history import workload_revisions
 from orchestr8.master.history.recorder import History
-from orchestr8.master.hosts import usage_history
+from orchestr8.master.hosts import control, images, usage_history
 from orchestr8.master.ingress import certificates_route
 from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.sources import route as sources
-from orchestr8.master.status import problems_route
+from orchestr8.master.status import masters_route, problems_route
+from orchestr8.master.volumes.route import VolumeHandler
 from orchestr8.master.whatif.route import WhatIf
+
+# These act on the whole cluster, so the caller needs an RBAC rule for the path.
+ADMIN_ROUTES: Mapping[str, AdminRoute] = {
+    "images": images.answer,
+    "masters": lambda deps, request, rest, identity: masters_route.answer(deps, request, rest),
+    "nodes": control.control,
+    "volumes": lambda deps, request, rest, identity: VolumeHandler(deps).answer(request, rest, identity),
+}
 
 
 def route_table(
     sessions: BrowserSessions, history: History, audit: AuditSearch, cluster_cidr: str
 ) -> dict[str, OwnRoute]:
+    """Return the routes that check the permissions of the caller on the objects they show (apiserver/own_routes.py)."""
     return {
         "audit": audit.answer,
         "history": functools.partial(history_route.answer, history),
@@ -34,8 +45,8 @@ def route_table(
         "sources": sources.answer,
         "wake": sources.wake,
         "whatif": WhatIf(cluster_cidr).answer,
-        "why": route.why,
-        "reach": route.reach,
+        "why": explain.why,
+        "reach": explain.reach,
         "revisions": functools.partial(workload_revisions.answer, history),
         "ingress-certificates": certificates_route.answer,
         "gateway-certificates": certificates_route.answer_for_gateways,

@@ -11,7 +11,7 @@ import time
 
 import trio
 
-from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.whatif.route import WhatIf

@@ -21,7 +21,7 @@ from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
 from orchestr8.manifests import portable, yaml_values
 from orchestr8.manifests.authored import Document
-from orchestr8.master.sources.record import PREFIX as _SOURCE
+from orchestr8.master.state.record_keys import PREFIX as _SOURCE
 from orchestr8.pki.files import write_private_chunks
 
 # `import` uses these lines to detect a truncated file.

@@ -19,23 +19,17 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import Object
-from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.pods.token_volume import with_token_volume
-from orchestr8.errors import Cause, Conflict, Forbidden, Invalid, NotFound, Unauthenticated
-from orchestr8.master.apiserver.messages import Identity
-from orchestr8.master.nodes.sessions import node_name
+from orchestr8.errors import Cause, Conflict, Invalid, NotFound, Unauthenticated
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.state import cluster_settings
-from orchestr8.master.state.protocols import NodeStore
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.bearer_tokens import ServiceAccountToken, TokenObject
 from orchestr8.pki.ca import Authority
-from orchestr8.pki.trust import Trust
-from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
-from orchestr8.util.clock import Clock, to_seconds
-from orchestr8.util.names import NameGenerator
+from orchestr8.util.clock import to_seconds
 
 LIFETIME_SECONDS, LIFETIME_SECONDS_MIN, LIFETIME_SECONDS_MAX = 3_600, 600, 2**32
 # A token bound to a terminating object stays valid for this long after the object's grace period.
@@ -192,53 +186,3 @@ def with_token(pod: Pod, view: View) -> Pod:
     if automount is None:
         automount = automounts_by_default(view)
     return msgspec.structs.replace(pod, spec=with_token_volume(pod.spec)) if automount else pod
-
-
-class TokenParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.token``. An empty ``audience`` means the API server; ``seconds`` is the token's lifetime."""
-
-    namespace: str
-    name: str
-    uid: str
-    audience: str
-    seconds: int
-
-
-class NodeTokenService:
-    """The ``node.token`` RPC method, through which nodes get tokens for their pods.
-
-        node.token   {namespace, name, uid, audience, seconds}   -> {token, seconds}
-
-    A node only gets tokens for pods that are bound to it, and only for those pods' ServiceAccounts. Each token is bound
-    to its pod.
-    """
-
-    def __init__(self, store: NodeStore, trust: Trust, clock: Clock, names: NameGenerator) -> None:
-        self._store = store
-        self._trust = trust
-        self._clock = clock
-        self._names = names
-        self.service = RpcService({"node.token": self._token}, roles=(NODES,))
-
-    async def _token(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        node, request = node_name(peer), msgspec.convert(params, TokenParams)
-        await self._store.read_barrier()
-        view = self._store.view()
-        pod = view.get(Pod, request.namespace, request.name)
-        if pod is None or pod.metadata.uid != request.uid or pod.spec.node_name != node:
-            raise Forbidden(f"no pod {request.namespace}/{request.name} with uid {request.uid} is bound to node {node}")
-        if mirrored_uid(pod):  # a node can create mirror pods in any namespace
-            raise Forbidden(
-                f"pod {request.namespace}/{request.name} mirrors a static pod, which has no service account"
-            )
-        name = pod.spec.service_account_name or "default"
-        account = view.get(ServiceAccount, request.namespace, name)
-        if account is None:
-            raise NotFound(f'serviceaccounts "{name}" not found')
-        spec = TokenRequestSpec(
-            audiences=(request.audience,) if request.audience else (),
-            expiration_seconds=request.seconds,
-            bound_object_ref=BoundObjectReference(kind="Pod", name=request.name, uid=request.uid),
-        )
-        issued = issue(self._trust.authorities.signer, account, spec, view, self._clock.now(), self._names.uid())
-        return {"token": issued.token, "seconds": request.seconds}

@@ -16,8 +16,8 @@ import msgspec
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import AlreadyExists, Conflict, NotFound
+from orchestr8.master.access.rotation_state import Rotation
 from orchestr8.master.state.batches import put, unchanged
-from orchestr8.master.trust.rotation import Rotation
 from orchestr8.rpc.service import PeerCertificate
 from orchestr8.store.command import Key, Result, Txn
 from orchestr8.store.view import View

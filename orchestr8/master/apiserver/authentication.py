@@ -15,8 +15,9 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import BadRequest, Unauthenticated
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import check
-from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, Identity, Request
+from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, Request
 from orchestr8.pki.bearer_tokens import account_groups, account_named
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import MASTERS

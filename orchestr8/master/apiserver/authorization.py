@@ -18,7 +18,7 @@ from orchestr8.api.access.rbac import ClusterRoleBinding, PolicyRule, Role, Role
 from orchestr8.api.access.rules import ALL, Attributes, RuleIndex, allows
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Forbidden
-from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.controllers.cluster.default_roles import ROLES, cluster_role, cluster_role_bindings
 from orchestr8.master.nodes.assignments import needed_objects, registry_secrets
 from orchestr8.master.state import cluster_settings

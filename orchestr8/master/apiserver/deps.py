@@ -15,10 +15,11 @@ from weakref import WeakValueDictionary
 import trio
 
 from orchestr8.limits import EVICTION_SECONDS
-from orchestr8.master.apiserver.messages import AnyResponse, Identity, Request, Response, StreamResponse
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.audit import AuditEntry
+from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.audit.log import AuditEntry
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import RecentStatus
@@ -141,6 +142,7 @@ class ApiDeps:
     - ``quota_locks`` holds a lock for each namespace in which a write is charging quotas or disruption budgets.
     - ``audit`` is None if audit logging is disabled.
     - ``routes`` serve /orchestr8/v1/NAME and do their own authorization (own_routes.py).
+    - ``admin_routes`` also serve /orchestr8/v1/NAME, but only after RBAC has allowed the path (paths.py).
     - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
     """
 
@@ -173,6 +175,8 @@ class ApiDeps:
     audit: AuditRecorder | None = None
     real: ApiDeps | None = None
     routes: Mapping[str, OwnRoute] = field(default_factory=dict)
+    admin_routes: Mapping[str, AdminRoute] = field(default_factory=dict)
 
 
 OwnRoute = Callable[[ApiDeps, Call], Awaitable[AnyResponse]]
+AdminRoute = Callable[[ApiDeps, Request, list[str], Identity], Awaitable[AnyResponse]]

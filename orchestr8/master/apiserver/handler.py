@@ -22,9 +22,11 @@ from orchestr8.api.cluster.metrics import GROUP as METRICS
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.errors import DeadlineExceeded, MasterReplaced, NotFound, Orchestr8Error, Unauthenticated
 from orchestr8.logs import get_logger
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation import requests as aggregated
 from orchestr8.master.apiserver.aggregation.handler import Aggregator
+from orchestr8.master.apiserver.audit import audit_entry, is_recorded
 from orchestr8.master.apiserver.authentication import (
     ANONYMOUS,
     authenticate,
@@ -40,7 +42,7 @@ from orchestr8.master.apiserver.fairness.queues import RequestFlow
 from orchestr8.master.apiserver.fairness.streams import StreamLimiter, StreamReauthorizer
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.formats.metadata import requested_metadata
-from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Identity, RelayedResponse, Request, Response
+from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, RelayedResponse, Request, Response
 from orchestr8.master.apiserver.own_routes import OWN_API, Call
 from orchestr8.master.apiserver.paths import PathHandler
 from orchestr8.master.apiserver.routes import (
@@ -66,7 +68,6 @@ from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
 from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
-from orchestr8.master.audit.log import audit_entry, is_recorded
 
 _READS = ("get", "list", "watch")
 _PROCESS_PATHS = ("/healthz", "/livez", "/metrics")  # still served by a replaced master

@@ -13,6 +13,7 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.master.access.identity import Identity
 from orchestr8.rpc.service import PeerCertificate
 
 Headers = tuple[tuple[str, str], ...]
@@ -44,18 +45,6 @@ class HttpError(Orchestr8Error):
 
 
 ClientCertificate = PeerCertificate
-
-
-class Identity(msgspec.Struct, frozen=True):
-    """The identity of a request's sender.
-
-    ``groups`` includes system:authenticated once the request is authenticated. ``extra`` holds additional attributes.
-    """
-
-    user: str
-    groups: tuple[str, ...] = ()
-    uid: str = ""
-    extra: Mapping[str, tuple[str, ...]] = {}
 
 
 NOBODY = Identity("")

@@ -15,10 +15,11 @@ import trio
 
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import version_info
-from orchestr8.master.apiserver.messages import TEXT, Identity, Request, Response
+from orchestr8.master.apiserver.messages import TEXT, Request, Response
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.problems import FAILURE, WARNING, Problem, shown

@@ -13,9 +13,10 @@ from orchestr8.api.patch import APPLY_PATCH
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.errors import BadRequest, Cause
 from orchestr8.manifests.manifest_text import Manifest
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Identity, Query, Request, Response
+from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Query, Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.store.view import View

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.messages import JSON, AnyResponse, Handler, Identity, Query, Request
+from orchestr8.master.apiserver.messages import JSON, AnyResponse, Handler, Query, Request
 from orchestr8.store.view import View
 
 OWN_API = "/orchestr8/v1/"

@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import NotFound, Unavailable
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authentication import ANONYMOUS
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import discover
 from orchestr8.master.apiserver.fairness.classify import BACKUPS_PATH
-from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Identity, Request, Response, json_response
+from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Request, Response, json_response
 from orchestr8.master.apiserver.metrics_endpoint import MetricsEndpoint
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
-from orchestr8.master.hosts import control, images
-from orchestr8.master.status import masters_route
-from orchestr8.master.volumes.route import VolumeHandler
 
 _PATHS = (
     "/.well-known/openid-configuration",
@@ -47,7 +45,6 @@ class PathHandler:
         self._deps = deps
         self._catalog = catalog
         self._tokens = tokens
-        self._volumes = VolumeHandler(deps)
         self._watches = watches
 
     async def answer(self, request: Request, identity: Identity) -> AnyResponse:
@@ -60,16 +57,10 @@ class PathHandler:
             rest = [part for part in request.path.removeprefix(BACKUPS_PATH).split("/") if part]
             return await self._deps.backups.answer(request, rest, identity)
         parts = [part for part in request.path.split("/") if part]
-        if parts[:3] == ["orchestr8", "v1", "volumes"]:
-            return await self._volumes.answer(request, parts[3:], identity)
-        if parts[:3] == ["orchestr8", "v1", "masters"]:
-            return await masters_route.answer(self._deps, request, parts[3:])
+        if parts[:2] == ["orchestr8", "v1"] and len(parts) > 2 and (route := self._deps.admin_routes.get(parts[2])):
+            return await route(self._deps, request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "upgrade"] and self._deps.upgrades is not None:
             return await self._deps.upgrades.answer(request, parts[3:], identity)
-        if parts[:3] == ["orchestr8", "v1", "images"]:
-            return await images.answer(self._deps, request, parts[3:], identity)
-        if parts[:3] == ["orchestr8", "v1", "nodes"]:
-            return await control.control(self._deps, request, parts[3:], identity)
         if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
             return json_response(await self._deps.doctor_fn())  # POST only, because viewers may GET every path here
         if parts[:3] == ["orchestr8", "v1", "certificates"] and self._deps.certificates is not None:

@@ -19,10 +19,11 @@ from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
+from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
-from orchestr8.master.audit.log import AuditEntry, log_files
+from orchestr8.master.audit.log import log_files
 from orchestr8.master.state.protocols import MasterStreams
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 

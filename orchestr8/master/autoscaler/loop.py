@@ -13,7 +13,7 @@ import structlog
 import trio
 
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
 from orchestr8.master.autoscaler.decide import ScalingHistory, adapter_queries, decide
 from orchestr8.master.controllers import Moment

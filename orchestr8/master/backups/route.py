@@ -28,8 +28,9 @@ from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restore import ReportStep, RestoreStep, restore
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.messages import Identity, Request, Response, Send, StreamResponse, json_response
+from orchestr8.master.apiserver.messages import Request, Response, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.util.clock import Clock

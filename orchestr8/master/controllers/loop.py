@@ -31,15 +31,8 @@ from orchestr8.errors import (
     TooManyRequests,
     Unavailable,
 )
-from orchestr8.master.controller_registry import ControllerSettings, controllers
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.master.controllers.key_queue import KeyQueue
-from orchestr8.master.controllers.node.failure_detector import (
-    NO_HOST_EVIDENCE,
-    FailureDetector,
-    HeartbeatTimes,
-    HostEvidenceSource,
-)
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
 from orchestr8.master.state import events
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
@@ -68,22 +61,6 @@ _RETRYABLE_ERRORS = (Unavailable, OutcomeUnknown, TooManyRequests, DeadlineExcee
 AdmitTransaction = Callable[[str, Txn], Awaitable[Txn]]
 
 _log = structlog.get_logger("orchestr8.controllers")
-
-
-async def run_controllers(
-    leadership: TransactionProposer,
-    store: StateReader,
-    clock: Clock,
-    names: NameGenerator,
-    heartbeats: HeartbeatTimes,
-    settings: ControllerSettings | None = None,
-    admit: AdmitTransaction | None = None,
-    evidence_source: HostEvidenceSource = NO_HOST_EVIDENCE,
-) -> None:
-    """Run all controllers for one leadership term, until cancelled."""
-    settings = settings or ControllerSettings()
-    detector = FailureDetector(heartbeats, clock.monotonic_seconds(), settings.eviction_seconds, evidence_source)
-    await run(controllers(settings, names, detector), leadership, store, clock, names, admit, settings.eviction_seconds)
 
 
 async def run(

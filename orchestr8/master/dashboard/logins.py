@@ -20,7 +20,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import LimitExceeded, Unauthenticated
 from orchestr8.master.access import service_accounts
-from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.access.identity import Identity
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.ca import base64url

@@ -21,10 +21,11 @@ import msgspec
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Unauthenticated
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authentication import SESSION, cookie_name, session_credentials, with_default_group
 from orchestr8.master.apiserver.deps import ApiDeps, TokenVerifier
-from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.controllers.transactions import transactions

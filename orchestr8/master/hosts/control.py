@@ -16,9 +16,10 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 
 _ACTIONS = ("reboot", "start-master", "stop-master", "stop-worker")

@@ -13,9 +13,10 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Unavailable
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
+from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 
 _MESSAGE_BYTES = 256 * 1024

@@ -14,10 +14,10 @@ from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler, MetricV
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.disruption import PodDisruptionBudget
 from orchestr8.api.workloads.jobs import CronJob, Job
+from orchestr8.api.workloads.percentages import resolve_percentage
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.master.controllers.workloads.rollout import resolve_percentage
 from orchestr8.master.metrics.object_series import ObjectSeries, amount, word
 
 _PHASES = ("Pending", "Succeeded", "Failed", "Unknown", "Running")

@@ -27,7 +27,7 @@ from heapq import heapify, heappop, heappush
 
 import msgspec
 
-from orchestr8.master.controllers.workloads.disruption import EvictionAllowance
+from orchestr8.master.policy.disruption import EvictionAllowance
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator, PlacedPods
 from orchestr8.master.scheduler.affinity.index import EffectiveConstraints

@@ -27,7 +27,7 @@ from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
-from orchestr8.master.controllers.workloads.disruption import with_disruption_target
+from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler.cycle import SchedulingPlan
 from orchestr8.master.scheduler.explain import FitFailure

@@ -16,7 +16,7 @@ import msgspec
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import NotFound
-from orchestr8.master.controllers.workloads.disruption import EvictionAllowance, eviction_allowance
+from orchestr8.master.policy.disruption import EvictionAllowance, eviction_allowance
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator
 from orchestr8.master.scheduler.cluster import SchedulerCache
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS, STATIC_FILTERS

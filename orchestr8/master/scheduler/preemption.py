@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from orchestr8.master.controllers.workloads.disruption import EvictionAllowance
+from orchestr8.master.policy.disruption import EvictionAllowance
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator
 from orchestr8.master.scheduler.affinity.index import EffectiveConstraints
 from orchestr8.master.scheduler.cluster import UNFIT, SchedulerCache

@@ -20,11 +20,11 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import BadRequest
+from orchestr8.master.state.record_keys import PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.view import View
 
 TOPIC = Key("ConfigMap", "kube-system", "")
-PREFIX = "orchestr8-source."
 _FIELD = "source.json"
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _CAUSE_CHARS = 1_500

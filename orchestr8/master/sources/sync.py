@@ -21,10 +21,10 @@ from orchestr8.errors import BadRequest
 from orchestr8.manifests import manifest_text
 from orchestr8.manifests.authored import authored_part
 from orchestr8.manifests.manifest_text import Manifest, ManifestError
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.object_client import Document, ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.policy.address_guard import AddressGuard

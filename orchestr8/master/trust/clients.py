@@ -15,8 +15,9 @@ from orchestr8.api.access.rbac import ClusterRoleBinding, RoleBinding
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import SERVICE_ACCOUNT_TOKEN_SECRET
+from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.trust.rotation import NODE, Participant, Rotation
+from orchestr8.master.trust.rotation import NODE
 from orchestr8.pki.certificates import ADMIN_BINDING_PREFIX
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import PeerCertificate

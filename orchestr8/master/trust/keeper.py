@@ -19,10 +19,11 @@ import trio
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.access import trust_record
+from orchestr8.master.access.rotation_state import Participant
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.state import watching
 from orchestr8.master.trust import rotation
-from orchestr8.master.trust.rotation import MASTER, NODE, Participant
+from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import authorities, bearer_tokens, revocations
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.pki.revocations import Revocations

@@ -16,12 +16,13 @@ import trio
 from orchestr8.errors import Forbidden, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.access import trust_record
+from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.state import watching
 from orchestr8.master.trust import rotation
 from orchestr8.master.trust.keeper import PROGRESS, MasterProgress, TrustKeeper
-from orchestr8.master.trust.rotation import MASTER, NODE, Participant, Rotation
+from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Step
 

@@ -20,16 +20,18 @@ from orchestr8.api import kinds
 from orchestr8.errors import BadRequest, Conflict, CorruptState, Forbidden, NotFound, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.access import trust_record
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import Sessions
-from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
+from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.state.batches import step_batches, transaction
 from orchestr8.master.trust import clients, rotation
 from orchestr8.master.trust.keeper import PROGRESS, SYNC, TrustKeeper
 from orchestr8.master.trust.leader import ask_nodes
-from orchestr8.master.trust.rotation import MASTER, NODE, Participant, Rotation
+from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import certificates
 from orchestr8.pki.authorities import Step
 from orchestr8.pki.ca import BACKDATED

@@ -22,8 +22,9 @@ from msgspec.structs import replace
 from orchestr8.api import kinds
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
+from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.upgrade import checks, record
 from orchestr8.master.upgrade.decide import Observation

@@ -14,10 +14,10 @@ import msgspec
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
+from orchestr8.master.state.record_keys import KEY
+from orchestr8.store.command import ABSENT, Compare, Put, Txn
 from orchestr8.store.view import View
 
-KEY = Key("ConfigMap", "kube-system", "orchestr8-upgrade")
 _FIELD = "upgrade.json"
 
 RUNNING, PAUSED, STOPPED, DONE = "Running", "Paused", "Stopped", "Done"

@@ -20,13 +20,13 @@ import trio
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
     ClientGone,
     ClientSocket,
-    Identity,
     Request,
     Send,
     SocketResponse,

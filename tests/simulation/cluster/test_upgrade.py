@@ -14,7 +14,8 @@ from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Conflict, Forbidden
-from orchestr8.master.apiserver.messages import Identity, Query, Request
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.messages import Query, Request
 from orchestr8.master.upgrade import record
 from tests.fakes.upgrade_host import CONTENT, FakeInbox, FakeUpgradeHost
 from tests.simulation.cluster import checks

@@ -16,9 +16,10 @@ import trio.testing
 from orchestr8 import limits
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.audit.log import FILE_NAME, AuditEntry, AuditLog, RotatingFile
+from orchestr8.master.audit.log import FILE_NAME, AuditLog, RotatingFile
 from tests.unit.master.apiserver.local_api import ADMIN, Api
 from tests.unit.master.apiserver.samples import PODS, config_map
 

@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from orchestr8.errors import Unavailable
-from orchestr8.master.audit.log import AuditEntry, RotatingFile
+from orchestr8.master.apiserver.audit import AuditEntry
+from orchestr8.master.audit.log import RotatingFile
 from orchestr8.master.audit.search import AuditFilter, AuditSearch, search
 from orchestr8.master.state.protocols import MasterStreams
 from tests.unit.master.history.cluster import ANN, BOB, VIEWER, HistoryApi

@@ -19,9 +19,9 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.errors import BadRequest, Cause, Forbidden, Invalid
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.admission.context import AdmissionContext
 from orchestr8.master.apiserver.authorization import is_allowed
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.pki import signers
 from orchestr8.store.view import View
 from orchestr8.util.addresses import is_routable_unicast

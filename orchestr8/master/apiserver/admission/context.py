@@ -10,7 +10,7 @@ import msgspec
 
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.validation.objects import with_current_defaults
-from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.master.state import cluster_settings

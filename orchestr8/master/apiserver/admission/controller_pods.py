@@ -15,11 +15,11 @@ from orchestr8.api.admission.policies import MutatingAdmissionPolicyBinding, Val
 from orchestr8.api.admission.webhooks import MutatingWebhookConfiguration, ValidatingWebhookConfiguration
 from orchestr8.api.encoding import codec
 from orchestr8.errors import Forbidden, Orchestr8Error
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.admission.chain import AdmissionChain
 from orchestr8.master.apiserver.admission.context import AdmissionContext
 from orchestr8.master.apiserver.authentication import AUTHENTICATED
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.command import ABSENT, Compare, Delete, Put, Txn

@@ -5,8 +5,7 @@ from __future__ import annotations
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.sources.record import PREFIX
-from orchestr8.master.upgrade.record import KEY
+from orchestr8.master.state.record_keys import KEY, PREFIX
 
 
 def check_leader_records(request: AdmissionRequest) -> tuple[str, ...]:

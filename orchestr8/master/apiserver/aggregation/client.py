@@ -19,9 +19,10 @@ from orchestr8 import limits
 from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.meta import Status
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.aggregation.requests import identity_headers
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Headers, HttpError, Identity, Relay, Request
+from orchestr8.master.apiserver.messages import Headers, HttpError, Relay, Request
 from orchestr8.master.apiserver.pod_connections import connect_to_service, start_tls
 from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified_tls
 from orchestr8.master.apiserver.verbs.proxy.headers import pod_request_headers, quote_path

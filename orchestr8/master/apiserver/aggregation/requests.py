@@ -8,7 +8,8 @@ from urllib.parse import quote
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.machinery import selectors
-from orchestr8.master.apiserver.messages import Identity, Request
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.controllers.cluster.api_services import BUILT_IN, group_version
 from orchestr8.store.view import View
 

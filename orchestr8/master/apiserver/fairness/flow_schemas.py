@@ -14,9 +14,10 @@ from orchestr8.api.cluster.flow_control import (
     PriorityLevelConfiguration,
     QueuingConfiguration,
 )
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.aggregation.requests import attributes
 from orchestr8.master.apiserver.fairness.queues import ConfiguredLevel, PriorityLevel, RequestFlow
-from orchestr8.master.apiserver.messages import Identity, Request
+from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.store.view import View
 

@@ -11,7 +11,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error, TooManyRequests
-from orchestr8.master.apiserver.messages import AnyResponse, Identity, Response, SocketResponse
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.messages import AnyResponse, Response, SocketResponse
 from orchestr8.rpc.service import NODES
 from orchestr8.util.wakeup import next_tick
 

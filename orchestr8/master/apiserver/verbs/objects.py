@@ -26,6 +26,7 @@ from orchestr8.api.meta import DeleteOptions, ListMeta, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.admission import cluster_settings, managed_fields
 from orchestr8.master.apiserver.admission.chain import AdmissionChain
@@ -35,7 +36,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.formats import bodies, tables
-from orchestr8.master.apiserver.messages import HttpError, Identity, Request, Response
+from orchestr8.master.apiserver.messages import HttpError, Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import StatusSubject, success_response
 from orchestr8.master.apiserver.verbs import writes

@@ -29,10 +29,11 @@ from orchestr8.api.access.reviews import (
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.errors import Invalid
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authorization import effective_rules, requesting_node
 from orchestr8.master.apiserver.formats import bodies
-from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.store.view import View
 

@@ -37,8 +37,7 @@ from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.objects import ObjectHandler, patch_type
 from orchestr8.master.apiserver.verbs.options import request_field_manager, warning_headers, write_options
 from orchestr8.master.apiserver.versions.conversion import to_requested_version
-from orchestr8.master.controllers.workloads import disruption
-from orchestr8.master.controllers.workloads.disruption import with_disruption_target
+from orchestr8.master.policy.disruption import spend_disruption, with_disruption_target
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 
@@ -143,7 +142,7 @@ class SubresourceHandler:
             return with_disruption_target(old, "EvictionByEvictionAPI", "Eviction API: evicting", now)
 
         def spend(old: Any, view: View) -> tuple[Object, ...]:
-            return disruption.spend_disruption(view, old, now) if old.metadata.deletion_timestamp is None else ()
+            return spend_disruption(view, old, now) if old.metadata.deletion_timestamp is None else ()
 
         dry_run = options.dry_run or bool(delete_options.dry_run)
         chain = self._objects.admission(target, request.identity, dry_run=dry_run)

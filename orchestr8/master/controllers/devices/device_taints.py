@@ -16,7 +16,7 @@ from orchestr8.api.machinery.conditions import find_condition, replace_condition
 from orchestr8.api.meta import Condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.workloads.disruption import with_disruption_target
+from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.master.state.object_state import is_active
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, UpdateStatus, Write

@@ -41,7 +41,7 @@ from orchestr8.api.well_known import (
 )
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
-from orchestr8.master.controllers.workloads.disruption import with_disruption_target
+from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View

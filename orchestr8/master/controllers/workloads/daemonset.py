@@ -20,10 +20,10 @@ from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet, DaemonSetStatus
+from orchestr8.api.workloads.percentages import resolve_percentage
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.workloads import daemonset_nodes, revisions, workload_pods
 from orchestr8.master.controllers.workloads.daemonset_nodes import NodeFit
-from orchestr8.master.controllers.workloads.rollout import resolve_percentage
 from orchestr8.master.policy import pod_admission
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.object_state import earliest, is_active, is_available, next_available

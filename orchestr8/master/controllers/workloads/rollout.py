@@ -12,6 +12,8 @@ from collections.abc import Sequence
 
 import msgspec
 
+from orchestr8.api.workloads.percentages import resolve_percentage
+
 
 class RolloutBounds(msgspec.Struct, frozen=True):
     replicas: int
@@ -89,16 +91,3 @@ def proportional(bounds: RolloutBounds, shares: Sequence[int], largest_totals: S
     if order:
         result[order[0]] = max(0, result[order[0]] + remaining)
     return result
-
-
-def resolve_percentage(value: int | str | None, total: int, *, up: bool) -> int:
-    """Return an integer, or a percentage of ``total`` rounded up or down. None and invalid values give 0."""
-    if value is None:
-        return 0
-    if isinstance(value, int):
-        return max(0, value)
-    text = value.removesuffix("%")
-    if not value.endswith("%") or not text.isdecimal() or len(text) > 4:
-        return 0
-    hundredths = int(text) * total
-    return -(-hundredths // 100) if up else hundredths // 100

@@ -18,10 +18,10 @@ import msgspec
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.percentages import resolve_percentage
 from orchestr8.api.workloads.stateful import StatefulSet, StatefulSetStatus
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.workloads import revisions, statefulset_pods, workload_pods
-from orchestr8.master.controllers.workloads.rollout import resolve_percentage
 from orchestr8.master.policy import pod_admission
 from orchestr8.master.policy.namespace_limits.quota_enforcement import limit_violation
 from orchestr8.master.state.batches import key_of

@@ -6,8 +6,8 @@ import datetime as dt
 from collections.abc import Iterator, Sequence
 
 from orchestr8.master.access import trust_record
+from orchestr8.master.access.rotation_state import Participant
 from orchestr8.master.trust import rotation
-from orchestr8.master.trust.rotation import Participant
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.certificates import PERSON_LIFE
 from orchestr8.problems import Problem

@@ -17,17 +17,11 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import from_code
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import (
-    AnyResponse,
-    ClientCertificate,
-    Identity,
-    Query,
-    Request,
-    Response,
-    StreamResponse,
-)
+from orchestr8.master.apiserver.messages import AnyResponse, ClientCertificate, Query, Request, Response, StreamResponse
+from orchestr8.master.route_table import ADMIN_ROUTES
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key, Put, Result, Txn, encode_batch
@@ -159,6 +153,7 @@ class Api:
             masters=self.masters,
             is_master=lambda name: name in ("m1", "m2", "m3"),
             status_fn=_status,
+            admin_routes=ADMIN_ROUTES,
             ready_fn=lambda: self.ready,
         )
         self.handler = ApiHandler(self.deps)

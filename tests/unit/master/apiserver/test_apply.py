@@ -15,8 +15,8 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import Forbidden
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, Update

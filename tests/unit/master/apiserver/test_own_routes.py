@@ -5,8 +5,9 @@ from __future__ import annotations
 import dataclasses
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import Identity, Response
+from orchestr8.master.apiserver.messages import Response
 
 
 async def _answer(_deps, call):

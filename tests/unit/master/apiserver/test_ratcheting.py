@@ -20,7 +20,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import objects
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.controllers.loop import run_controllers
+from orchestr8.master.controller_registry import run_controllers
 from tests.cluster.faults import previous
 from tests.unit.api.valid_objects import changed_json
 from tests.unit.master.apiserver.admission.test_controller_pods import PODS, Beating

@@ -9,7 +9,8 @@ from orchestr8.api import kinds
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import BadRequest, Invalid
-from orchestr8.master.apiserver.messages import Identity, Request
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.reviews import review
 from orchestr8.store.state import State

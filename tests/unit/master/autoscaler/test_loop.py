@@ -9,7 +9,7 @@ import trio
 from orchestr8.api.core.events import Event
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.autoscaler.loop import SYNC_PERIOD_SECONDS, run_autoscaler
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.util.clock import Clock

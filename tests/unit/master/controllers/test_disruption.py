@@ -15,7 +15,8 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.disruption import PodDisruptionBudget, PodDisruptionBudgetSpec
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import TooManyRequests
-from orchestr8.master.controllers.workloads.disruption import affected, current_status, decide, spend_disruption
+from orchestr8.master.controllers.workloads.disruption import affected, decide
+from orchestr8.master.policy.disruption import current_status, spend_disruption
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, deployment, pod, replica_set
 

@@ -16,8 +16,8 @@ from orchestr8.api.network.service import Endpoints, Service, ServicePort, Servi
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict, Expired, LimitExceeded, OutcomeUnknown, Unavailable
+from orchestr8.master.controller_registry import run_controllers
 from orchestr8.master.controllers import Controller, loop
-from orchestr8.master.controllers.loop import run_controllers
 from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent
 from orchestr8.util.clock import Clock

@@ -13,8 +13,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Forbidden
-from orchestr8.master.access.service_accounts import NodeTokenService
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
+from orchestr8.master.nodes.tokens import NodeTokenService
 from orchestr8.rpc.service import NODES, RpcPeer
 from tests.unit.master.apiserver.local_api import Api
 

@@ -17,7 +17,7 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.meta import LabelSelector, ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.disruption import PodDisruptionBudget, PodDisruptionBudgetSpec
-from orchestr8.master.controllers.workloads.disruption import EvictionAllowance
+from orchestr8.master.policy.disruption import EvictionAllowance
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.explain import explain, format_table
 from orchestr8.master.scheduler.preemption import Nomination

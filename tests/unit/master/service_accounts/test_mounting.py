@@ -13,7 +13,7 @@ from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import Forbidden
 from orchestr8.master.access import service_accounts
-from orchestr8.master.access.service_accounts import NodeTokenService
+from orchestr8.master.nodes.tokens import NodeTokenService
 from orchestr8.rpc.service import NODES, RpcPeer
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import PODS, pod

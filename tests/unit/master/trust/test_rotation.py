@@ -8,9 +8,10 @@ import random
 import pytest
 from msgspec.structs import replace
 
+from orchestr8.master.access.rotation_state import Participant
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.trust import rotation
-from orchestr8.master.trust.rotation import MASTER, NODE, Participant
+from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.store.state import State

@@ -17,7 +17,7 @@ from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.controllers.loop import run_controllers
+from orchestr8.master.controller_registry import run_controllers
 from orchestr8.master.scheduler.loop import schedule_while_leading
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.whatif.route import WhatIf

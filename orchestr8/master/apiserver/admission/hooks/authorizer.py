@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.admission.hooks.review import AdmissionReview
 from orchestr8.master.apiserver.authorization import reason_allowed
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.pki.bearer_tokens import account_groups, account_user
 from orchestr8.store.view import View
 

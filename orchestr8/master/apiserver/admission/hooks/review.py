@@ -15,8 +15,8 @@ from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.conversion import convert
 

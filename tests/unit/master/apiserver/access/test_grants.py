@@ -13,9 +13,9 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authorization import denial_message, is_admin, is_allowed
-from orchestr8.master.apiserver.messages import Identity
 from orchestr8.store.command import Delete, Key, Put, Txn, encode_batch
 from tests.unit.master.apiserver.fakes import state_with
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from orchestr8.errors import BadRequest, Forbidden
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authentication import impersonate
-from orchestr8.master.apiserver.messages import Identity
 from tests.unit.master.apiserver.access.test_escalation import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, binding, role
 from tests.unit.master.apiserver.fakes import state_with
 from tests.unit.master.apiserver.local_api import Api, ClientCertificate

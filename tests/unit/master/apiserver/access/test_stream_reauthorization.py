@@ -15,10 +15,11 @@ from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, ContainerStatus, Pod, PodSpec, PodStatus
 from orchestr8.errors import Unauthenticated
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.service_accounts import verify_token
 from orchestr8.master.apiserver.fairness import streams
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import ClientCertificate, Identity, Response
+from orchestr8.master.apiserver.messages import ClientCertificate, Response
 from orchestr8.pki import bearer_tokens, certificates
 from tests.unit.master.apiserver.access.test_escalation import BINDINGS, binding
 from tests.unit.master.apiserver.fakes import AUTHORITY, FakeSocket, FakeWorker

@@ -12,7 +12,7 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
-from orchestr8.master.controllers.loop import run_controllers
+from orchestr8.master.controller_registry import run_controllers
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import DEPLOYMENTS, deployment
 from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook

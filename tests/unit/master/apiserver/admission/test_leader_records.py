@@ -6,7 +6,7 @@ import pytest
 
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.sources.record import key_of
-from orchestr8.master.upgrade.record import KEY
+from orchestr8.master.state.record_keys import KEY
 from tests.unit.master.apiserver.local_api import Api
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

@@ -31,8 +31,9 @@ from orchestr8.api.network.service import (
     SliceEndpointPort,
 )
 from orchestr8.errors import Orchestr8Error
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.aggregation.client import ExtensionClient
-from orchestr8.master.apiserver.messages import HttpError, Identity
+from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cluster import extension_authentication
 from orchestr8.pki import ca, certificates, files, front_proxy

@@ -9,9 +9,10 @@ import trio.testing
 from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.fairness.classify import classify
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel
-from orchestr8.master.apiserver.messages import ClientCertificate, Identity, Query, Request, Response, StreamResponse
+from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
 from orchestr8.master.apiserver.routes import resource_target
 from tests.unit.master.apiserver.fakes import state_with
 from tests.unit.master.apiserver.local_api import Api

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from orchestr8.errors import TooManyRequests
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.fairness.classify import classify
 from orchestr8.master.apiserver.fairness.queues import FairQueues, PriorityLevel, QueuedRequest, RequestFlow
-from orchestr8.master.apiserver.messages import Identity, Query, Request
+from orchestr8.master.apiserver.messages import Query, Request
 from orchestr8.master.apiserver.routes import resource_target
 from tests.unit.master.apiserver.fairness.test_classify import CONFIG_MAPS, ROBOT
 from tests.unit.master.apiserver.fairness.test_queues import ALICE, served
