@@ -9,8 +9,8 @@ from pathlib import Path
 
 import click
 
-from distribution import contents, deb, downloads, one_file, signing
-from distribution.workshop import SOURCE, BuildError, Cache
+from distribution import binary, deb, downloads, sbom, signing
+from distribution.build_support import SOURCE, BuildError, Cache
 from orchestr8.errors import Orchestr8Error
 from orchestr8.release import build_info, file
 from orchestr8.release.keys import SigningKey, key_id
@@ -54,15 +54,15 @@ def main(architecture: str, signing_key: Path | None, output: Path | None, kept:
 
 
 def _build(directory: Path, cache: Cache, architecture: str, key: SigningKey) -> None:
-    wheel = one_file.build_wheel(directory)
-    version, commit = one_file.version_of(wheel)
+    wheel = binary.build_wheel(directory)
+    version, commit = binary.version_of(wheel)
     click.echo(f"building {version} for {architecture}; the first build takes about a minute")
-    parts = one_file.build_parts(cache, wheel, architecture)
-    naming = one_file.identity_files(version, commit, key)
-    one_file.write(directory / "orchestr8", parts, naming, key, version=version, commit=commit)
+    parts = binary.build_parts(cache, wheel, architecture)
+    naming = binary.identity_files(version, commit, key)
+    binary.write(directory / "orchestr8", parts, naming, key, version=version, commit=commit)
     release = file.load(directory / "orchestr8", [key.public_key()])
     deb.write(directory, release, int(dt.datetime.fromisoformat(build_info.date(version)).timestamp()))
-    (directory / "contents.cdx.json").write_text(contents.cyclonedx(release, parts.components))
+    (directory / "contents.cdx.json").write_text(sbom.cyclonedx(release, parts.components))
     signing.write_checksums(directory, list(directory.iterdir()), key)
 
 

@@ -16,15 +16,15 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
+from distribution.build_support import BuildError, run, sha256
 from distribution.downloads import KUBECTL_VERSION
-from distribution.workshop import BuildError, run, sha256
 from orchestr8.master.ingress.gateway import installation
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry
 
 LICENSES = "share/licenses"
 KUBECTL = "libexec/kubectl"
-GATEWAY_DEFINITIONS = "orchestr8/master/controllers/gateway/standard_channel/"
+GATEWAY_DEFINITIONS = "orchestr8/master/ingress/gateway/standard_channel/"
 BROWSER_LIBRARIES = "orchestr8/dashboard/vendor/"
 
 _GCC = "GPL-3.0-or-later WITH GCC-exception-3.1"

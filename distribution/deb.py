@@ -11,11 +11,11 @@ import os
 import tempfile
 from pathlib import Path
 
+from distribution.build_support import run
 from distribution.bundled import LICENSES
 from distribution.downloads import DEBIAN_ARCHITECTURES
-from distribution.workshop import run
 from orchestr8.cli.main import main
-from orchestr8.cli.shell import manual
+from orchestr8.cli.shell import man_pages
 from orchestr8.cli.verbs import completion
 from orchestr8.doctor.model import PACKAGES
 from orchestr8.release import tree
@@ -82,7 +82,7 @@ def write(directory: Path, release: Release, built_at: int) -> Path:
 def _shared_files() -> dict[str, bytes]:
     """Return the files under /usr/share, in the locations and formats that Debian expects."""
     scripts = {path: completion.script(main, shell).encode() for shell, path in _SCRIPTS.items()}
-    pages = {f"man/man1/{name}.gz": compressed(text.encode()) for name, text in manual.pages(main).items()}
+    pages = {f"man/man1/{name}.gz": compressed(text.encode()) for name, text in man_pages.pages(main).items()}
     return {"doc/orchestr8/copyright": _COPYRIGHT.encode(), **scripts, **pages}
 
 

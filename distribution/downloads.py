@@ -17,7 +17,7 @@ from pathlib import Path
 from packaging.markers import Marker
 from rattler import Channel
 
-from distribution.workshop import SOURCE, BuildError, Cache, run, sha256
+from distribution.build_support import SOURCE, BuildError, Cache, run, sha256
 
 DEBIAN_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 KUBECTL_VERSION = "1.34.3"

@@ -12,11 +12,11 @@ from functools import lru_cache
 from typing import Any
 
 from orchestr8.api.access import certificates, pod_certificates, rbac, reviews, trust_bundles
-from orchestr8.api.admission import policy_rules, webhooks
+from orchestr8.api.admission import policy_validation, webhooks
 from orchestr8.api.cluster import (
     api_services,
     component_status,
-    flow_control_rules,
+    flow_control_validation,
     limit_range,
     metrics,
     node,
@@ -27,25 +27,25 @@ from orchestr8.api.cluster import (
     storage_migration,
 )
 from orchestr8.api.core import configuration, events, namespace, service_account
-from orchestr8.api.custom import definition_rules
+from orchestr8.api.custom import definition_validation
 from orchestr8.api.custom.object import CustomObject, is_custom, kind_name
-from orchestr8.api.devices import claim_rules, slice_rules
+from orchestr8.api.devices import claim_validation, slice_validation
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.images import loaded_image
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.machinery.selectors import FieldTerm, matches_fields
 from orchestr8.api.meta import DeleteOptions, Object
-from orchestr8.api.network import endpoints, ingress, ip_addresses, policy, service_rules
+from orchestr8.api.network import endpoints, ingress, ip_addresses, policy, service_validation
 from orchestr8.api.network.policy import PeerSet
-from orchestr8.api.pods import pod_rules
+from orchestr8.api.pods import pod_validation
 from orchestr8.api.storage import attachment, csi, volume_kinds
 from orchestr8.api.workloads import (
-    autoscaling_rules,
     autoscaling_v1,
+    autoscaling_validation,
     daemon_set,
     disruption,
     job_kinds,
-    replica_rules,
+    replica_validation,
     replication_controller,
     stateful,
 )
@@ -55,16 +55,16 @@ KINDS: tuple[Kind, ...] = (
     *namespace.KINDS,
     *configuration.KINDS,
     *service_account.KINDS,
-    *pod_rules.KINDS,
+    *pod_validation.KINDS,
     *events.KINDS,
-    *replica_rules.KINDS,
+    *replica_validation.KINDS,
     *stateful.KINDS,
     *daemon_set.KINDS,
     *replication_controller.KINDS,
     *job_kinds.KINDS,
     *disruption.KINDS,
-    *autoscaling_rules.KINDS,
-    *service_rules.KINDS,
+    *autoscaling_validation.KINDS,
+    *service_validation.KINDS,
     *endpoints.KINDS,
     *policy.KINDS,
     *ingress.KINDS,
@@ -72,15 +72,15 @@ KINDS: tuple[Kind, ...] = (
     *volume_kinds.KINDS,
     *csi.KINDS,
     *attachment.KINDS,
-    *slice_rules.KINDS,
-    *claim_rules.KINDS,
+    *slice_validation.KINDS,
+    *claim_validation.KINDS,
     *node.KINDS,
     *priority.KINDS,
     *runtime_class.KINDS,
     *certificates.KINDS,
     *trust_bundles.KINDS,
     *pod_certificates.KINDS,
-    *flow_control_rules.KINDS,
+    *flow_control_validation.KINDS,
     *storage_migration.KINDS,
     *settings.KINDS,
     *loaded_image.KINDS,
@@ -89,10 +89,10 @@ KINDS: tuple[Kind, ...] = (
     *limit_range.KINDS,
     *resource_quota.KINDS,
     *rbac.KINDS,
-    *definition_rules.KINDS,
+    *definition_validation.KINDS,
     *api_services.KINDS,
     *webhooks.KINDS,
-    *policy_rules.KINDS,
+    *policy_validation.KINDS,
     *reviews.KINDS,
 )
 

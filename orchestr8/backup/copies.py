@@ -17,8 +17,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import trio
 
-from orchestr8.backup import folder, schedule
-from orchestr8.backup.folder import BackupDirectory
+from orchestr8.backup import directory as folder
+from orchestr8.backup import schedule
+from orchestr8.backup.directory import BackupDirectory
 from orchestr8.backup.protocols import BackupLocation, CopyStatus, CopyTarget, TargetFailed
 from orchestr8.backup.s3 import S3Target
 from orchestr8.config import BackupSection, s3_credentials

@@ -12,10 +12,10 @@ import msgspec
 
 import orchestr8
 from orchestr8 import __version__
-from orchestr8.backup import archive, encryption, folder, schedule
+from orchestr8.backup import archive, directory, encryption, schedule
 from orchestr8.backup import recovery_keys as keys
 from orchestr8.backup.archive import Contents, Header
-from orchestr8.backup.folder import BackupDirectory
+from orchestr8.backup.directory import BackupDirectory
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.pki import authorities
@@ -57,7 +57,7 @@ def create_backup(
         build=program_build(),
     )
     existing = backups.names()
-    while folder.name_of(header) in existing:
+    while directory.name_of(header) in existing:
         header = msgspec.structs.replace(header, made_at=header.made_at + _SECOND)
     contents = Contents(
         ca_pem=own.server.certificate_pem,
@@ -67,7 +67,7 @@ def create_backup(
         epoch=epoch,
         network={name: str(value) for name, value in msgspec.structs.asdict(location.network).items()},
     )
-    path = location.folder / folder.name_of(header)
+    path = location.folder / directory.name_of(header)
     backups.remove(backups.unfinished())
     archive.write(path, key, header, contents, dump.chunks)
     # Protect the new backup, which would look oldest if others were created while the clock was ahead.

@@ -17,11 +17,12 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.backup import archive, create, folder, schedule
+from orchestr8.backup import archive, create, schedule
+from orchestr8.backup import directory as folder
 from orchestr8.backup.archive import Verified
 from orchestr8.backup.copies import keep_copies
 from orchestr8.backup.create import create_backup
-from orchestr8.backup.folder import BackupDirectory, BackupEntry, LastVerified
+from orchestr8.backup.directory import BackupDirectory, BackupEntry, LastVerified
 from orchestr8.backup.protocols import BackupLocation, BackupStore, CopyStatus
 from orchestr8.backup.recovery_keys import RecoveryKey, RecoveryKeySync
 from orchestr8.backup.schedule import OLD_AFTER

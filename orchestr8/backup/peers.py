@@ -15,7 +15,7 @@ import trio
 
 from orchestr8 import __version__
 from orchestr8.backup import recovery_keys
-from orchestr8.backup.folder import BackupEntry
+from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import Conflict, DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.rpc.connection import RpcConnection

@@ -19,12 +19,12 @@ import msgspec
 import trio
 
 from orchestr8.backup import archive
-from orchestr8.backup.folder import BackupEntry
+from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.protocols import BackupStore
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.raft.write_refusals import PAUSING
+from orchestr8.raft.write_admission import PAUSING
 from orchestr8.store.command import StageChunk, SwapState
 from orchestr8.util.names import NameGenerator
 

@@ -10,7 +10,7 @@ from typing import IO, Any
 import click
 
 from orchestr8 import errors
-from orchestr8.cli.display import advice
+from orchestr8.cli.display import suggested_commands
 from orchestr8.errors import Invalid, NotFound, Orchestr8Error
 from orchestr8.util.terminal_text import styled
 
@@ -112,7 +112,7 @@ def file_failure(error: OSError) -> Failure:
 
 def root_hint() -> str:
     """Return the hint for a denied operation, or "" if the user is already root."""
-    return f"run it as root: {advice.repeat_with_sudo()}" if os.geteuid() else ""
+    return f"run it as root: {suggested_commands.repeat_with_sudo()}" if os.geteuid() else ""
 
 
 def require_root(verb: str) -> None:
@@ -120,7 +120,7 @@ def require_root(verb: str) -> None:
     if os.geteuid():
         raise Failure(
             f"`orchestr8 {verb}` needs root to manage mounts, networks and Podman pods",
-            advice.repeat_with_sudo(verb),
+            suggested_commands.repeat_with_sudo(verb),
             DENIED,
         )
 

@@ -13,10 +13,10 @@ from functools import reduce
 from typing import Any
 
 from orchestr8.api import kinds
-from orchestr8.api.apply.applying import prune_dropped
 from orchestr8.api.apply.field_sets import Fields, difference, union, without_below
 from orchestr8.api.apply.last_applied import KUBECTL, last_applied, with_last_applied
 from orchestr8.api.apply.layout import FREE, Layout, fields_of_value, layout_of
+from orchestr8.api.apply.merge import prune_dropped
 from orchestr8.api.apply.updates import SERVER_METADATA
 from orchestr8.api.meta import Object as Head
 

@@ -55,7 +55,7 @@ from orchestr8.master.state.protocols import MasterStreams
 from orchestr8.master.status import report, store_health
 from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, probe_port
 from orchestr8.master.status.doctor import ClusterDoctor
-from orchestr8.master.status.masters import MasterMembership
+from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.store_health import record_lost_writes, record_store_events
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.operations import CertificateOperations
@@ -72,7 +72,7 @@ from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.journal import last_written
 from orchestr8.raft.membership.members import RaftSettings
 from orchestr8.raft.membership.rejoin import run_and_reopen
-from orchestr8.raft.opening import open_store
+from orchestr8.raft.startup import open_store
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.ping import is_reachable

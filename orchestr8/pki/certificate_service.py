@@ -61,7 +61,7 @@ class TokenStore(Protocol):
 
 
 class MasterDirectory(Protocol):
-    """The list of masters. master/status/masters.py implements it."""
+    """The list of masters. master/status/membership.py implements it."""
 
     def addresses(self) -> Mapping[str, str]:
         """Return the ``host:port`` of each master's RPC server, by name."""

@@ -19,8 +19,8 @@ from orchestr8 import limits
 from orchestr8.errors import Conflict, NotFound, NotLeader, OutcomeUnknown, TooManyRequests, Unavailable
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.proposer import LeaderForwarder
+from orchestr8.raft.timeouts import callers_limit
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.raft.waits import callers_limit
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
 PROGRESS = "raft.progress"
@@ -173,7 +173,7 @@ class WritePauses:
     Without the pause, a write could be acknowledged after the old state was backed up but before the new state is
     installed, and would then be in neither. A pause expires automatically, because the restoring master may crash, and
     it does not survive a change of leader. If a restore requested a pause, its swap is accepted only while the pause is
-    in effect (write_refusals.py).
+    in effect (write_admission.py).
 
     ``settle()`` returns when every write that the leader has accepted so far is applied.
     """

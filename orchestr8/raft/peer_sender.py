@@ -18,7 +18,7 @@ from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error
 from orchestr8.raft.core import messages
 from orchestr8.raft.core.messages import Message, take_batch
-from orchestr8.raft.membership.hello import Hello
+from orchestr8.raft.membership.handshake import Hello
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.service import MessageStream
 

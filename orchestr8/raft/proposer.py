@@ -31,8 +31,8 @@ from orchestr8.raft import faultpoints
 from orchestr8.raft.core.messages import take_batch
 from orchestr8.raft.core.proposals import BATCH_BYTES, AppliedEntry, LeadershipLost, Proposal, ProposalOutcome
 from orchestr8.raft.driver import Driver
+from orchestr8.raft.timeouts import NO_LIMIT, Answer, TimeLimit, Waits
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.raft.waits import NO_LIMIT, Answer, TimeLimit, Waits
 from orchestr8.rpc.service import RpcPeer
 from orchestr8.store.command import Result, decode_command
 from orchestr8.util.wakeup import Wakeup
@@ -51,7 +51,7 @@ class LocalProposer:
         self._driver = driver
         self._transport = transport
         self._in_flight = 0
-        self.refusal: Callable[[bytes], Result | None] = lambda _command: None  # see write_refusals.py
+        self.refusal: Callable[[bytes], Result | None] = lambda _command: None  # see write_admission.py
 
     async def commit(self, command: bytes, limit: TimeLimit = NO_LIMIT) -> tuple[int, Result]:
         """Return the index of the entry and the command's result.

@@ -1,8 +1,8 @@
 """The replicated store as the rest of a master uses it: write, read, watch, and run leader-only work.
 
 A write is sent to the leader, in this process or over RPC, and returns when it is applied locally. Transient failures
-(no leader, a change of leader, a lost connection) are retried until the caller's time limit expires (waits.py), and the
-request id makes the retries safe. The error then tells the caller whether the write may still take effect
+(no leader, a change of leader, a lost connection) are retried until the caller's time limit expires (timeouts.py), and
+the request id makes the retries safe. The error then tells the caller whether the write may still take effect
 (OutcomeUnknown) or not (Unavailable).
 """
 
@@ -28,7 +28,7 @@ from orchestr8.errors import (
     Unavailable,
     from_code,
 )
-from orchestr8.raft import proposer, transport, write_refusals
+from orchestr8.raft import proposer, transport, write_admission
 from orchestr8.raft.admin import RaftAdmin, WritePauses
 from orchestr8.raft.core.quorum import no_leader_error
 from orchestr8.raft.driver import Driver
@@ -42,9 +42,9 @@ from orchestr8.raft.leadership import Leadership, LeadershipTracker
 from orchestr8.raft.membership.changes import MembershipManager
 from orchestr8.raft.membership.members import MemberChange, Members, RaftSettings, RemoveMember
 from orchestr8.raft.proposer import LocalProposer
-from orchestr8.raft.waits import NO_LIMIT, Answer, TimeLimit, Waits, callers_limit
+from orchestr8.raft.timeouts import NO_LIMIT, Answer, TimeLimit, Waits, callers_limit
 from orchestr8.raft.watch import StoreWatch
-from orchestr8.raft.write_refusals import refusal
+from orchestr8.raft.write_admission import refusal
 from orchestr8.rpc.service import RpcPeer
 from orchestr8.store.command import Key, LeaderClaim, Result, StageChunk, SwapState, Txn, encode_command
 from orchestr8.store.snapshot import StateDump
@@ -132,13 +132,13 @@ class ReplicatedStore:
                         await self._wait_until_applied(index, limit)
                     if not result.error:
                         return result
-                    paused = result if write_refusals.is_paused(result) else None
+                    paused = result if write_admission.is_paused(result) else None
                     waits = trio.current_time() - started < limits.LEVEL_WAIT_SECONDS
                     if paused or (result.error == OlderMasters.code and waits):
                         in_flight = False
                         await self._wait_for_change(limit)  # for the pause to end, or for the feature level to rise
                         continue
-                    if not (maybe_applied and write_refusals.was_refused(result)):
+                    if not (maybe_applied and write_admission.was_refused(result)):
                         return result
                     # An earlier attempt may have been applied, so this rejection does not prove that the write had no
                     # effect.
@@ -342,7 +342,7 @@ class ReplicatedStore:
             self.write_pauses.paused_for,
         )
         result = refusal(command, self.auditor.refusal_reason, full, level, missing, paused_for)
-        if result is not None and result.error == OlderMasters.code and write_refusals.is_user_command(command):
+        if result is not None and result.error == OlderMasters.code and write_admission.is_user_command(command):
             self.feature_level.request_raise()
         return result
 

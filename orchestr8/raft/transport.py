@@ -5,9 +5,9 @@ flow in one direction as soon as one side can dial, and a peer's crash is detect
 three guarantees: messages arrive in order and at most once, no message survives a reconnect, and a queue overflow
 closes the connection (replication then resumes from the point where the logs match).
 
-A peer's certificate proves that it is a master, and its handshake shows whether it is a member (membership/hello.py). A
-peer is dialed at its address in the membership, at the address that it announced, and at the address in this host's
-settings.
+A peer's certificate proves that it is a master, and its handshake shows whether it is a member
+(membership/handshake.py). A peer is dialed at its address in the membership, at the address that it announced, and at
+the address in this host's settings.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from orchestr8.errors import (
 from orchestr8.raft.core import messages
 from orchestr8.raft.core.durability import LogEnd, LogEnds
 from orchestr8.raft.core.messages import Message
-from orchestr8.raft.membership.hello import Hello, check_feature_level, check_membership, refusing_epoch
+from orchestr8.raft.membership.handshake import Hello, check_feature_level, check_membership, refusing_epoch
 from orchestr8.raft.membership.members import Members, members_to_contact
 from orchestr8.raft.membership.replaced import Replacement
 from orchestr8.raft.peer_sender import PeerInbox, PeerSender

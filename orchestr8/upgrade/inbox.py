@@ -33,7 +33,7 @@ from orchestr8.upgrade.messages import (
     RootRequest,
     WritePiece,
 )
-from orchestr8.upgrade.places import UpgradePaths
+from orchestr8.upgrade.paths import UpgradePaths
 
 _PATH_UNIT = Path("/etc/systemd/system/orchestr8-upgrade.path")
 _MACHINE_ID = Path("/etc/machine-id")

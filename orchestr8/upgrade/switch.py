@@ -26,9 +26,9 @@ from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.release import file
 from orchestr8.release.manifest import BadRelease, version_order
 from orchestr8.release.versions import create_readable_directory, sync
+from orchestr8.upgrade.compatibility import path_obstacle
 from orchestr8.upgrade.messages import MASTER, TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, WORKER, Outcome, RootRequest
-from orchestr8.upgrade.path import path_obstacle
-from orchestr8.upgrade.places import UpgradePaths
+from orchestr8.upgrade.paths import UpgradePaths
 
 # The worker restarts first, because it needs a running master to announce its restart to.
 _ROLES = (WORKER, MASTER)

@@ -29,10 +29,10 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.images import garbage_collection, pull_records
 from orchestr8.worker.main import known_masters
 from orchestr8.worker.network.kernel import KernelNetwork
-from orchestr8.worker.runtime import apparmor, pod_groups
+from orchestr8.worker.runtime import apparmor, pod_cgroups
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, LABEL_POD_UID
 from orchestr8.worker.runtime.image_store import RegistryTrust
-from orchestr8.worker.runtime.log_folders import LogDirectories
+from orchestr8.worker.runtime.log_directories import LogDirectories
 from orchestr8.worker.runtime.registry_files import RegistryFiles
 
 _CALL_SECONDS = 5.0
@@ -107,7 +107,7 @@ def remove_confinement() -> None:
         pods = subprocess.run(listing, capture_output=True, check=False)
         if pods.returncode or pods.stdout.strip():
             return
-    pod_groups.remove_all()
+    pod_cgroups.remove_all()
     apparmor.unload()
 
 

@@ -39,7 +39,7 @@ from orchestr8.api.pods.pod import (
     WeightedPodAffinityTerm,
 )
 from orchestr8.master.scheduler import cycle
-from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.info import PodInfo
 

@@ -14,7 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from distribution import one_file
+from distribution import binary
 from orchestr8.release import file
 from orchestr8.release.versions import Versions
 from tests.bench import machine
@@ -57,7 +57,7 @@ def measure(folder: Path, rounds: int) -> list[Figure]:
 
 def _virtual_environment(folder: Path) -> Path:
     subprocess.run([sys.executable, "-m", "venv", folder / "venv"], check=True)
-    wheel = one_file.build_wheel(folder / "wheel")
+    wheel = binary.build_wheel(folder / "wheel")
     subprocess.run(
         [folder / "venv/bin/pip", "install", "-q", "-c", machine.ROOT / "constraints.txt", wheel], check=True
     )

@@ -15,7 +15,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.whatif.route import WhatIf
-from orchestr8.master.whatif.trial import Trial
+from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.command import Put, Txn
 from tests.unit.master.apiserver import samples
 from tests.unit.master.apiserver.local_api import Api

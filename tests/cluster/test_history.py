@@ -7,7 +7,7 @@ import yaml
 
 from orchestr8.api.kinds import by_name
 from orchestr8.client.resources import Resource
-from orchestr8.manifests.portable import built_in_kind
+from orchestr8.manifests.export import built_in_kind
 from tests.cluster import manifests
 from tests.cluster.api import until
 from tests.cluster.space import space as new_space

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 
-from distribution import one_file, signing
-from distribution.workshop import SOURCE, Cache
+from distribution import binary, signing
+from distribution.build_support import SOURCE, Cache
 from orchestr8.release import tree
 from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture, version_order
@@ -64,22 +64,22 @@ def variant(
     parts, _, commit = _built(architecture)
     version = version or later()
     signer = SigningKey.generate() if other_key else key()
-    naming = one_file.identity_files(version, commit, signer)
+    naming = binary.identity_files(version, commit, signer)
     if failing_hosts:
         hosts = "|".join(each if each == "*" else shlex.quote(each) for each in failing_hosts)
         first, _, rest = naming[tree.COMMAND].content.partition(b"\n")
         failing = b"\n".join([first, _FAIL.format(hosts=hosts, failure=FAILURE).encode(), rest])
         naming[tree.COMMAND] = naming[tree.COMMAND]._replace(content=failing)
     path = _new_folder() / "orchestr8"
-    oldest = upgrades_from or one_file.UPGRADES_FROM
-    one_file.write(path, parts, naming, signer, version=version, commit=commit, upgrades_from=oldest)
+    oldest = upgrades_from or binary.UPGRADES_FROM
+    binary.write(path, parts, naming, signer, version=version, commit=commit, upgrades_from=oldest)
     return path
 
 
 @cache
-def _built(architecture: str) -> tuple[one_file.Parts, str, str]:
-    wheel = one_file.build_wheel(_new_folder())
-    return one_file.build_parts(CACHE, wheel, architecture), *one_file.version_of(wheel)
+def _built(architecture: str) -> tuple[binary.Parts, str, str]:
+    wheel = binary.build_wheel(_new_folder())
+    return binary.build_parts(CACHE, wheel, architecture), *binary.version_of(wheel)
 
 
 def _new_folder() -> Path:

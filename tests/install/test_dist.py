@@ -16,7 +16,7 @@ from cyclonedx.validation.json import JsonStrictValidator
 from license_expression import get_spdx_licensing
 from packageurl import PackageURL
 
-from distribution.workshop import SOURCE
+from distribution.build_support import SOURCE
 from orchestr8.release import file
 from tests.install import debian, dist
 from tests.install.machine import machines

@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from distribution.build_support import run
 from distribution.downloads import DEBIAN_ARCHITECTURES, debian_sources
-from distribution.workshop import run
 from orchestr8.doctor.model import PACKAGES
 from tests.install import debian
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from distribution.workshop import run
+from distribution.build_support import run
 from tests.vm.images import Image
 
 T = TypeVar("T")

@@ -16,9 +16,9 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, Object, ObjectMeta
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import check_conditions, check_text, check_unchanged, enumerate_paths
+from orchestr8.api.validation.common import check_conditions, check_text, check_unchanged, enumerate_paths
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_annotations
+from orchestr8.api.validation.metadata import check_annotations
 
 PENDING, ISSUED = "Pending", "Issued"
 FINAL_CONDITIONS = (ISSUED, "Denied", "Failed")

@@ -14,7 +14,7 @@ from orchestr8.api.machinery.columns import NAME, NONE, Cell, Column
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import check_length, check_text, check_unchanged
+from orchestr8.api.validation.common import check_length, check_text, check_unchanged
 from orchestr8.api.validation.field_errors import FieldErrors
 
 _BUNDLE_BYTES = 1_048_576

@@ -6,9 +6,9 @@ from orchestr8.api.access.pod_certificates import check_lifetime, check_user_ann
 from orchestr8.api.access.trust_bundles import bundle_name, signer_name
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volumes import ClusterTrustBundleProjection, PodCertificateProjection
-from orchestr8.api.validation.common_rules import check_text
+from orchestr8.api.validation.common import check_text
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 
 KEY_TYPES = ("ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519", "RSA3072", "RSA4096")
 

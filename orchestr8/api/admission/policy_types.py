@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 
 from orchestr8.api.admission.policies import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
 from orchestr8.api.admission.webhooks import POLICY_VARIABLES
-from orchestr8.api.cel.declared import ANYTHING, Declared
 from orchestr8.api.cel.engine import type_problem
+from orchestr8.api.cel.static_types import ANYTHING, Declared
 from orchestr8.api.validation.field_errors import FieldErrors
 
 Policy = ValidatingAdmissionPolicy | MutatingAdmissionPolicy

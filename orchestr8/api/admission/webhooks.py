@@ -12,7 +12,7 @@ from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelector, Object
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 from orchestr8.errors import BadRequest
 
 GROUP = "admissionregistration.k8s.io"

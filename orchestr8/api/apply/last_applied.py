@@ -12,7 +12,7 @@ from typing import Any
 
 from orchestr8.api.apply.field_sets import Fields, difference, without_below
 from orchestr8.api.apply.layout import Layout, differences, fields_of_value
-from orchestr8.api.validation.metadata_rules import ANNOTATION_BYTES
+from orchestr8.api.validation.metadata import ANNOTATION_BYTES
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL = "kubectl"

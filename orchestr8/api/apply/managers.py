@@ -14,10 +14,10 @@ from typing import Any, Literal
 
 import msgspec
 
-from orchestr8.api.apply.applying import check_unique, merge_config, prune_dropped
 from orchestr8.api.apply.field_sets import Fields, difference, intersection, is_set, paths, union, without_below
 from orchestr8.api.apply.last_applied import KUBECTL, last_applied_fields
 from orchestr8.api.apply.layout import Layout, differences, fields_of_value
+from orchestr8.api.apply.merge import check_unique, merge_config, prune_dropped
 from orchestr8.api.encoding import canonical
 from orchestr8.api.meta import ManagedFieldsEntry
 from orchestr8.errors import Cause, Conflict

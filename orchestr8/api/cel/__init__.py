@@ -5,7 +5,7 @@
 | engine.py | the public interface for compiling and evaluating expressions |
 | tokens.py, parser.py | lexer and parser |
 | compiler.py | type-checks a syntax tree and compiles it to a function |
-| declared.py, schema_types.py | static types of variables |
+| static_types.py, schema_types.py | static types of variables |
 | macros.py | macros that bind variables: all, exists, map, transformList ... |
 | values.py, access.py | value types, equality, and field and index access |
 | cost.py | the cost limit of an evaluation |

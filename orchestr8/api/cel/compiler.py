@@ -11,10 +11,10 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from orchestr8.api.cel import access, cost, library, macros
-from orchestr8.api.cel.declared import ANYTHING, Declared
 from orchestr8.api.cel.macros import MACROS, Macro, Run, Variables
 from orchestr8.api.cel.names import unescaped
 from orchestr8.api.cel.parser import SyntaxNode, dotted_name
+from orchestr8.api.cel.static_types import ANYTHING, Declared
 from orchestr8.api.cel.tokens import CompilationFailed
 from orchestr8.api.cel.values import DYN, NO_OVERLOAD, NONE, TYPE_NAMES, Optional, Type, checked_bool, type_of
 

@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Any
 
 from orchestr8.api.cel import cost
-from orchestr8.api.cel.declared import ANYTHING, Declared
+from orchestr8.api.cel.static_types import ANYTHING, Declared
 from orchestr8.api.cel.values import to_json
 from orchestr8.errors import BadRequest, Orchestr8Error
 

@@ -6,8 +6,8 @@ Kubernetes, "Validation rules", section on the type system.
 
 from __future__ import annotations
 
-from orchestr8.api.cel.declared import ANYTHING, Declared
 from orchestr8.api.cel.names import escaped
+from orchestr8.api.cel.static_types import ANYTHING, Declared
 from orchestr8.api.cel.values import DYN, Duration, Timestamp
 from orchestr8.api.custom.definition import JSONSchemaProps
 

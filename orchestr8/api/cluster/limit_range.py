@@ -13,7 +13,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.columns import CREATED_AT, NAME, name_and_creation
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
-from orchestr8.api.pods.container_rules import check_quantities
+from orchestr8.api.pods.container_validation import check_quantities
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 

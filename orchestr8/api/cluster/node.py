@@ -12,8 +12,8 @@ from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.machinery.kind import STATUS, Kind, proxy
 from orchestr8.api.meta import Object, ObjectMeta
-from orchestr8.api.pods.container_rules import check_quantities
-from orchestr8.api.pods.placement_rules import EFFECTS
+from orchestr8.api.pods.container_validation import check_quantities
+from orchestr8.api.pods.placement_validation import EFFECTS
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 

@@ -10,7 +10,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta
-from orchestr8.api.pods.container_rules import check_quantities
+from orchestr8.api.pods.container_validation import check_quantities
 from orchestr8.api.validation.field_errors import FieldErrors
 
 TERMINATING, NOT_TERMINATING = "Terminating", "NotTerminating"

@@ -15,10 +15,10 @@ from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.placement import Toleration
-from orchestr8.api.pods.placement_rules import check_toleration
+from orchestr8.api.pods.placement_validation import check_toleration
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_labels
+from orchestr8.api.validation.metadata import check_labels
 
 GROUP = "node.k8s.io"
 HANDLERS = ("crun", "runc")  # names of Podman's default runtimes

@@ -14,7 +14,7 @@ from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, Object, ObjectMeta
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import check_conditions, check_text, check_unchanged
+from orchestr8.api.validation.common import check_conditions, check_text, check_unchanged
 from orchestr8.api.validation.field_errors import FieldErrors
 
 RUNNING, SUCCEEDED, FAILED = "Running", "Succeeded", "Failed"

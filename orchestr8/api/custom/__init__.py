@@ -3,7 +3,7 @@
 | file | contents |
 |---|---|
 | definition.py | the models of CustomResourceDefinition and its schemas |
-| definition_rules.py, structural.py | validation of a definition and of its schemas |
+| definition_validation.py, structural.py | validation of a definition and of its schemas |
 | object.py | the model of a custom object, and its kind name in the store |
 | kind.py | one version of a definition as an ordinary Kind, with its columns and /scale |
 | pruning.py | removal of unknown fields, and defaulting |

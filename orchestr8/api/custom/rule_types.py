@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.api.cel.declared import Declared
 from orchestr8.api.cel.engine import type_problem
 from orchestr8.api.cel.schema_types import schema_type
+from orchestr8.api.cel.static_types import Declared
 from orchestr8.api.cel.values import Optional
 from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps, schemas_of
 from orchestr8.api.validation.field_errors import FieldErrors

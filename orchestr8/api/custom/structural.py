@@ -11,10 +11,10 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.cel import engine
+from orchestr8.api.custom.cel_rules import REASONS, is_transition, rule_problem
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.pruning import fill_defaults, prune, schema_of_field
-from orchestr8.api.custom.rules import REASONS, is_transition, rule_problem
-from orchestr8.api.custom.values import SchemaChecker
+from orchestr8.api.custom.schema_validation import SchemaChecker
 from orchestr8.api.validation.field_errors import FieldErrors
 
 _TYPES = ("array", "boolean", "integer", "number", "object", "string")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import driver_name
+from orchestr8.api.validation.common import driver_name
 
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,31}")
 

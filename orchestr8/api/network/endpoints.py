@@ -9,7 +9,7 @@ from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age, 
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.network.reservations import special_purpose_problem
 from orchestr8.api.network.service import Endpoints, EndpointSlice, EndpointSubset, SliceEndpointPort
-from orchestr8.api.pods.container_rules import PROTOCOLS
+from orchestr8.api.pods.container_validation import PROTOCOLS
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 

@@ -13,7 +13,7 @@ from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, Object, ObjectMeta
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import check_text, check_unchanged, enumerate_paths
+from orchestr8.api.validation.common import check_text, check_unchanged, enumerate_paths
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.util.addresses import parse_address, parse_network
 

@@ -14,7 +14,7 @@ from orchestr8.api.fields import ApiStruct, about, always
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_labels
+from orchestr8.api.validation.metadata import check_labels
 from orchestr8.util.addresses import is_routable_unicast, parse_address, parse_network
 
 CLASS_POOL = "orchestr8.io/pool"  # spec.loadBalancerClass: always use an address from a pool

@@ -24,7 +24,7 @@ from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 from orchestr8.util.addresses import parse_network
 
 INGRESS, EGRESS = "Ingress", "Egress"

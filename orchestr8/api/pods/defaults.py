@@ -27,7 +27,7 @@ from orchestr8.api.pods.pod import (
 )
 from orchestr8.api.pods.resources import in_nanos, peak_amounts, qos_class
 from orchestr8.api.pods.token_volume import TOKEN_SECONDS, VOLUME_FILE_MODE, has_token_volume, with_token_volume
-from orchestr8.api.storage.volume_rules import default_claim_spec
+from orchestr8.api.storage.volume_validation import default_claim_spec
 from orchestr8.api.well_known import MEMORY_PRESSURE_TAINT, NOT_READY_TAINT, UNREACHABLE_TAINT
 
 C = TypeVar("C", bound=Container)

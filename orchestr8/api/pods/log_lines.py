@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.machinery import selectors
-from orchestr8.api.pods.log_terms import LEVELS
+from orchestr8.api.pods.log_constants import LEVELS
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 

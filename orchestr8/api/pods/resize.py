@@ -10,7 +10,7 @@ from collections.abc import Mapping
 import msgspec
 
 from orchestr8.api.machinery import quantity
-from orchestr8.api.pods.container_rules import check_container, check_resources
+from orchestr8.api.pods.container_validation import check_container, check_resources
 from orchestr8.api.pods.pod import Container, EphemeralContainer, Pod, PodSpec, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.validation.field_errors import FieldErrors

@@ -14,7 +14,7 @@ from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.storage.volume import PersistentVolumeSpec
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import check_count, check_length, check_text, check_unchanged, driver_name
+from orchestr8.api.validation.common import check_count, check_length, check_text, check_unchanged, driver_name
 from orchestr8.api.validation.field_errors import FieldErrors
 
 ATTRIBUTES_PROTECTION = "kubernetes.io/vac-protection"  # finalizer that keeps a class while it is in use

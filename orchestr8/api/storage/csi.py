@@ -13,7 +13,7 @@ from orchestr8.api.machinery.columns import AGE, CREATED_AT, NAME, NONE, Cell, C
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import (
+from orchestr8.api.validation.common import (
     check_amount,
     check_length,
     check_text,
@@ -23,7 +23,7 @@ from orchestr8.api.validation.common_rules import (
     enumerate_paths,
 )
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 
 UNSET = "<unset>"
 _NODE_ID_BYTES = 256

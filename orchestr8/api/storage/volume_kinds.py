@@ -11,7 +11,7 @@ from orchestr8.api.meta import Object
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
-from orchestr8.api.storage.volume_rules import (
+from orchestr8.api.storage.volume_validation import (
     check_claim,
     check_claim_update,
     check_class,

@@ -11,14 +11,14 @@ from typing import TypeVar
 
 from orchestr8.api import kinds
 from orchestr8.api.custom.definition import CustomResourceDefinition
-from orchestr8.api.custom.definition_rules import check_group
+from orchestr8.api.custom.definition_validation import check_group
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.pod_rules import check_pod
+from orchestr8.api.pods.pod_validation import check_pod
 from orchestr8.api.pods.resize import check_ephemeral, check_ephemeral_update, check_resize
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_metadata, check_metadata_update
+from orchestr8.api.validation.metadata import check_metadata, check_metadata_update
 from orchestr8.api.validation.ratcheting import new_errors
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.errors import Cause

@@ -18,7 +18,7 @@ from orchestr8.api.machinery.content_cache import cached_by_content
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.confinement import SAFE_SYSCTLS, is_safe_sysctl
 from orchestr8.api.pods.pod import Pod, PodSpec
-from orchestr8.api.storage import volume_rules
+from orchestr8.api.storage import volume_validation
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.validation import syntax
@@ -160,7 +160,7 @@ _PERSISTENT_VOLUME = (
     ),
     *(
         UnsupportedField(source, "refuse", "only local, hostPath and nfs volumes can be mounted")
-        for source in volume_rules.unsupported_sources()
+        for source in volume_validation.unsupported_sources()
     ),
 )
 _AUTOSCALER = tuple(

@@ -13,7 +13,12 @@ from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.workloads.template_rules import check_amount, check_selected_template, check_selector_update, is_zero
+from orchestr8.api.workloads.template_validation import (
+    check_amount,
+    check_selected_template,
+    check_selector_update,
+    is_zero,
+)
 
 
 class RollingUpdateDaemonSet(ApiStruct, frozen=True, kw_only=True):

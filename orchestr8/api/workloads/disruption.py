@@ -11,8 +11,8 @@ from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Condition, LabelSelector, Object, ObjectMeta
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
-from orchestr8.api.workloads.template_rules import check_amount
+from orchestr8.api.validation.metadata import check_selector
+from orchestr8.api.workloads.template_validation import check_amount
 
 GROUP = "policy"
 ALWAYS_ALLOW = "AlwaysAllow"

@@ -13,7 +13,7 @@ from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Col
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, with_metadata
 from orchestr8.api.pods.defaults import default_template
-from orchestr8.api.workloads.job_rules import check_cron_job, check_job, check_job_update
+from orchestr8.api.workloads.job_validation import check_cron_job, check_job, check_job_update
 from orchestr8.api.workloads.jobs import (
     CONTROLLER_UID_LABEL,
     JOB_NAME_LABEL,

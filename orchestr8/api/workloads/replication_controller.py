@@ -11,10 +11,10 @@ from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, with_metadata
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
-from orchestr8.api.pods.pod_rules import check_template
+from orchestr8.api.pods.pod_validation import check_template
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.workloads.replicas import SCALE
-from orchestr8.api.workloads.template_rules import check_selected_template
+from orchestr8.api.workloads.template_validation import check_selected_template
 
 
 class ReplicationControllerCondition(ApiStruct, frozen=True, kw_only=True):

@@ -14,11 +14,11 @@ from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, controller_of
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume_rules import check_claim_spec, default_claim_spec
+from orchestr8.api.storage.volume_validation import check_claim_spec, default_claim_spec
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.workloads.replicas import SCALE
-from orchestr8.api.workloads.template_rules import check_amount, check_selected_template, is_zero
+from orchestr8.api.workloads.template_validation import check_amount, check_selected_template, is_zero
 
 
 class StatefulSetOrdinals(ApiStruct, frozen=True, kw_only=True):

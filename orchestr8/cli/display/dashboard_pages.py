@@ -13,7 +13,7 @@ import click
 
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Orchestr8Error
-from orchestr8.util.dashboard_addresses import NO_NAMESPACE, object_page, page_address
+from orchestr8.util.dashboard_urls import NO_NAMESPACE, object_page, page_address
 
 
 class _Page(NamedTuple):

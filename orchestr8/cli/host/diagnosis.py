@@ -10,7 +10,7 @@ from pathlib import Path
 import trio
 
 from orchestr8 import config
-from orchestr8.cli.display import advice
+from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.failures import DENIED, Failure
 from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.config import MasterSettings, WorkerSection
@@ -46,7 +46,7 @@ def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple
     has just reported them.
     """
     if os.geteuid():
-        hint = f"sudo {advice.program()} doctor, or: {advice.program()} doctor --all"
+        hint = f"sudo {suggested_commands.program()} doctor, or: {suggested_commands.program()} doctor --all"
         raise Failure("only root can check this host", hint, DENIED)
     own, answers, probed = roles_here(), [], dict[tuple[str, int], PortOfHost]()
     master = local_master_settings(None, None)

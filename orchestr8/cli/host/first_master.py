@@ -8,7 +8,7 @@ from pathlib import Path
 
 from orchestr8 import config
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import adoption, unfinished
+from orchestr8.cli.host import adoption, setup_marker
 from orchestr8.pki import files
 from orchestr8.raft.membership.founding import IDENTITY
 from orchestr8.util.names import host_name
@@ -32,7 +32,7 @@ class EarlierSetup:
     @property
     def has_worker(self) -> bool:
         """Return whether the host is meant to run pods. If so, its worker is kept even without --worker."""
-        return self.is_from_up or self.unfinished_command == unfinished.INIT_WITH_WORKER
+        return self.is_from_up or self.unfinished_command == setup_marker.INIT_WITH_WORKER
 
     def is_resumable(self, *, starts: bool, also_worker: bool) -> bool:
         """Return whether `master init` has work left to do."""
@@ -46,13 +46,13 @@ class EarlierSetup:
 
 def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
     """Inspect a master's settings file and state directory. Raises ConfigError."""
-    has_ca, command = files.load_authority(data_dir / "pki") is not None, unfinished.command_in(data_dir)
+    has_ca, command = files.load_authority(data_dir / "pki") is not None, setup_marker.command_in(data_dir)
     if not (has_ca or command):
         return EarlierSetup()
     is_default = (file, data_dir) == (config.CONFIG_DIR / "master.toml", config.STATE_DIR / "master")
     settings = config.load_master(file) if file.exists() else config.load_master() if is_default else None
     settings = settings or config.MasterSettings()
-    is_from_join = command == unfinished.JOIN or (file.with_suffix(".d") / "10-join.toml").exists()
+    is_from_join = command == setup_marker.JOIN or (file.with_suffix(".d") / "10-join.toml").exists()
     is_from_up = not is_from_join and adoption.was_created_by_up(settings, data_dir)
     name_file = data_dir / "raft" / IDENTITY
     name = settings.master.name if settings.members else ""

@@ -10,7 +10,7 @@ import click
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import Failure, require_root
-from orchestr8.cli.host import checks, packages, units
+from orchestr8.cli.host import packages, preflight, units
 from orchestr8.cli.shell import installed_files
 from orchestr8.release import file, keys, tree, versions
 from orchestr8.upgrade.systemd import unit_of
@@ -60,7 +60,7 @@ def prepare_for(roles: Collection[str], verb: str, name: str, data_dir: Path | N
     require_root(verb)
     units.require_readable_installation()
     packages.install_missing(roles)
-    checks.run_preflight_checks(roles, name=name, data_dir=data_dir)
+    preflight.run_preflight_checks(roles, name=name, data_dir=data_dir)
     if units.active_roles():  # only an upgrade may change the version of a running role
         return
     install_binary()

@@ -9,7 +9,7 @@ from collections.abc import Collection
 
 import click
 
-from orchestr8.cli.display import advice, output
+from orchestr8.cli.display import output, suggested_commands
 from orchestr8.doctor.model import PACKAGES
 
 _APT_SECONDS = 1800
@@ -48,7 +48,7 @@ def install_missing(roles: Collection[str]) -> None:
         result = run_when_unlocked(deadline, *install)
     if result.returncode != 0:
         reason = "; ".join(result.stderr.strip().splitlines()[-3:])
-        command = advice.as_root(f"apt install --no-install-recommends {' '.join(missing)}")
+        command = suggested_commands.as_root(f"apt install --no-install-recommends {' '.join(missing)}")
         output.print_warnings([f"could not install the packages ({reason}); to retry: {command}"])
 
 

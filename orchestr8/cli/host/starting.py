@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from orchestr8.cli import node_control
-from orchestr8.cli.display import advice
+from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import units
 from orchestr8.upgrade.systemd import unit_of
@@ -64,4 +64,5 @@ def wait_until_active(role: str) -> None:
 
 
 def failure_hint(role: str) -> str:
-    return f"find the cause, then repeat this command to resume: {advice.as_root(f'journalctl -u {unit_of(role)}')}"
+    journal = suggested_commands.as_root(f"journalctl -u {unit_of(role)}")
+    return f"find the cause, then repeat this command to resume: {journal}"

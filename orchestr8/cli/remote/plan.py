@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from orchestr8.cli.host import unfinished
+from orchestr8.cli.host import setup_marker
 from orchestr8.cli.remote.cluster_file import WantedHost, parse_login
 from orchestr8.cli.remote.observed import ClusterState, ObservedHost
 from orchestr8.config import HOST_NAME
@@ -102,7 +102,7 @@ def plan_growth(
         (host, role)
         for host in hosts
         for role in host.wanted.roles
-        if role in host.roles and host.roles[role].unfinished == unfinished.JOIN
+        if role in host.roles and host.roles[role].unfinished == setup_marker.JOIN
     ]
     missing = [(host, role) for role in ("master", "worker") for host in hosts if _lacks(host, role)]
     if not any(host.roles for host in hosts):
@@ -241,7 +241,7 @@ def _resume_first_master(masters: Sequence[ObservedHost], hosts: Sequence[Observ
     for host in masters:
         if host.has_run_up:
             return [SshStep("adopt", host, "master", _first_address(host, hosts))]
-        if host.roles["master"].unfinished in (unfinished.INIT, unfinished.INIT_WITH_WORKER):
+        if host.roles["master"].unfinished in (setup_marker.INIT, setup_marker.INIT_WITH_WORKER):
             return [SshStep("resume init", host, "master", host.wanted.address)]
     return []
 

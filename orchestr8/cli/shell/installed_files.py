@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli.shell import manual
+from orchestr8.cli.shell import man_pages
 from orchestr8.cli.verbs import completion
 from orchestr8.release.versions import create_readable_directory
 
@@ -22,7 +22,7 @@ def place(root: Path = Path("/")) -> list[Path]:
     """Write this version's files, replacing those of earlier versions, and return their paths. Raises OSError."""
     command = click.get_current_context().find_root().command
     files = {root / path: completion.script(command, shell) for shell, path in SCRIPTS.items()}
-    files |= {root / PAGES / name: text for name, text in manual.pages(command).items()}
+    files |= {root / PAGES / name: text for name, text in man_pages.pages(command).items()}
     remove(root)
     for path, text in files.items():
         create_readable_directory(path.parent)
@@ -34,7 +34,7 @@ def place(root: Path = Path("/")) -> list[Path]:
 def remove(root: Path = Path("/")) -> list[Path]:
     """Remove the files that any version installed, and return their paths. Raises OSError."""
     pages = sorted((root / PAGES).glob("orchestr8*.1"))
-    ours = [page for page in pages if page.is_file() and page.read_bytes().startswith(manual.FIRST_LINE.encode())]
+    ours = [page for page in pages if page.is_file() and page.read_bytes().startswith(man_pages.FIRST_LINE.encode())]
     ours += [root / path for path in SCRIPTS.values() if (root / path).exists()]
     for path in ours:
         path.unlink()

@@ -119,7 +119,7 @@ def get(cluster: Cluster, name: str, where: Path) -> None:
 
     The file remains encrypted with the recovery key.
     """
-    from orchestr8.backup import archive, folder
+    from orchestr8.backup import archive, directory
 
     def target_path(name: str) -> Path:
         path = where / name if where.is_dir() else where
@@ -127,7 +127,7 @@ def get(cluster: Cluster, name: str, where: Path) -> None:
             raise Failure(f"{path} already exists", "choose another file with -o", 4)
         return path
 
-    if name != folder.LATEST or not where.is_dir():
+    if name != directory.LATEST or not where.is_dir():
         target_path(name)  # fail before the download starts
     _connect_to_holder(cluster, name)
     temporary = (where if where.is_dir() else where.parent) / f".orchestr8-{secrets.token_hex(8)}.new"
@@ -137,7 +137,7 @@ def get(cluster: Cluster, name: str, where: Path) -> None:
             for chunk in cluster.api.stream(f"{_PATH}/{name}", accept="application/octet-stream"):
                 file.write(chunk)
         header = archive.check(temporary)
-        path = target_path(folder.name_of(header) if name == folder.LATEST else name)
+        path = target_path(directory.name_of(header) if name == directory.LATEST else name)
         temporary.rename(path)
     finally:
         temporary.unlink(missing_ok=True)
@@ -184,16 +184,16 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
 
 def _connect_to_holder(cluster: Cluster, name: str) -> None:
     """Connect to the master that stores this backup. Each master serves only its own backups."""
-    from orchestr8.backup import folder
+    from orchestr8.backup import directory
 
     masters = cluster.api.get(_PATH)["masters"]  # the connected master is listed first
     holders = {
         entry["name"]: master["master"]
         for master in reversed(masters)
         for entry in master.get("entries", ())
-        if name != folder.LATEST or (entry.get("header") or {}).get("reason") != folder.BEFORE_RESTORE
+        if name != directory.LATEST or (entry.get("header") or {}).get("reason") != directory.BEFORE_RESTORE
     }
-    if name == folder.LATEST:
+    if name == directory.LATEST:
         output.print_warnings(
             f"{each['problem']}: it may have a newer backup" for each in masters if each.get("problem")
         )

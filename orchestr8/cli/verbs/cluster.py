@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.display import advice
+from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.host.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
 from orchestr8.cli.remote import cluster_file, plan, ssh
@@ -139,7 +139,7 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
     click.echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
     for line in sudo_user.share_kubeconfig(document, path):
         click.echo(line)
-    click.echo(f"Next:  {advice.program()} status")
+    click.echo(f"Next:  {suggested_commands.program()} status")
 
 
 @cluster.command(

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from orchestr8.cli.cluster import Cluster, reporting_errors
-from orchestr8.cli.display import advice
+from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.failures import TIMED_OUT, Failure, require_root
 from orchestr8.cli.host.local_master import (
     kubeconfig_document,
@@ -122,7 +122,7 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
             document = kubeconfig_document(settings, None, for_this_host=True, running=False)
             notes.extend(sudo_user.share_kubeconfig(document, path, local_authorities(settings).lineage))
             if data_dir is None and config.SYSTEMD_DIR.is_dir():
-                adopt = advice.as_root(f"{advice.program()} master init --worker")
+                adopt = suggested_commands.as_root(f"{suggested_commands.program()} master init --worker")
                 notes.append(f"To keep this cluster running after a reboot, or to add hosts:  {adopt}")
 
         async def role(lifetime: Lifetime) -> None:

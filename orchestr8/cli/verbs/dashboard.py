@@ -9,7 +9,7 @@ import click
 from orchestr8 import limits
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
-from orchestr8.util.dashboard_addresses import object_page, page_address
+from orchestr8.util.dashboard_urls import object_page, page_address
 
 _MINUTES = limits.LOGIN_LINK_SECONDS // 60
 

@@ -21,7 +21,8 @@ from orchestr8.cli.verbs.apply import apply_manifest
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client import manifests
 from orchestr8.errors import NotFound, Orchestr8Error
-from orchestr8.manifests import differences, yaml_values
+from orchestr8.manifests import diff as differences
+from orchestr8.manifests import yaml_values
 
 Document = dict[str, Any]
 _DIFFERENT, _NOT_COMPARED = 1, 2  # the exit codes of diff(1)

@@ -14,8 +14,8 @@ from orchestr8.cli.cluster import Cluster, print_page_address, reporting_errors,
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
 from orchestr8.cli.failures import CHECK_FAILED, FAILED
-from orchestr8.cli.host.checks import print_problems
 from orchestr8.cli.host.diagnosis import examine_this_host, roles_here
+from orchestr8.cli.host.preflight import print_problems
 from orchestr8.doctor.model import CheckResult
 from orchestr8.doctor.pairs import listed
 from orchestr8.doctor.report import DoctorReport, HostResults, PairResult, doctor_report

@@ -19,9 +19,10 @@ from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
-from orchestr8.manifests import portable, yaml_values
-from orchestr8.manifests.authored import Document
-from orchestr8.master.state.record_keys import PREFIX as _SOURCE
+from orchestr8.manifests import export as portable
+from orchestr8.manifests import yaml_values
+from orchestr8.manifests.user_fields import Document
+from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.pki.files import write_private_chunks
 
 # `import` uses these lines to detect a truncated file.
@@ -57,8 +58,8 @@ def export(cluster: Cluster, file: str, no_secrets: bool, for_kubernetes: bool) 
     for document in _documents(cluster, no_secrets):
         if (manifest := _manifest(document, for_kubernetes)) is not None:
             manifests.append(manifest)
-        elif (name := document["metadata"]["name"]).startswith(_SOURCE):
-            source = name.removeprefix(_SOURCE).replace(".", "/")
+        elif (name := document["metadata"]["name"]).startswith(SOURCE_PREFIX):
+            source = name.removeprefix(SOURCE_PREFIX).replace(".", "/")
             output.print_warnings([f"skipped Git source {source}, which uses one user's permissions; add it again"])
     manifests.sort(key=_sort_key)
     kinds = [portable.built_in_kind(each) for each in manifests]

@@ -14,10 +14,10 @@ import click
 
 from orchestr8 import limits
 from orchestr8.api.cluster.settings import GROUP
+from orchestr8.api.custom.cel_rules import validate_custom
 from orchestr8.api.custom.definition import CustomResourceDefinition
-from orchestr8.api.custom.definition_rules import default_definition
+from orchestr8.api.custom.definition_validation import default_definition
 from orchestr8.api.custom.kind import CustomKind, kinds_of
-from orchestr8.api.custom.rules import validate_custom
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.cli.cluster import Cluster, with_cluster
@@ -27,7 +27,7 @@ from orchestr8.cli.objects import files
 from orchestr8.cli.verbs.apply import apply_manifest, wait_until_served
 from orchestr8.cli.verbs.export import FIRST_LINE, LAST_LINE
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
-from orchestr8.manifests import portable
+from orchestr8.manifests import export
 from orchestr8.manifests.manifest_text import Manifest, ManifestError, parse
 from orchestr8.master.apiserver.versions.local_conversion import decode_object
 from orchestr8.master.ingress.gateway import installation
@@ -98,7 +98,7 @@ def _read(data: bytes, source: str) -> list[Manifest]:
         earlier = first.setdefault((each.api_version.rpartition("/")[0], each.kind, each.namespace, each.name), each)
         if earlier is not each:
             raise ManifestError(each.where, f"{each.kind} {each.name} is already defined at {earlier.where}")
-    return sorted(manifests, key=lambda each: portable.apply_order(each.document))
+    return sorted(manifests, key=lambda each: export.apply_order(each.document))
 
 
 def _supported_manifests(cluster: Cluster, manifests: list[Manifest]) -> list[Manifest]:
@@ -154,7 +154,7 @@ class _DryRun:
         if (custom := self._kinds.get((manifest.api_version, manifest.kind))) is not None:
             self._check_custom(custom, manifest)
             return
-        kind, placed = portable.built_in_kind(manifest.document), files.place(self._cluster, manifest)
+        kind, placed = export.built_in_kind(manifest.document), files.place(self._cluster, manifest)
         if placed.namespace in self._new_namespaces:
             document = {
                 **placed.document,

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.display import advice
+from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.failures import Failure, require_root, require_writable
 from orchestr8.cli.host.local_master import kubeconfig_option, kubeconfig_path
 from orchestr8.cli.objects.files import read_text
@@ -107,7 +107,7 @@ def init(
     """
     with reporting_errors(api_hints=False):
         from orchestr8 import config as configuration
-        from orchestr8.cli.host import adoption, first_master, installation, unfinished
+        from orchestr8.cli.host import adoption, first_master, installation, setup_marker
         from orchestr8.cli.verbs.token import member_line
 
         file = config or configuration.CONFIG_DIR / "master.toml"
@@ -151,7 +151,7 @@ def init(
             click.echo(f"resuming the setup of master {host}")
         text = _master_toml(host, own, {host: host_port(own, existing.master.rpc_port), **others}, data_dir)
         _check_settings(file, text)
-        unfinished.begin(directory, unfinished.INIT_WITH_WORKER if also_worker else unfinished.INIT)
+        setup_marker.begin(directory, setup_marker.INIT_WITH_WORKER if also_worker else setup_marker.INIT)
         if earlier.is_from_up:
             _write_adopted_worker_settings(host, host_port(own, existing.master.rpc_port), address)
         settings, is_changed = _write_settings(file, text)
@@ -167,10 +167,10 @@ def init(
             with_tokens = not (no_tokens or others)
             _start(settings, address, also_worker=also_worker, with_tokens=with_tokens, restart=is_changed)
         else:
-            foreground = advice.as_root(f"{advice.program()} master")
+            foreground = suggested_commands.as_root(f"{suggested_commands.program()} master")
             click.echo(f"\nRun it:         {start_advice('master')}    (or: {foreground})")
             click.echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
-        unfinished.finish(directory)
+        setup_marker.finish(directory)
 
 
 def _require_resumable(earlier: EarlierSetup, directory: Path, *, starts: bool, also_worker: bool) -> None:
@@ -181,7 +181,7 @@ def _require_resumable(earlier: EarlierSetup, directory: Path, *, starts: bool, 
         return
     hint = f"run it: {start_advice('master')}"
     if earlier.is_from_up:
-        command = advice.as_root(advice.program())
+        command = suggested_commands.as_root(suggested_commands.program())
         hint = f"run it: {command} up; to add hosts meanwhile: orchestr8 token create"
         if earlier.uses_default_paths and units.is_systemd_running():
             hint = f"to adopt this cluster of `orchestr8 up`: {command} master init --worker"
@@ -251,7 +251,9 @@ def _start(
         click.echo("\nDeploy an example application:\n  orchestr8 example | orchestr8 apply -f - --wait")
     if not with_tokens:
         return
-    join = advice.as_root(f"{'./' if running_tree() else ''}orchestr8 join {settings.members[settings.master.name]}")
+    join = suggested_commands.as_root(
+        f"{'./' if running_tree() else ''}orchestr8 join {settings.members[settings.master.name]}"
+    )
     start, as_master = "" if running_tree() else " --start", "--master --worker" if also_worker else "--master"
     with access.as_administrator(settings) as cluster:
         for_masters, _ = create_token(cluster, "master", uses=_ADDITIONAL_MASTERS, ttl="1h")
@@ -350,7 +352,10 @@ def print_restored(done: NewCluster, name: str, config_file: Path) -> None:
     )
     if done.aside is not None:
         click.echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
-    click.echo(f"\nRun it:  {start_advice('master')}    (or: {advice.as_root(f'{advice.program()} master')})")
+    click.echo(
+        f"\nRun it:  {start_advice('master')}    "
+        f"(or: {suggested_commands.as_root(f'{suggested_commands.program()} master')})"
+    )
     for other in done.members:
         if other != name:
             click.echo(

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli.display import advice, output
+from orchestr8.cli.display import output, suggested_commands
 from orchestr8.cli.failures import Failure, require_root
-from orchestr8.cli.host import checks, installation, packages, units
+from orchestr8.cli.host import installation, packages, preflight, units
 from orchestr8.upgrade.systemd import unit_of
 
 
@@ -45,7 +45,7 @@ def install(roles: tuple[str, ...], unit_dir: Path) -> None:
     units.require_readable_installation()
     packages.install_missing(roles or units.ROLES)
     try:
-        checks.run_preflight_checks(roles or units.ROLES)
+        preflight.run_preflight_checks(roles or units.ROLES)
     except Failure as failure:
         if roles:
             raise
@@ -57,9 +57,9 @@ def install(roles: tuple[str, ...], unit_dir: Path) -> None:
 
 def _next_steps() -> str:
     if active := units.active_roles():
-        restart = advice.as_root(f"systemctl restart {' '.join(map(unit_of, active))}")
+        restart = suggested_commands.as_root(f"systemctl restart {' '.join(map(unit_of, active))}")
         return f"Next, restart to use this version:  {restart}"
-    program = advice.as_root(advice.program())
+    program = suggested_commands.as_root(suggested_commands.program())
     if not units.is_systemd_running():
         return f"systemd is not running on this host. Next:  {program} up"
     return f"Next, unless this host will join an existing cluster:  {program} master init --worker"

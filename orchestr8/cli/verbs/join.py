@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import click
 
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.display import advice, output
+from orchestr8.cli.display import output, suggested_commands
 from orchestr8.cli.failures import UNREACHABLE, Failure, require_root, require_writable
 from orchestr8.cli.host.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
 from orchestr8.cli.objects.files import read_text
@@ -91,7 +91,7 @@ def join(
 ) -> None:
     """Join this host to a cluster as a worker or master."""
     from orchestr8 import config
-    from orchestr8.cli.host import installation, unfinished
+    from orchestr8.cli.host import installation, setup_marker
     from orchestr8.pki import ca, files, join_tokens
 
     if token is not None and token_file is not None:
@@ -108,7 +108,7 @@ def join(
     with reporting_errors(api_hints=False):
         require_writable(directory, drop_in.parent)  # check everything before the token is consumed
         identity = None if force else files.load_identity(directory)
-        if identity is not None and unfinished.command_in(directory.parent) != unfinished.JOIN:
+        if identity is not None and setup_marker.command_in(directory.parent) != setup_marker.JOIN:
             raise _already_joined_error(role, directory)
         chosen_address = own_address or _route_address(where)
         parsed = join_tokens.parse(_read_token(token, token_file))
@@ -119,7 +119,7 @@ def join(
         if identity is None:
             joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner)
             saved_address = chosen_address if role == "master" else own_address
-            unfinished.begin(directory.parent, unfinished.JOIN)
+            setup_marker.begin(directory.parent, setup_marker.JOIN)
             _save(joined, directory, drop_in, _settings_toml(role, host, saved_address, joined, data_dir))
             click.echo(f"joined as {role} {host}; identity in {directory}, settings in {drop_in}")
         else:
@@ -127,12 +127,12 @@ def join(
             click.echo(f"resuming the setup of {role} {host}, which has already joined")
         if starts:
             _start(roles, host, own_address, must_vote=not learner, restart=identity is None)
-        unfinished.finish(directory.parent)
+        setup_marker.finish(directory.parent)
     if starts:
         return
     if role == "worker":
         _warn_about_requirements()
-    foreground = advice.as_root(f"{advice.program()} {role}")
+    foreground = suggested_commands.as_root(f"{suggested_commands.program()} {role}")
     click.echo(f"start it:  {start_advice(role)}    (or, in the foreground: {foreground})")
 
 
@@ -140,10 +140,10 @@ def start_advice(role: str) -> str:
     """Return the command that starts a role after it has been set up."""
     from orchestr8.cli.host import units
 
-    enable = advice.as_root(f"systemctl enable --now {unit_of(role)}")
+    enable = suggested_commands.as_root(f"systemctl enable --now {unit_of(role)}")
     if (units.UNIT_DIR / unit_of(role)).exists():
         return enable
-    return f"{advice.as_root(f'{advice.program()} install')} && {enable}"
+    return f"{suggested_commands.as_root(f'{suggested_commands.program()} install')} && {enable}"
 
 
 def _already_joined_error(role: str, directory: Path) -> Failure:
@@ -153,7 +153,7 @@ def _already_joined_error(role: str, directory: Path) -> Failure:
     hint = f"to start it: {start_advice(role)}; to abandon its pods and join another cluster, add --force"
     master_dir = directory.parent.parent / "master"
     if master_dir.parent == config.STATE_DIR and adoption.was_created_by_up(config.load_master(), master_dir):
-        adopt = advice.as_root(f"{advice.program()} master init --worker")
+        adopt = suggested_commands.as_root(f"{suggested_commands.program()} master init --worker")
         hint = f"it has a cluster from `orchestr8 up`; to let other hosts join that cluster instead: {adopt}"
     return Failure(f"this host has already joined a cluster ({directory})", hint, 4)
 

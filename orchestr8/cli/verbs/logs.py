@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from orchestr8.api.pods.log_terms import LEVELS, WORKLOAD_KINDS
+from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 from orchestr8.cli.cluster import Cluster, duration_seconds, split_lines, with_cluster, with_stale_option
 from orchestr8.cli.failures import Failure, failure

@@ -19,7 +19,7 @@ from orchestr8.cli.verbs.exec import attach_to
 from orchestr8.cli.verbs.expose import service_for
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Orchestr8Error
-from orchestr8.util.dashboard_addresses import object_page
+from orchestr8.util.dashboard_urls import object_page
 from orchestr8.util.terminal_text import program_output
 
 Document = dict[str, Any]

@@ -109,7 +109,7 @@ def _run_local_step(*, carry_out: bool) -> None:
     with reporting_errors(api_hints=False):
         if carry_out:
             from orchestr8.release.keys import trusted_keys
-            from orchestr8.upgrade.places import UpgradePaths
+            from orchestr8.upgrade.paths import UpgradePaths
             from orchestr8.upgrade.switch import Switcher
             from orchestr8.upgrade.systemd import SystemdServices
 
@@ -181,7 +181,7 @@ def _require_healthy_hosts(cluster: Cluster, offline: list[str]) -> None:
     """Run doctor and raise Failure if a check fails. Offline hosts are skipped and upgraded when they return."""
     import msgspec
 
-    from orchestr8.cli.host.checks import print_problems
+    from orchestr8.cli.host.preflight import print_problems
     from orchestr8.doctor.report import DoctorReport
     from orchestr8.problems import FAILURE, shown
 

@@ -1,4 +1,4 @@
-// Builds the URLs of dashboard pages (as dashboard_addresses.py does) and the API paths of objects.
+// Builds the URLs of dashboard pages (as dashboard_urls.py does) and the API paths of objects.
 
 import { h } from "./dom.js";
 import KINDS from "./kinds.js";

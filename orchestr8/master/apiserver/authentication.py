@@ -22,7 +22,7 @@ from orchestr8.pki.bearer_tokens import account_groups, account_named
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import MASTERS
 from orchestr8.store.view import View
-from orchestr8.util.dashboard_addresses import DASHBOARD_PATH
+from orchestr8.util.dashboard_urls import DASHBOARD_PATH
 
 _USER, _GROUP, _UID, _EXTRA = (f"impersonate-{suffix}" for suffix in ("user", "group", "uid", "extra-"))
 _AUTHENTICATION = "authentication.k8s.io"

@@ -15,7 +15,7 @@ from types import TracebackType
 import trio
 
 from orchestr8 import limits
-from orchestr8.raft.waits import patience_seconds
+from orchestr8.raft.timeouts import patience_seconds
 
 _scope: ContextVar[trio.CancelScope | None] = ContextVar("request", default=None)
 

@@ -55,7 +55,7 @@ class ApiStore(Protocol):
 
 
 class ClusterMasters(Protocol):
-    """The cluster's masters and their membership (master/status/masters.py)."""
+    """The cluster's masters and their membership (master/status/membership.py)."""
 
     async def describe(self) -> dict[str, Any]: ...
     def host_names(self) -> frozenset[str]: ...

@@ -43,8 +43,8 @@ from orchestr8.master.apiserver.fairness.streams import StreamLimiter, StreamRea
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.formats.metadata import requested_metadata
 from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, RelayedResponse, Request, Response
+from orchestr8.master.apiserver.non_resource_paths import PathHandler
 from orchestr8.master.apiserver.own_routes import OWN_API, Call
-from orchestr8.master.apiserver.paths import PathHandler
 from orchestr8.master.apiserver.routes import (
     NO_SUCH_RESOURCE,
     PROXY,

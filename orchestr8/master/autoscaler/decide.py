@@ -25,7 +25,7 @@ from orchestr8.api.workloads.autoscaling import (
     HorizontalPodAutoscalerCondition,
     HPAScalingRules,
 )
-from orchestr8.api.workloads.autoscaling_rules import scaling_rules
+from orchestr8.api.workloads.autoscaling_validation import scaling_rules
 from orchestr8.master.autoscaler import adapters
 from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
 from orchestr8.master.autoscaler.metrics import MetricProposal, Tolerance, propose_replicas

@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.manifests import manifest_text, yaml_values
-from orchestr8.manifests.authored import authored_part, with_server_part
+from orchestr8.manifests.user_fields import authored_part, with_server_part
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Response, json_response

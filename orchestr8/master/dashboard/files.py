@@ -18,7 +18,7 @@ from orchestr8.api import kinds
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Request, Response
 from orchestr8.master.ingress import gateway
-from orchestr8.util.dashboard_addresses import DASHBOARD_PATH
+from orchestr8.util.dashboard_urls import DASHBOARD_PATH
 
 STATIC_DIR = Path(__file__).parents[2] / "dashboard"
 _KINDS_MODULE = "lib/kinds.js"  # generated from api/kinds.py

@@ -35,7 +35,7 @@ from orchestr8.pki import bearer_tokens
 from orchestr8.pki.ca import base64url
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
-from orchestr8.util.dashboard_addresses import DASHBOARD_PATH
+from orchestr8.util.dashboard_urls import DASHBOARD_PATH
 
 _ADD_LINK, _SPEND_LINK = "dashboard.addLink", "dashboard.spendLink"
 _CODE_HEADER = "orchestr8-login"  # forms cannot set headers, so another site cannot log a browser in

@@ -19,7 +19,7 @@ from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
-from orchestr8.master.explain.reach import compute_reach, load_neighbourhood
+from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.problems import problem_json

@@ -18,8 +18,8 @@ from orchestr8.errors import CorruptState, Expired, Forbidden, Orchestr8Error, U
 from orchestr8.logs import get_logger
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
 from orchestr8.master.history.ledger import NOTE_BOUNDS, REVISION_BOUNDS, Ledger, retention_cutoff_millis
-from orchestr8.master.history.notes import note_of
 from orchestr8.master.history.revisions import revision_of
+from orchestr8.master.history.timeline_notes import note_of
 from orchestr8.master.state.protocols import MasterStreams, NodeStore
 from orchestr8.raft.files.disk import Disk
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService

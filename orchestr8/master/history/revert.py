@@ -15,8 +15,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
-from orchestr8.manifests import portable
-from orchestr8.manifests.authored import Document, authored_part, with_server_part
+from orchestr8.manifests import export
+from orchestr8.manifests.user_fields import Document, authored_part, with_server_part
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
 from orchestr8.master.history.ledger import CREATED, DELETED, HistoryEntry, Ledger
 from orchestr8.store.command import Key
@@ -111,14 +111,14 @@ def plan_revert(entry: HistoryEntry, json: bytes, revisions: Ledger, view: View,
     else:
         live = msgspec.json.decode(stored.json)
         body = _with_last_applied(
-            with_server_part(portable.with_assigned(portable.as_manifest(earlier), live), live), earlier
+            with_server_part(export.with_assigned(export.as_manifest(earlier), live), live), earlier
         )
         if authored_part(body) != authored_part(live):
             plan.steps.append(RevertStep(key, names, "PUT", live, body, body))
     if entry.reason == DELETED and key.kind in ("Namespace", _DEFINITION):
         own_steps = len(plan.steps)
         _add_contents(plan, revisions, view, reader)
-        contents = sorted(plan.steps[own_steps:], key=lambda step: portable.apply_order(step.wanted))
+        contents = sorted(plan.steps[own_steps:], key=lambda step: export.apply_order(step.wanted))
         plan.steps[own_steps:] = [replace(step, waits=stored is None) for step in contents]
     return plan
 
@@ -149,13 +149,13 @@ def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reade
         is_placeholder = (
             (key.kind, key.name) == _DEFAULT_ACCOUNT
             and stored
-            and portable.is_created_by_cluster(msgspec.json.decode(stored.json))
+            and export.is_created_by_cluster(msgspec.json.decode(stored.json))
         )
-        if portable.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
+        if export.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
             continue
         if not reader.sees(entry, names):
             hidden += 1
-        elif portable.has_run(document):
+        elif export.has_run(document):
             finished += 1
         elif names.plural == "*":
             unserved += 1
@@ -181,7 +181,7 @@ def _deleted_with(parent: HistoryEntry, defined: KindNames | None, revisions: Le
 
 
 def _add_creation(plan: RevertPlan, key: Key, names: KindNames, earlier: Document, view: View) -> None:
-    manifest = _with_last_applied(portable.as_manifest(earlier), earlier)
+    manifest = _with_last_applied(export.as_manifest(earlier), earlier)
     if owners := _existing_owners(earlier, view):
         manifest["metadata"]["ownerReferences"] = owners
     if key.kind == _CLAIM:

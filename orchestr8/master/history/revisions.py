@@ -13,9 +13,9 @@ from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
-from orchestr8.manifests import portable
+from orchestr8.manifests import export
 from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry
-from orchestr8.master.history.notes import node_and_owner
+from orchestr8.master.history.timeline_notes import node_and_owner
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
 
@@ -58,7 +58,7 @@ def _entry(change: Change, reason: str, before: StoredObject | None, after: Stor
 
 
 def _is_user_created(stored: StoredObject) -> bool:
-    return controller_of(stored.obj) is None and not portable.is_created_by_cluster(msgspec.json.decode(stored.json))
+    return controller_of(stored.obj) is None and not export.is_created_by_cluster(msgspec.json.decode(stored.json))
 
 
 def _authored(obj: Object) -> tuple[Any, ...]:

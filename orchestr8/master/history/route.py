@@ -16,7 +16,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest, Conflict, NotFound
-from orchestr8.manifests import differences
+from orchestr8.manifests import diff as differences
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response

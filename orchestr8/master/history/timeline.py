@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.manifests import differences
+from orchestr8.manifests import diff
 from orchestr8.master.history.access import KindNames
 from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry, Ledger
 from orchestr8.master.state.batches import key_of
@@ -63,7 +63,7 @@ def describe(entry: HistoryEntry, names: KindNames, cause: HistoryEntry | None) 
     """Return an entry in its API format. ``cause`` is the result of ``deleted_with``."""
     is_revision, message = bool(entry.before or entry.after), entry.message
     if is_revision and entry.reason == UPDATED:
-        message = differences.summary(msgspec.json.decode(entry.before), msgspec.json.decode(entry.after))
+        message = diff.summary(msgspec.json.decode(entry.before), msgspec.json.decode(entry.after))
     elif is_revision and entry.reason == CREATED and entry.node:
         message = f"on {entry.node}"
     elif cause is not None:

@@ -21,7 +21,7 @@ from orchestr8.errors import BadRequest, LimitExceeded, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import HttpError, Query, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
-from orchestr8.master.apiserver.worker_answers import query_worker
+from orchestr8.master.apiserver.worker_queries import query_worker
 from orchestr8.store.stored import StoredObject
 
 _SERIES = ("cpuCores", "memoryBytes", "diskBytes")

@@ -25,7 +25,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
 from orchestr8.master.apiserver.messages import ClientGone, Send
-from orchestr8.master.apiserver.worker_answers import WorkerResponse, query_worker
+from orchestr8.master.apiserver.worker_queries import WorkerResponse, query_worker
 from orchestr8.rpc.log_merge import LogMerger, MergeSource
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View

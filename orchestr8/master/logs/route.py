@@ -17,8 +17,8 @@ from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.machinery import selectors
+from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.pods.log_lines import LogSearch
-from orchestr8.api.pods.log_terms import LEVELS, WORKLOAD_KINDS
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, HttpError, Query, SocketResponse, StreamResponse

@@ -28,7 +28,7 @@ from orchestr8.master.policy.address_guard import AddressGuard, cluster_guard
 from orchestr8.problems import FAILURE, Problem
 from orchestr8.raft.leadership import Leadership
 from orchestr8.store.command import Delete, Txn
-from orchestr8.util.dashboard_addresses import page_address
+from orchestr8.util.dashboard_urls import page_address
 from orchestr8.util.wakeup import next_tick
 
 POLL_SECONDS = 10

@@ -26,7 +26,7 @@ from orchestr8.api.pods import host_paths, pod_security
 from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec, PodTemplateSpec
-from orchestr8.api.validation.metadata_rules import template_problem
+from orchestr8.api.validation.metadata import template_problem
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access import service_accounts
 from orchestr8.master.policy.namespace_limits import limit_ranges

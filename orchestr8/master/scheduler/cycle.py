@@ -31,7 +31,7 @@ from orchestr8.master.policy.disruption import EvictionAllowance
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator, PlacedPods
 from orchestr8.master.scheduler.affinity.index import EffectiveConstraints
-from orchestr8.master.scheduler.cluster import UNFIT, SchedulerCache
+from orchestr8.master.scheduler.cache import UNFIT, SchedulerCache
 from orchestr8.master.scheduler.explain import FitFailure, describe_failure
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodFamily, PodInfo

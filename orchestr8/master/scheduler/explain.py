@@ -18,7 +18,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import NotFound
 from orchestr8.master.policy.disruption import EvictionAllowance, eviction_allowance
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator
-from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS, STATIC_FILTERS
 from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodFamily, PodInfo

@@ -20,7 +20,7 @@ import trio
 
 from orchestr8.errors import AlreadyExists, Conflict, Expired, NotFound, Orchestr8Error
 from orchestr8.master.policy.disruption import eviction_allowance
-from orchestr8.master.scheduler.cluster import SchedulerCache, in_dependency_order
+from orchestr8.master.scheduler.cache import SchedulerCache, in_dependency_order
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.decisions import (
     ReservedVolumes,

@@ -17,7 +17,7 @@ import msgspec
 from orchestr8.master.policy.disruption import EvictionAllowance
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator
 from orchestr8.master.scheduler.affinity.index import EffectiveConstraints
-from orchestr8.master.scheduler.cluster import UNFIT, SchedulerCache
+from orchestr8.master.scheduler.cache import UNFIT, SchedulerCache
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodFamily, PodInfo
 

@@ -20,7 +20,7 @@ from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.master.state.protocols import TransactionProposer
-from orchestr8.master.state.record_keys import PREFIX
+from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
@@ -69,7 +69,7 @@ async def run_sources(
             with contextlib.suppress(Expired):
                 async with deps.store.watch(view.revision, record.TOPIC) as changes:
                     async for batch in changes:
-                        if any(each.key.name.startswith(PREFIX) for each in batch):
+                        if any(each.key.name.startswith(SOURCE_PREFIX) for each in batch):
                             break
 
 

@@ -20,7 +20,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import BadRequest
-from orchestr8.master.state.record_keys import PREFIX
+from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.view import View
 
@@ -166,7 +166,7 @@ def checked(name: str, spec: SourceSpec) -> SourceSpec:
 
 
 def key_of(namespace: str, name: str) -> Key:
-    return TOPIC._replace(name=f"{PREFIX}{namespace}.{name}")
+    return TOPIC._replace(name=f"{SOURCE_PREFIX}{namespace}.{name}")
 
 
 def read(view: View, key: Key) -> Source | None:
@@ -189,7 +189,7 @@ def _read_all(view: View) -> tuple[Source, ...]:
 
 
 def _keys(view: View) -> Iterator[Key]:
-    return (each.key for each in view.stored_list(TOPIC.kind, TOPIC.namespace) if each.name.startswith(PREFIX))
+    return (each.key for each in view.stored_list(TOPIC.kind, TOPIC.namespace) if each.name.startswith(SOURCE_PREFIX))
 
 
 def write(view: View, source: Source, uid: str) -> Txn:

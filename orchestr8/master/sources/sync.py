@@ -19,8 +19,8 @@ from orchestr8.api import kinds
 from orchestr8.api.core.configuration import Secret
 from orchestr8.errors import BadRequest
 from orchestr8.manifests import manifest_text
-from orchestr8.manifests.authored import authored_part
 from orchestr8.manifests.manifest_text import Manifest, ManifestError
+from orchestr8.manifests.user_fields import authored_part
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps

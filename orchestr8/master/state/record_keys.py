@@ -4,7 +4,5 @@ from __future__ import annotations
 
 from orchestr8.store.command import Key
 
-PREFIX = "orchestr8-source."
-
-
-KEY = Key("ConfigMap", "kube-system", "orchestr8-upgrade")
+SOURCE_PREFIX = "orchestr8-source."
+UPGRADE_KEY = Key("ConfigMap", "kube-system", "orchestr8-upgrade")

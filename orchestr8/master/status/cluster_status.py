@@ -25,7 +25,7 @@ from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status import report as status
-from orchestr8.master.status.masters import MasterMembership
+from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.proxy_checks import ProxyChecks

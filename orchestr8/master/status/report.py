@@ -26,7 +26,6 @@ from orchestr8.master.controllers.network.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state import cluster_settings as settings
 from orchestr8.master.status import store_health
-from orchestr8.master.status.problems.ageing import version_skew
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.status.problems.masters import (
     Replication,
@@ -35,6 +34,7 @@ from orchestr8.master.status.problems.masters import (
     silent_seconds,
     state_differs,
 )
+from orchestr8.master.status.problems.stale import version_skew
 from orchestr8.master.upgrade import record
 from orchestr8.problems import Problem, by_id, problem_json, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress

@@ -21,7 +21,7 @@ from orchestr8.logs import get_logger
 from orchestr8.master.access import trust_record
 from orchestr8.master.access.rotation_state import Participant
 from orchestr8.master.access.trust_record import Record
-from orchestr8.master.state import watching
+from orchestr8.master.state import object_watch
 from orchestr8.master.trust import rotation
 from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import authorities, bearer_tokens, revocations
@@ -115,7 +115,7 @@ class TrustKeeper:
                 get_logger().debug("certificates not synchronised yet", why=error.message)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cancel_when_due, nursery.cancel_scope, is_settled)
-                await watching.wait_changed(self.store, trust_record.KEY, since)
+                await object_watch.wait_changed(self.store, trust_record.KEY, since)
                 nursery.cancel_scope.cancel()
 
     async def _cancel_when_due(self, scope: trio.CancelScope, is_settled: bool) -> None:

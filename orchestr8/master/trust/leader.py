@@ -19,7 +19,7 @@ from orchestr8.master.access import trust_record
 from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.deps import Sessions
-from orchestr8.master.state import watching
+from orchestr8.master.state import object_watch
 from orchestr8.master.trust import rotation
 from orchestr8.master.trust.keeper import PROGRESS, MasterProgress, TrustKeeper
 from orchestr8.master.trust.rotation import MASTER, NODE
@@ -42,7 +42,7 @@ async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
             except (Orchestr8Error, OSError) as error:
                 get_logger().warning("the CA rotation is blocked", why=str(error))
         with trio.move_on_after(math.inf if is_idle else _ROUND_SECONDS):
-            await watching.wait_changed(keeper.store, trust_record.KEY, since)
+            await object_watch.wait_changed(keeper.store, trust_record.KEY, since)
 
 
 async def ask_nodes(

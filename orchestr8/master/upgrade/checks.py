@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from orchestr8.master.upgrade.decide import Observation, is_upgraded, level_obstacle, quorum_obstacle
 from orchestr8.master.upgrade.record import AWAY, DONE, WAITING, HostStep, Upgrade
 from orchestr8.release.manifest import ReleaseManifest, version_order
+from orchestr8.upgrade.compatibility import path_obstacle
 from orchestr8.upgrade.messages import MASTER, HostReport
-from orchestr8.upgrade.path import path_obstacle
 
 _MB = 1_000_000
 _SPARE_BYTES = 200 * _MB  # headroom for the store and the pods, which keep writing

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.state import watching
-from orchestr8.master.state.record_keys import KEY
+from orchestr8.master.state import object_watch
+from orchestr8.master.state.record_keys import UPGRADE_KEY
 from orchestr8.master.upgrade import record
 from orchestr8.master.upgrade.decide import Copy, NextSteps, Observation, after_restore, decide
 from orchestr8.master.upgrade.hosts import ClusterHosts
@@ -78,7 +78,7 @@ class _Driver:
                 if upgrade is None or not (upgrade.is_busy or (upgrade.state == DONE and upgrade.having(AWAY))):
                     newest = revision
                     self._stopwatches, self._refusals = Stopwatches(), {}
-                    await watching.wait_changed(self._store, KEY, checked_revision)
+                    await object_watch.wait_changed(self._store, UPGRADE_KEY, checked_revision)
                     continue
                 try:
                     if revision < newest and upgrade.is_busy:  # only a restore can lower a revision
@@ -89,7 +89,7 @@ class _Driver:
                 except Orchestr8Error as error:
                     get_logger().info("retrying a step of the upgrade", why=error.message)
                 with trio.move_on_after(_POLL_SECONDS if upgrade.is_busy else _AWAY_POLL_SECONDS):
-                    await watching.wait_changed(self._store, KEY, checked_revision)
+                    await object_watch.wait_changed(self._store, UPGRADE_KEY, checked_revision)
 
     async def _step(self, upgrade: Upgrade, revision: int, nursery: trio.Nursery) -> None:
         in_flight = set(self._in_flight)  # the reports of these targets may predate their actions

@@ -14,7 +14,7 @@ import msgspec
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.state.record_keys import KEY
+from orchestr8.master.state.record_keys import UPGRADE_KEY
 from orchestr8.store.command import ABSENT, Compare, Put, Txn
 from orchestr8.store.view import View
 
@@ -89,7 +89,7 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 def read(view: View) -> tuple[Upgrade | None, int]:
     """Return the last upgrade and the revision of its record. An unreadable record counts as no upgrade."""
-    stored, config_map = view.stored(*KEY), view.get(ConfigMap, KEY.namespace, KEY.name)
+    stored, config_map = view.stored(*UPGRADE_KEY), view.get(ConfigMap, UPGRADE_KEY.namespace, UPGRADE_KEY.name)
     if stored is None or config_map is None:
         return None, ABSENT
     try:
@@ -100,15 +100,15 @@ def read(view: View) -> tuple[Upgrade | None, int]:
 
 def write(view: View, upgrade: Upgrade, revision: int, uid: str) -> Txn:
     """Return the transaction that stores ``upgrade`` if the record still has ``revision``."""
-    before = view.get(ConfigMap, KEY.namespace, KEY.name)
+    before = view.get(ConfigMap, UPGRADE_KEY.namespace, UPGRADE_KEY.name)
     metadata = ObjectMeta(
-        name=KEY.name,
-        namespace=KEY.namespace,
+        name=UPGRADE_KEY.name,
+        namespace=UPGRADE_KEY.namespace,
         uid=before.metadata.uid if before is not None else uid,
         creation_timestamp=before.metadata.creation_timestamp if before is not None else upgrade.started_at,
     )
     config_map = ConfigMap(metadata=metadata, data={_FIELD: msgspec.json.encode(upgrade).decode()})
-    return Txn(f"upgrade-{uid}", (Compare(KEY, revision),), (Put(KEY, codec.encode(config_map)),))
+    return Txn(f"upgrade-{uid}", (Compare(UPGRADE_KEY, revision),), (Put(UPGRADE_KEY, codec.encode(config_map)),))
 
 
 def summary(upgrade: Upgrade) -> str:

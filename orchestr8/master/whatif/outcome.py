@@ -21,7 +21,7 @@ from orchestr8.master.scheduler.explain import remedies
 from orchestr8.master.scheduler.info import PodFamily
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import top_owner
-from orchestr8.master.whatif.trial import Trial
+from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.view import View
 
 MayRead = Callable[[str, str, str], bool]  # kind, namespace, name

@@ -1,4 +1,4 @@
-"""Serve ``POST /orchestr8/v1/whatif``, which takes a scenario from questions.py and returns a ``TrialOutcome``.
+"""Serve ``POST /orchestr8/v1/whatif``, which takes a scenario from scenarios.py and returns a ``TrialOutcome``.
 
 A scenario for nodes or a workload requires permission to get them. Objects are applied with the caller's own
 permissions, as in a dry run. Any master can handle the request.
@@ -22,10 +22,10 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
-from orchestr8.master.whatif import questions
+from orchestr8.master.whatif import scenarios
 from orchestr8.master.whatif.outcome import TrialFindings, describe
-from orchestr8.master.whatif.questions import Add, Apply, Drain, Lose, Question
-from orchestr8.master.whatif.trial import Trial, TrialLimitExceeded
+from orchestr8.master.whatif.scenarios import Add, Apply, Drain, Lose, Question
+from orchestr8.master.whatif.simulation import Trial, TrialLimitExceeded
 
 ApplyScenario = Callable[..., Awaitable[None]]  # (trial, findings=)
 
@@ -69,20 +69,20 @@ async def _prepare_scenario(deps: ApiDeps, call: Call, question: Question) -> Ap
     match question:
         case Drain():
             _check_nodes(deps, call, question.nodes)
-            return partial(questions.drain, question=question, caller=call.identity)
+            return partial(scenarios.drain, question=question, caller=call.identity)
         case Lose():
             for name in question.nodes:
                 call.require(_read_permission("Node", "", name))
             masters = (await deps.masters.describe())["masters"]
             _check_nodes(deps, call, tuple(set(question.nodes) - {each["name"] for each in masters}))
-            return partial(questions.lose, question=question, masters=masters)
+            return partial(scenarios.lose, question=question, masters=masters)
         case Add():
             return partial(
-                questions.add, question=question, target=_workload(deps, call, question), caller=call.identity
+                scenarios.add, question=question, target=_workload(deps, call, question), caller=call.identity
             )
         case Apply():
-            manifests = await questions.manifests_of(question)
-            return partial(questions.apply, manifests=manifests, namespace=question.namespace, caller=call.identity)
+            manifests = await scenarios.manifests_of(question)
+            return partial(scenarios.apply, manifests=manifests, namespace=question.namespace, caller=call.identity)
 
 
 def _check_nodes(deps: ApiDeps, call: Call, names: tuple[str, ...]) -> None:
@@ -94,10 +94,10 @@ def _check_nodes(deps: ApiDeps, call: Call, names: tuple[str, ...]) -> None:
 
 def _workload(deps: ApiDeps, call: Call, question: Add) -> ResourceTarget:
     """Return the named workload. Without a kind, use the first match that the caller can read."""
-    candidates = [each for each in questions.SCALED_KINDS if question.kind.lower() in ("", each.lower())]
+    candidates = [each for each in scenarios.SCALED_KINDS if question.kind.lower() in ("", each.lower())]
     if not candidates:
         raise BadRequest(
-            f"kind: {question.kind[:80]!r} has no replicas: use one of {', '.join(questions.SCALED_KINDS)}"
+            f"kind: {question.kind[:80]!r} has no replicas: use one of {', '.join(scenarios.SCALED_KINDS)}"
         )
     namespace, name = question.namespace, question.name
     for kind in candidates:

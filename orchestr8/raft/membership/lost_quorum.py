@@ -3,7 +3,7 @@
 The survivor's whole log is applied, including entries that are not known to be committed. Every acknowledged write that
 reached this disk is therefore kept, at the cost of also keeping a few writes that were never acknowledged. Writes that
 the other masters acknowledged without this master are lost. The new epoch prevents the old members from returning with
-their old data (hello.py). Invited members rejoin automatically with a fresh copy.
+their old data (handshake.py). Invited members rejoin automatically with a fresh copy.
 """
 
 from __future__ import annotations

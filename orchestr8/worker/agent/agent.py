@@ -44,16 +44,17 @@ from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollect
 from orchestr8.worker.agent.images.loaded_blobs import blob_service
 from orchestr8.worker.agent.images.loaded_images import LoadedImages
 from orchestr8.worker.agent.images.manager import ImageManager
-from orchestr8.worker.agent.images.newest import NewestImages
+from orchestr8.worker.agent.images.tag_updates import NewestImages
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, HeartbeatThread
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.masters.session import Session
 from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.node.allocatable_limit import enforce_allocatable
+from orchestr8.worker.agent.node.ca_rotation import NodeIdentity, NodeTrust
 from orchestr8.worker.agent.node.capacity import allocatable
 from orchestr8.worker.agent.node.dns_data import dns_data
-from orchestr8.worker.agent.node.examination import examination_service
-from orchestr8.worker.agent.node.fitness import HostFitness, peer_service
+from orchestr8.worker.agent.node.doctor import examination_service
+from orchestr8.worker.agent.node.host_checks import HostFitness, peer_service
 from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
 from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
 from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
@@ -64,7 +65,6 @@ from orchestr8.worker.agent.node.services import NodeServices
 from orchestr8.worker.agent.node.shutdown import Shutdown
 from orchestr8.worker.agent.node.static_pods import StaticPods, TasksByApiUid
 from orchestr8.worker.agent.node.status import NodeStatusManager
-from orchestr8.worker.agent.node.trust import NodeIdentity, NodeTrust
 from orchestr8.worker.agent.node.usage import UsageReporter
 from orchestr8.worker.agent.node.usage_history import UsageHistory
 from orchestr8.worker.agent.outbox import Outbox
@@ -78,7 +78,7 @@ from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
-from orchestr8.worker.agent.volumes.persistent_folders import VolumeDirectoryCleanup, VolumeTransferService
+from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup, VolumeTransferService
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork

@@ -19,7 +19,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.logs import get_logger
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import next_tick
-from orchestr8.worker.agent.host.folder import FileStore
+from orchestr8.worker.agent.host.file_store import FileStore
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.runtime.base import (
     ContainerNotFound,

@@ -36,15 +36,10 @@ from orchestr8.worker.runtime.base import (
 )
 from orchestr8.worker.runtime.client import PodmanClient, ping
 from orchestr8.worker.runtime.exec_owner import open_exec
-from orchestr8.worker.runtime.isolation import (
-    ResourceLimits,
-    are_limits_applied,
-    memory_used,
-    process_limits,
-)
-from orchestr8.worker.runtime.log_folders import LogDirectories
+from orchestr8.worker.runtime.isolation import ResourceLimits, are_limits_applied, memory_used, process_limits
+from orchestr8.worker.runtime.log_directories import LogDirectories
 from orchestr8.worker.runtime.logs import read_log, rotate_logs
-from orchestr8.worker.runtime.pod_groups import PodGroups
+from orchestr8.worker.runtime.pod_cgroups import PodGroups
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
 from orchestr8.worker.runtime.podman_repair import PodmanRepair

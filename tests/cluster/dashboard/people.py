@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.util.dashboard_addresses import page_address
+from orchestr8.util.dashboard_urls import page_address
 from tests.cluster.api import Api
 
 SHOP = "shop"

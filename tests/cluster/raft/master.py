@@ -34,7 +34,7 @@ from orchestr8.pki import files, tls_contexts
 from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.membership.members import RaftSettings, RemoveMember
 from orchestr8.raft.membership.rejoin import run_and_reopen
-from orchestr8.raft.opening import open_store
+from orchestr8.raft.startup import open_store
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc import server
 from orchestr8.rpc.network import Network, TlsNetwork

@@ -13,7 +13,7 @@ from trio.testing import MockClock
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.pods.pod import Pod
-from orchestr8.backup.folder import BackupEntry
+from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
 from orchestr8.master.access import trust_record
 from orchestr8.master.apiserver.handler import ApiHandler

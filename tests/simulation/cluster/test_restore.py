@@ -11,7 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.backup.folder import BackupEntry
+from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator

@@ -16,7 +16,7 @@ from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.membership.members import RaftSettings
 from orchestr8.raft.membership.rejoin import run_and_reopen
-from orchestr8.raft.opening import open_store
+from orchestr8.raft.startup import open_store
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc import server
 from orchestr8.rpc.service import MASTERS, RpcService

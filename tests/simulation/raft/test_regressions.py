@@ -16,7 +16,7 @@ from orchestr8.raft.core.replica import Replica
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.files.journal import Journal
 from orchestr8.raft.files.log import MEMBERS_ENTRY
-from orchestr8.raft.membership.hello import Hello, check_membership
+from orchestr8.raft.membership.handshake import Hello, check_membership
 from orchestr8.raft.membership.members import (
     AddMember,
     DemoteMember,

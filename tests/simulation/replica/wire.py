@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from orchestr8.errors import Forbidden
 from orchestr8.raft.core.messages import Message
 from orchestr8.raft.core.replica import Replica
-from orchestr8.raft.membership.hello import Hello, check_membership
+from orchestr8.raft.membership.handshake import Hello, check_membership
 from orchestr8.raft.membership.members import Members, members_to_contact
 
 if TYPE_CHECKING:

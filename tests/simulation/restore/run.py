@@ -16,7 +16,7 @@ from random import Random
 import trio
 
 from orchestr8 import limits
-from orchestr8.backup.folder import BackupEntry
+from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.restore import SWAPPING, RestoreStep, VerifiedDump, put_in_place
 from orchestr8.errors import Conflict, Expired, OutcomeUnknown, Unavailable
 from orchestr8.store.command import Key

@@ -7,7 +7,7 @@ import functools
 import random
 from pathlib import Path
 
-from orchestr8.backup import archive, create, folder, recovery_keys
+from orchestr8.backup import archive, create, directory, recovery_keys
 from orchestr8.backup.archive import Contents, Header
 from orchestr8.pki import ca
 from orchestr8.store.state import State
@@ -53,6 +53,6 @@ def contents() -> Contents:
 def backup(where: Path, of: State | None = None, made_at: dt.datetime = NOW, version: str = "0.1.0") -> Path:
     of = of or state()
     backup_header = header(of, made_at=made_at, version=version)
-    path = where / folder.name_of(backup_header)
+    path = where / directory.name_of(backup_header)
     archive.write(path, KEY, backup_header, contents(), of.dump_for_backup())
     return path

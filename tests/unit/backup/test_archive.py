@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.backup import archive, encryption, folder
+from orchestr8.backup import archive, directory, encryption
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error
 from tests.unit.backup import build
 from tests.unit.backup.build import KEY, OTHER_KEY
@@ -36,7 +36,7 @@ def test_what_was_written_is_what_is_read(path: Path) -> None:
 
 def test_the_file_is_named_after_time_and_revision_and_readable_by_its_owner_only(path: Path) -> None:
     assert path.name == "orchestr8-20261124T123005Z-r4.o8b"
-    assert folder.is_name(path.name) and folder.made_at(path.name) == build.NOW
+    assert directory.is_name(path.name) and directory.made_at(path.name) == build.NOW
     assert path.stat().st_mode & 0o777 == 0o600
 
 
@@ -182,5 +182,5 @@ def test_a_disk_that_fills_up_leaves_nothing(tmp_path: Path) -> None:
 
     header = build.header(build.state())
     with pytest.raises(OSError):
-        archive.write(tmp_path / folder.name_of(header), KEY, header, build.contents(), chunks())  # type: ignore[arg-type]
+        archive.write(tmp_path / directory.name_of(header), KEY, header, build.contents(), chunks())  # type: ignore[arg-type]
     assert list(tmp_path.iterdir()) == []

@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.backup import archive, create, folder, manager, recovery_keys
+from orchestr8.backup import archive, create, directory, manager, recovery_keys
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import BadRequest, CorruptState, NotFound, Unavailable
 from orchestr8.pki.authorities import Authorities
@@ -233,7 +233,7 @@ async def test_a_backup_never_takes_the_room_that_the_log_may_need(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     free = [GIB]
-    monkeypatch.setattr(folder.shutil, "disk_usage", lambda _: SimpleNamespace(total=10 * GIB, free=free[0]))
+    monkeypatch.setattr(directory.shutil, "disk_usage", lambda _: SimpleNamespace(total=10 * GIB, free=free[0]))
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
     mine = keeper(tmp_path, LocalStore())
     async with trio.open_nursery() as nursery:

@@ -18,8 +18,8 @@ import wsproto
 from wsproto.events import BytesMessage
 
 from orchestr8.api import kinds
-from orchestr8.api.apply.applying import merge_config
 from orchestr8.api.apply.layout import layout_of
+from orchestr8.api.apply.merge import merge_config
 from orchestr8.api.patch import APPLY_PATCH, apply_patch
 from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from orchestr8.cli.display import advice
+from orchestr8.cli.display import suggested_commands
 
 
 @pytest.mark.parametrize(
@@ -25,4 +25,4 @@ def test_the_sudo_line_names_the_program_and_its_arguments_but_no_recovery_key(
     monkeypatch: pytest.MonkeyPatch, argv: list[str], expected: str
 ) -> None:
     monkeypatch.setattr(sys, "argv", argv)
-    assert advice.repeat_with_sudo() == expected
+    assert suggested_commands.repeat_with_sudo() == expected

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.backup import folder
+from orchestr8.backup import directory
 from tests.unit.backup import build
 from tests.unit.backup.build import KEY
 
@@ -61,7 +61,7 @@ def test_a_newer_backup_that_cannot_be_had_is_told_before_the_question(cli, api)
         return {"name": NAME.replace("1124", f"11{day}"), "bytes": 1, "header": {**HEADER, "reason": reason}}
 
     masters = [
-        {"master": "m1", "entries": [entry(27, folder.BEFORE_RESTORE), entry(24)]},
+        {"master": "m1", "entries": [entry(27, directory.BEFORE_RESTORE), entry(24)]},
         {"master": "m2", "entries": [entry(25)]},
         {"master": "m3", "problem": "m3 does not answer"},
     ]
@@ -138,7 +138,7 @@ def test_get_latest_is_named_by_what_came(cli, api, tmp_path: Path):
     for code in (0, 4):
         assert cli(f"backup get latest -o {tmp_path}/usb").exit_code == code
         (fetched,) = (tmp_path / "usb").iterdir()
-        assert fetched.read_bytes() == file.read_bytes() and folder.is_name(fetched.name)
+        assert fetched.read_bytes() == file.read_bytes() and directory.is_name(fetched.name)
 
 
 def test_examples_are_shown(cli):

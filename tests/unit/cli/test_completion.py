@@ -147,7 +147,8 @@ def test_the_scripts_are_placed_where_the_shell_looks_by_itself(shell, folders, 
 
 def test_a_cluster_that_does_not_answer_does_not_hold_the_shell(tmp_path):
     asked = {completion.VARIABLE: "bash_complete", "COMP_WORDS": "orchestr8 logs ", "COMP_CWORD": "2"}
-    program = "from orchestr8.cli import http, main, shells; http.CONNECT_SECONDS = None; shells._ANSWER_SECONDS = 1"
+    program = "from orchestr8.cli import main; from orchestr8.cli.shell import completion; "
+    program += "from orchestr8.cli.transport import http; http.CONNECT_SECONDS = None; completion._ANSWER_SECONDS = 1"
     with socket.create_server(("127.0.0.1", 0)) as silent:
         kubeconfig = write_kubeconfig(tmp_path / "config", [f"https://127.0.0.1:{silent.getsockname()[1]}"])
         environment = {**asked, "KUBECONFIG": str(kubeconfig), "HOME": str(tmp_path)}

@@ -14,20 +14,20 @@ from click.testing import CliRunner
 
 from orchestr8.api import kinds
 from orchestr8.cli.main import main
-from orchestr8.worker.agent.host import own_images
+from orchestr8.worker.agent.host import builtin_images
 
 
 def test_it_prints_objects_that_name_the_image_which_nodes_make() -> None:
     text = CliRunner().invoke(main, ["example"]).output
     deployment, service = yaml.safe_load_all(text)
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
-    assert (container["image"], container["imagePullPolicy"]) == (own_images.EXAMPLE_IMAGE, "Never")
+    assert (container["image"], container["imagePullPolicy"]) == (builtin_images.EXAMPLE_IMAGE, "Never")
     assert {each["kind"] for each in (deployment, service)} <= {kind.kind for kind in kinds.KINDS}
 
 
 def test_the_image_answers_with_nothing_but_what_it_holds(tmp_path: Path) -> None:
     """Its server starts from the image's own files, with the image's own environment."""
-    with tarfile.open(fileobj=io.BytesIO(own_images.example_image(own_images.EXAMPLE_IMAGE))) as image:
+    with tarfile.open(fileobj=io.BytesIO(builtin_images.example_image(builtin_images.EXAMPLE_IMAGE))) as image:
         described = json.load(image.extractfile("config.json") or io.BytesIO())["config"]
         with tarfile.open(fileobj=image.extractfile("layer.tar")) as layer:
             layer.extraction_filter = lambda member, _: member  # Python 3.11.2 has no argument for it

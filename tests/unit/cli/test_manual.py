@@ -12,7 +12,7 @@ import pytest
 
 from orchestr8.cli.failures import EXIT_CODES
 from orchestr8.cli.main import VERBS, main
-from orchestr8.cli.shell import installed_files, manual
+from orchestr8.cli.shell import installed_files, man_pages
 
 
 def place(root: Path) -> list[Path]:
@@ -59,13 +59,13 @@ def test_the_first_page_has_every_verb_and_exit_code(root):
 
 def test_text_stays_text(tmp_path):
     odd = ".so /etc/passwd 'a' \"b\" \\fB ~ ^ - é"
-    (tmp_path / "page").write_text(manual.pages(click.Command("x", help=odd, epilog=f"\b\n{odd}"))["orchestr8.1"])
+    (tmp_path / "page").write_text(man_pages.pages(click.Command("x", help=odd, epilog=f"\b\n{odd}"))["orchestr8.1"])
     assert shown("mandoc", "-T", "utf8", tmp_path / "page").count(odd) == 3
 
 
 def test_a_new_version_replaces_the_files_and_those_of_others_stay(tmp_path):
     (pages := tmp_path / installed_files.PAGES).mkdir(parents=True)
-    (pages / "orchestr8-gone.1").write_text(manual.FIRST_LINE)
+    (pages / "orchestr8-gone.1").write_text(man_pages.FIRST_LINE)
     (pages / "orchestr8-plugin.1").write_text(".TH somebody else's")
     placed = place(tmp_path)
     assert sorted(installed_files.remove(tmp_path)) == sorted(placed)

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import checks
+from orchestr8.cli.host import preflight
 from orchestr8.config import MasterSection
 from orchestr8.doctor import facts
 from orchestr8.doctor.host import check_host
@@ -95,10 +95,10 @@ def test_a_real_disk_is_tried_where_the_state_will_be_and_nothing_is_left(tmp_pa
 def test_a_warning_stops_no_command_and_a_failure_does(monkeypatch, capsys):
     host = replace(HOST, worker=replace(WORKER, cgroups=OLD_CGROUPS))
     monkeypatch.setattr(facts, "gather", lambda *_, **__: host)
-    checks.run_preflight_checks(["worker"])
+    preflight.run_preflight_checks(["worker"])
     assert "warning: node h1: the host uses cgroup v1" in capsys.readouterr().err
     host = worker(podman_version=None)
     with pytest.raises(Failure) as refused:
-        checks.run_preflight_checks(["worker"])
+        preflight.run_preflight_checks(["worker"])
     assert refused.value.exit_code == 11
     assert "failure: node h1: Podman is not installed. Next, on h1: apt install" in capsys.readouterr().err

@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.errors import Conflict
-from orchestr8.master.status.masters import MasterMembership
+from orchestr8.master.status.membership import MasterMembership
 from orchestr8.raft.membership.members import INVITED, Member
 from tests.simulation.raft.cluster import Cluster, running
 

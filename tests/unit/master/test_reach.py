@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from orchestr8.api.meta import LabelSelector, with_metadata
 from orchestr8.api.network.policy import IPBlock, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort
 from orchestr8.errors import BadRequest
-from orchestr8.master.explain.reach import OutsideAddresses, Peers, compute_reach, load_neighbourhood
+from orchestr8.master.explain.reachability import OutsideAddresses, Peers, compute_reach, load_neighbourhood
 from tests.cluster.policy.test_truth_table import CASES
 from tests.unit.worker.network.policy.test_policies import anything
 from tests.unit.worker.network.policy.two_nodes import NAMES, SPACES, TwoNodes, namespace, pod, policy

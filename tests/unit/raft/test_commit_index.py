@@ -6,10 +6,10 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.raft import opening
+from orchestr8.raft import startup
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import Members
-from orchestr8.raft.opening import decode_commit_index, encode_commit_index
+from orchestr8.raft.startup import decode_commit_index, encode_commit_index
 from tests.simulation.raft.cluster import put, running
 
 FOUNDING = Founding(id="a", members=Members(cluster="c"))
@@ -43,8 +43,8 @@ async def test_started_alone_a_master_has_what_was_committed_and_waits_for_the_r
         await cluster.converge()
         await trio.sleep(3)
         disk = cluster.disks["m2"]
-        disk.files[opening.COMMIT_INDEX_FILE] = disk._unsafe[
-            opening.COMMIT_INDEX_FILE
+        disk.files[startup.COMMIT_INDEX_FILE] = disk._unsafe[
+            startup.COMMIT_INDEX_FILE
         ]  # the process dies, the machine does not
         await cluster.kill("m1", "m2", "m3")
         await cluster.start("m2")
@@ -63,7 +63,7 @@ async def test_a_note_that_says_more_than_the_log_holds_is_not_believed(autojump
         founding_id = cluster.stores["m2"].members().members["m2"].id
         await cluster.kill("m2")
         members = cluster.stores["m1"].members()
-        cluster.disks["m2"].files[opening.COMMIT_INDEX_FILE] = encode_commit_index(
+        cluster.disks["m2"].files[startup.COMMIT_INDEX_FILE] = encode_commit_index(
             Founding(id=founding_id, members=members), 10_000
         )
         await cluster.start("m2")

@@ -10,8 +10,8 @@ from trio.testing import MockClock
 from orchestr8 import __version__, limits
 from orchestr8.api import kinds
 from orchestr8.errors import Forbidden, OlderMasters
-from orchestr8.raft import write_refusals
-from orchestr8.raft.membership.hello import check_feature_level
+from orchestr8.raft import write_admission
+from orchestr8.raft.membership.handshake import check_feature_level
 from orchestr8.store.command import Key, Put, StageChunk, Txn, encode_batch
 from tests.simulation.raft.cluster import Cluster, put, running
 
@@ -118,10 +118,10 @@ def test_a_peer_needs_to_know_what_the_state_may_hold() -> None:
 )
 def test_the_gate_keeps_out_what_is_above_the_level(command: Txn | StageChunk, level: int, refused: bool) -> None:
     encoded = encode_batch([command])[1:]
-    answer = write_refusals.refusal(encoded, "", "", level, "m3 of an older version")
+    answer = write_admission.refusal(encoded, "", "", level, "m3 of an older version")
     assert (answer is not None and answer.error == OlderMasters.code) is refused
 
 
 def test_the_leaders_own_work_does_not_ask_for_the_next_level() -> None:
-    assert write_refusals.is_user_command(encode_batch([new_kind("1")])[1:])
-    assert not write_refusals.is_user_command(encode_batch([msgspec.structs.replace(new_kind("1"), claim=3)])[1:])
+    assert write_admission.is_user_command(encode_batch([new_kind("1")])[1:])
+    assert not write_admission.is_user_command(encode_batch([msgspec.structs.replace(new_kind("1"), claim=3)])[1:])

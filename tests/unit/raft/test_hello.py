@@ -6,7 +6,7 @@ import pytest
 
 from orchestr8.errors import Forbidden, Superseded
 from orchestr8.raft.files.log import MembersHistory
-from orchestr8.raft.membership.hello import Hello, check_membership
+from orchestr8.raft.membership.handshake import Hello, check_membership
 from orchestr8.raft.membership.members import INVITED, Member, Members, founding_members
 
 BEFORE = founding_members({"m1": "a:1", "m2": "b:1"})

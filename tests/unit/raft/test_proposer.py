@@ -7,7 +7,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from orchestr8.errors import OutcomeUnknown, Unavailable
 from orchestr8.raft.proposer import LeaderForwarder
-from orchestr8.raft.waits import Waits
+from orchestr8.raft.timeouts import Waits
 
 
 class SlowLeader:

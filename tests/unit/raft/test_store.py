@@ -23,8 +23,8 @@ from orchestr8.errors import (
 )
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.membership.members import RaftSettings
-from orchestr8.raft.opening import open_store
-from orchestr8.raft.write_refusals import PAUSING
+from orchestr8.raft.startup import open_store
+from orchestr8.raft.write_admission import PAUSING
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.service import MASTERS, NODES, RpcService
 from orchestr8.store.command import Compare, Key, Put, SwapState, Txn

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from orchestr8.errors import NoQuorum, OutcomeUnknown, Unavailable
-from orchestr8.raft.waits import Answer, TimeLimit, Waits, patience_seconds
+from orchestr8.raft.timeouts import Answer, TimeLimit, Waits, patience_seconds
 from tests.simulation.raft.cluster import put, running
 
 

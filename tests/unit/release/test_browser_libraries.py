@@ -4,7 +4,7 @@ import pytest
 from packageurl import PackageURL
 
 from distribution import bundled
-from distribution.workshop import SOURCE, BuildError
+from distribution.build_support import SOURCE, BuildError
 
 FILES = {
     str(path.relative_to(SOURCE)): path.read_bytes()

@@ -3,7 +3,7 @@
 from packageurl import PackageURL
 
 from distribution import bundled
-from distribution.workshop import SOURCE
+from distribution.build_support import SOURCE
 
 
 def test_the_definitions_are_a_component_with_its_licence():

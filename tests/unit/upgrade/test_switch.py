@@ -18,7 +18,7 @@ from orchestr8.release.versions import Versions
 from orchestr8.upgrade import inbox
 from orchestr8.upgrade.inbox import Inbox
 from orchestr8.upgrade.messages import HostReport, Question, ReadPiece, ReportRequest, RootRequest, WritePiece
-from orchestr8.upgrade.places import UpgradePaths
+from orchestr8.upgrade.paths import UpgradePaths
 from orchestr8.upgrade.switch import Switcher
 from tests.fakes.releases import TRUSTED, small_release
 

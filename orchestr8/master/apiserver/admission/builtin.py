@@ -27,7 +27,7 @@ from orchestr8.api.machinery.defaults import apply_defaults, carry_over
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.ingress import DEFAULT_CLASS, OLD_CLASS, Ingress, IngressClass
 from orchestr8.api.network.service import EndpointSlice, Service
-from orchestr8.api.network.service_rules import default_service_status
+from orchestr8.api.network.service_validation import default_service_status
 from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resize import resized

@@ -14,8 +14,8 @@ import msgspec
 
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.node import Lease, Node, NodeSpec
+from orchestr8.api.custom.cel_rules import validate_custom
 from orchestr8.api.custom.kind import CustomKind
-from orchestr8.api.custom.rules import validate_custom
 from orchestr8.api.meta import controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.reservations import HostReservations
@@ -29,8 +29,8 @@ from orchestr8.master.access import service_accounts
 from orchestr8.master.apiserver.admission.certificates import check_signable, check_signing
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.device_claims import check_admin_access
-from orchestr8.master.apiserver.admission.leader_records import check_leader_records
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
+from orchestr8.master.apiserver.admission.protected_configmaps import check_leader_records
 from orchestr8.master.apiserver.admission.trust import check_trust
 from orchestr8.master.apiserver.admission.unsupported import check_unsupported
 from orchestr8.master.apiserver.authorization import requesting_node

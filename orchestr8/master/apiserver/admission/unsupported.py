@@ -15,7 +15,7 @@ import msgspec
 from orchestr8.api import kinds
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object
-from orchestr8.api.validation.misread_values import find_misread
+from orchestr8.api.validation.legacy_version_guard import find_misread
 from orchestr8.api.validation.ratcheting import new_errors
 from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.errors import Cause

@@ -25,7 +25,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_annotations, check_labels
+from orchestr8.api.validation.metadata import check_annotations, check_labels
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import ApiDeps

@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import ObjectMeta, object_reference, owner_reference
-from orchestr8.api.validation.metadata_rules import template_problem
+from orchestr8.api.validation.metadata import template_problem
 from orchestr8.api.workloads import schedule
 from orchestr8.api.workloads.jobs import CronJob, CronJobStatus, Job
 from orchestr8.limits import SECONDS_MAX

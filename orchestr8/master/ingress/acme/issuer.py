@@ -22,7 +22,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import CorruptState, DeadlineExceeded, Expired, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.acme import certificate_orders, retries
+from orchestr8.master.ingress.acme import backoff, certificate_orders
 from orchestr8.master.ingress.acme.client import AcmeClient, AcmeError, ExternalAccount, WebClient
 from orchestr8.master.ingress.gateway import objects
 from orchestr8.master.ingress.proxy import pods
@@ -93,7 +93,7 @@ class _Issuer:
         self._resolve = resolve
         self._changed = trio.Event()
         # Keyed by order and settings, so that a change to either resets the backoff.
-        self._failures: dict[tuple[certificate_orders.CertificateOrder, AcmeSettings], retries.Failures] = {}
+        self._failures: dict[tuple[certificate_orders.CertificateOrder, AcmeSettings], backoff.Failures] = {}
         self._next_renewal_check: dict[str, float] = {}  # certificate identifier -> next check of its renewal window
         self._looked_up_at = -_CHECK_SECONDS
 
@@ -129,7 +129,7 @@ class _Issuer:
         if trio.current_time() >= self._looked_up_at + _CHECK_SECONDS:
             self._looked_up_at = trio.current_time()
             for key, failures in self._failures.items():
-                self._failures[key] = retries.after_lookup(failures, await self._addresses(key[0]))
+                self._failures[key] = backoff.after_lookup(failures, await self._addresses(key[0]))
 
     async def _addresses(self, order: certificate_orders.CertificateOrder) -> frozenset[tuple[str, str]]:
         addresses: set[tuple[str, str]] = set()
@@ -169,9 +169,9 @@ class _Issuer:
         try:
             await self._obtain(order, settings)
         except Orchestr8Error as error:
-            failures = failures or retries.Failures(addresses=await self._addresses(order))
+            failures = failures or backoff.Failures(addresses=await self._addresses(order))
             now, retry_after = trio.current_time(), error.retry_after_seconds if isinstance(error, AcmeError) else 0.0
-            self._failures[order, settings] = failures = retries.after_failure(failures, now, retry_after)
+            self._failures[order, settings] = failures = backoff.after_failure(failures, now, retry_after)
             seconds = round(failures.retry_at - now)
             _log.warning("cannot obtain certificate", secret=order.name, why=error.message, again_in_seconds=seconds)
             await self._record_event(

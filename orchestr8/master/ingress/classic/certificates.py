@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from orchestr8.api.network.ingress import Ingress, IngressTLS
 from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.ingress.routes.model import Certificate
-from orchestr8.pki.brought import host_names
+from orchestr8.pki.user_certificates import host_names
 from orchestr8.store.view import View
 
 

@@ -32,14 +32,14 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import caddy, nginx, routing
 from orchestr8.master.ingress.classic.certificates import named_hosts
-from orchestr8.master.ingress.gateway import objects, shared
+from orchestr8.master.ingress.gateway import node_ports, objects
+from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.inputs import changes_routes
-from orchestr8.master.ingress.gateway.no_room import config_full_events
 from orchestr8.master.ingress.gateway.survey import survey
 from orchestr8.master.ingress.proxy import pods, secret
 from orchestr8.master.ingress.routes.backends import routes_of
 from orchestr8.master.ingress.routes.model import Routes
-from orchestr8.master.ingress.routes.room import ConfigEntry
+from orchestr8.master.ingress.routes.size_limit import ConfigEntry
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
@@ -103,7 +103,7 @@ def chosen_nodes(view: View) -> list[Node]:
 def node_routes(view: View) -> Routes | None:
     """Return the routes for the node proxies, or None if no proxies should run."""
     is_enabled = cluster_settings.cluster_settings(view).spec.ingress.enabled
-    listeners = shared.merge_listeners(view, routing.ingress_routes(view).listeners if is_enabled else ())
+    listeners = node_ports.merge_listeners(view, routing.ingress_routes(view).listeners if is_enabled else ())
     return routes_of(view, listeners) if listeners else None
 
 
@@ -194,7 +194,7 @@ def _status(addresses: Iterable[str]) -> IngressStatus:
 
 def problems(view: View) -> dict[str, tuple[str, ...]]:
     """Return, for each Ingress (namespace/name), messages about the parts that are not served."""
-    own, taken = routing.ingress_routes(view).problems, shared.taken_from_ingresses(view)
+    own, taken = routing.ingress_routes(view).problems, node_ports.taken_from_ingresses(view)
     return {name: (*taken.get(name, ()), *own.get(name, ())) for name in {**own, **taken}}
 
 

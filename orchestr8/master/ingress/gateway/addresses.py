@@ -35,7 +35,7 @@ from orchestr8.api.validation import syntax
 from orchestr8.master.controllers.network.endpoint_slices import MANAGED_BY
 from orchestr8.master.ingress.gateway import GROUP
 from orchestr8.master.ingress.gateway.conditions import Fault
-from orchestr8.master.ingress.gateway.no_room import config_full_events
+from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.objects import GatewaySpec, Parsed
 from orchestr8.master.ingress.gateway.survey import SurveyedGateway, survey
 from orchestr8.master.ingress.proxy import pods, secret

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from orchestr8.master.controllers import Moment
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import controller as ingress
-from orchestr8.master.ingress.gateway import addresses, installation, objects, shared
+from orchestr8.master.ingress.gateway import addresses, installation, node_ports, objects
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.ingress.gateway.hosts import hosts
 from orchestr8.master.ingress.gateway.inputs import changes_routes
@@ -44,7 +44,9 @@ def _node_placements(view: View, found: Survey) -> dict[SurveyedGateway, address
     except secret.TooLarge as error:
         fault = Fault("NoResources", error.message)
     serving = [pod for pod in pods.proxies(view, proxy_set) if pod.spec.containers[0].name == pods.CONTAINER]
-    return shared.placements(found, found.shared, ingress.node_addresses(ingress.chosen_nodes(view), serving), fault)
+    return node_ports.placements(
+        found, found.shared, ingress.node_addresses(ingress.chosen_nodes(view), serving), fault
+    )
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:

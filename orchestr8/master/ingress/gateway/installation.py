@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8.api.access.rbac import AGGREGATE_TO, ClusterRole, PolicyRule
 from orchestr8.api.custom.definition import CustomResourceDefinition, storage_version
-from orchestr8.api.custom.definition_rules import default_definition
+from orchestr8.api.custom.definition_validation import default_definition
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.fields import change
 from orchestr8.api.machinery.conditions import has_condition

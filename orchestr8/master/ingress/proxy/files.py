@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from orchestr8.master.ingress.proxy.quoting import InvalidProxyValue
 from orchestr8.master.ingress.routes.model import Certificate
-from orchestr8.pki import brought
+from orchestr8.pki import user_certificates
 
 CACHED = 8192  # size of the per-rule caches; a change leaves most rules untouched
 
@@ -46,6 +46,6 @@ class Files:
         return self.file("pem", (certificate.key, certificate.chain))  # OpenSSL loads it faster with the key first
 
     def authorities(self, pem: str) -> str:
-        if not (readable := brought.authorities(pem)):
+        if not (readable := user_certificates.authorities(pem)):
             raise InvalidProxyValue("the CA bundle", "contains no readable certificate")
         return self.file("pem", (readable,))

@@ -17,10 +17,10 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.limits import KIB
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.proxy import backends, complaints, haproxy
+from orchestr8.master.ingress.proxy import backends, event_dedup, haproxy
 from orchestr8.master.ingress.proxy.files import digest
 from orchestr8.master.ingress.proxy.pods import SUPERVISOR, SUPERVISOR_KEY, ProxySet
-from orchestr8.master.ingress.routes import room
+from orchestr8.master.ingress.routes import size_limit
 from orchestr8.master.ingress.routes.model import Listener, Routes
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, Write
 from orchestr8.store.view import View
@@ -46,7 +46,7 @@ class FittedConfiguration(msgspec.Struct, frozen=True):
     """The Secret data, and the entries that were omitted to make it fit."""
 
     data: dict[str, bytes]
-    left_out: frozenset[room.ConfigEntry]
+    left_out: frozenset[size_limit.ConfigEntry]
 
 
 def config_plan(view: View, proxies: ProxySet, routes: Routes | None, events: Iterable[PlannedEvent]) -> Plan:
@@ -54,9 +54,9 @@ def config_plan(view: View, proxies: ProxySet, routes: Routes | None, events: It
 
     Raises TooLarge if the parts that belong to no namespace do not fit.
     """
-    by_hash = complaints.events_by_hash(events)
-    data = {**fitted(routes).data, complaints.RECORDED_EVENTS_KEY: b"".join(by_hash)} if routes is not None else None
-    new_events = complaints.unrecorded_events(by_hash, view.get(Secret, names.NAMESPACE, proxies.secret))
+    by_hash = event_dedup.events_by_hash(events)
+    data = {**fitted(routes).data, event_dedup.RECORDED_EVENTS_KEY: b"".join(by_hash)} if routes is not None else None
+    new_events = event_dedup.unrecorded_events(by_hash, view.get(Secret, names.NAMESPACE, proxies.secret))
     return Plan(tuple(secret_writes(view, proxies.secret, data)), new_events)
 
 
@@ -66,13 +66,13 @@ def fitted(routes: Routes) -> FittedConfiguration:
 
     def fill(listeners: tuple[Listener, ...]) -> float:
         data.update(packed(haproxy.configuration(msgspec.structs.replace(routes, listeners=listeners))))
-        return (sum(map(len, data.values())) + complaints.RECORDED_EVENTS_BYTES_MAX) / CONFIG_BYTES_MAX
+        return (sum(map(len, data.values())) + event_dedup.RECORDED_EVENTS_BYTES_MAX) / CONFIG_BYTES_MAX
 
     # ``data`` holds the result of the last attempt
-    return FittedConfiguration(data, room.overflow(routes.listeners, fill))
+    return FittedConfiguration(data, size_limit.overflow(routes.listeners, fill))
 
 
-def left_out(routes: Routes | None) -> frozenset[room.ConfigEntry]:
+def left_out(routes: Routes | None) -> frozenset[size_limit.ConfigEntry]:
     return fitted(routes).left_out if routes is not None else frozenset()
 
 

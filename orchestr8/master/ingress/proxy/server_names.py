@@ -13,7 +13,7 @@ from orchestr8.master.ingress.proxy import quoting
 from orchestr8.master.ingress.proxy.files import Files
 from orchestr8.master.ingress.routes import order
 from orchestr8.master.ingress.routes.model import Certificate, HostPattern, Listener
-from orchestr8.pki.brought import host_names
+from orchestr8.pki.user_certificates import host_names
 
 _NAMES_PER_LINE = 200  # a line is limited to 64 KiB
 _NO_HANDSHAKE = "ssl-max-ver TLSv1.2 ciphers PSK-AES128-GCM-SHA256"  # requires a pre-shared key, and none is configured

@@ -16,7 +16,7 @@ import msgspec
 from orchestr8.api.cluster.limit_range import CLAIM, CONTAINER, POD, LimitRange, LimitRangeItem
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods import resources as pod_resources
-from orchestr8.api.pods.container_rules import check_resources
+from orchestr8.api.pods.container_validation import check_resources
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.storage.claim import PersistentVolumeClaim

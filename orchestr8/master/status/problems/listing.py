@@ -6,7 +6,6 @@ import datetime as dt
 from collections.abc import Callable, Iterable
 
 from orchestr8.master.status.problems import (
-    ageing,
     cluster,
     gateways,
     newer_images,
@@ -14,6 +13,7 @@ from orchestr8.master.status.problems import (
     notifications,
     proxies,
     sources,
+    stale,
     upgrade,
     workloads,
 )
@@ -36,7 +36,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     gateways.unserved_gateways,
     proxies.expiring_certificates,
     notifications.failing_channels,
-    ageing.unused_images,
+    stale.unused_images,
     newer_images.newer_images,
 )
 

@@ -14,7 +14,7 @@ import msgspec
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.agent.host.blobs import BlobStore
 from orchestr8.worker.agent.host.devices import HostDevices
-from orchestr8.worker.agent.host.folder import FileStore
+from orchestr8.worker.agent.host.file_store import FileStore
 from orchestr8.worker.agent.host.volumes.base import VolumeHost
 
 

@@ -24,12 +24,12 @@ from orchestr8.api.cluster.ingress_settings import CADDY_IMAGE, HAPROXY_IMAGE
 from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
-from orchestr8.worker.agent.host import grpc_health, http_probe, measure, own_images
+from orchestr8.worker.agent.host import builtin_images, grpc_health, http_probe, measure
 from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
 from orchestr8.worker.agent.host.blobs import DirectoryBlobStore
 from orchestr8.worker.agent.host.devices import HostDevices, find_devices
+from orchestr8.worker.agent.host.file_store import DiskFileStore
 from orchestr8.worker.agent.host.files import HostFiles
-from orchestr8.worker.agent.host.folder import DiskFileStore
 from orchestr8.worker.agent.host.volumes import host_paths
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost, volume_failures
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
@@ -38,9 +38,9 @@ T = TypeVar("T")
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "riscv64": "riscv64", "ppc64le": "ppc64le"}
 _OWN_IMAGES: Mapping[str, Callable[[str], bytes | None]] = {
-    HAPROXY_IMAGE: partial(own_images.proxy_image, program=own_images.HAPROXY),
-    CADDY_IMAGE: partial(own_images.proxy_image, program=own_images.CADDY),
-    own_images.EXAMPLE_IMAGE: own_images.example_image,
+    HAPROXY_IMAGE: partial(builtin_images.proxy_image, program=builtin_images.HAPROXY),
+    CADDY_IMAGE: partial(builtin_images.proxy_image, program=builtin_images.CADDY),
+    builtin_images.EXAMPLE_IMAGE: builtin_images.example_image,
 }
 _THREADS = 4
 _PORT = re.compile(r"^\s*(?:port\s+|listenaddress\s+(?:\[\S+\]|[^\s:\[]+):)(\d{1,5})\b", re.IGNORECASE | re.MULTILINE)
@@ -79,7 +79,7 @@ class LinuxHost:
         return await self._in_thread(find_devices, patterns)
 
     async def has_haproxy(self) -> bool:
-        return await self._in_thread(shutil.which, own_images.HAPROXY) is not None
+        return await self._in_thread(shutil.which, builtin_images.HAPROXY) is not None
 
     async def own_image(self, reference: str) -> bytes | None:
         build = _OWN_IMAGES.get(reference)

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from orchestr8.api.cel.engine import EvaluationFailed, compile_expression
-from orchestr8.api.custom.rules import check_rules, schema_rules
-from orchestr8.api.custom.values import NEW
+from orchestr8.api.custom.cel_rules import check_rules, schema_rules
+from orchestr8.api.custom.schema_validation import NEW
 from orchestr8.errors import BadRequest, Invalid
 from tests.unit.api.custom.schemas import schema
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.cel.engine import matches
-from orchestr8.api.custom.values import NEW, SchemaChecker
+from orchestr8.api.custom.schema_validation import NEW, SchemaChecker
 from orchestr8.api.validation.field_errors import FieldErrors
 from tests.unit.api.custom.schemas import schema
 

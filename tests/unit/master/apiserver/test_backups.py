@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.backup import archive, folder, recovery_keys
+from orchestr8.backup import archive, recovery_keys
+from orchestr8.backup import directory as folder
 from orchestr8.backup.peers import BackupPeers
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse

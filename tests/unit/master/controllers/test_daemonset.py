@@ -26,7 +26,7 @@ from orchestr8.api.workloads.stateful import ControllerRevision
 from orchestr8.master.controllers.workloads import daemonset_nodes
 from orchestr8.master.controllers.workloads.daemonset import affected, decide
 from orchestr8.master.controllers.workloads.daemonset_nodes import NodeFit, node_of, with_daemon_tolerations
-from orchestr8.master.scheduler.cluster import SchedulerCache as Scheduled
+from orchestr8.master.scheduler.cache import SchedulerCache as Scheduled
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.state.object_state import is_active, is_available
 from orchestr8.store.command import Key

@@ -21,7 +21,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.raft.membership.members import RaftSettings
-from orchestr8.raft.opening import open_store
+from orchestr8.raft.startup import open_store
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.server import serve

@@ -9,8 +9,8 @@ import pytest
 
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.status import problems_route as route
-from orchestr8.master.status.problems.ageing import unused_images, version_skew
 from orchestr8.master.status.problems.listing import state_problems
+from orchestr8.master.status.problems.stale import unused_images, version_skew
 from orchestr8.problems import Problem, ProblemSubject, RecentStatus, by_id
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.problems.test_listing import NOW, OWNED, made

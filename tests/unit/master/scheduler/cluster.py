@@ -24,7 +24,7 @@ from orchestr8.api.pods.pod import (
     Toleration,
 )
 from orchestr8.api.well_known import ZONE_LABEL
-from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.info import PodInfo
 
 NOON = dt.datetime(2026, 1, 1, 12, tzinfo=dt.UTC)

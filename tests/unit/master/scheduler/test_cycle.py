@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from orchestr8.api.cluster.node import Taint
 from orchestr8.api.pods.pod import ContainerPort, PreferredSchedulingTerm, Toleration
 from orchestr8.master.scheduler import cycle
-from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.cycle import in_scheduling_order, schedule
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS, STATIC_FILTERS
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodInfo

@@ -18,7 +18,7 @@ from orchestr8.api.pods.pod import (
     PodStatus,
     ResourceRequirements,
 )
-from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.families import PodFamilies
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import VolumeRequirements

@@ -8,7 +8,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.manifests import yaml_values
-from orchestr8.master.whatif.trial import Trial
+from orchestr8.master.whatif.simulation import Trial
 from tests.unit.master.apiserver import samples
 from tests.unit.master.apiserver.object_paths import role_binding
 from tests.unit.master.whatif.conftest import ANN, VIEWER, WHATIF

@@ -10,7 +10,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog, excess_logs, last_lines
-from orchestr8.worker.agent.host.folder import DiskFileStore
+from orchestr8.worker.agent.host.file_store import DiskFileStore
 from orchestr8.worker.runtime.base import ContainerPhase, LogOptions, RuntimeContainer
 from orchestr8.worker.runtime.logs import read_log
 from tests.unit.worker.agent.world import pod

@@ -14,7 +14,7 @@ from trio.testing import MockClock
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Container, PodStatus
-from orchestr8.worker.agent.host import own_images
+from orchestr8.worker.agent.host import builtin_images
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.unit.worker.agent.world import pod, world
 
@@ -27,7 +27,10 @@ def members(data: bytes) -> dict[str, bytes]:
 
 
 def test_it_holds_the_program_its_libraries_and_nothing_that_depends_on_when_it_was_made() -> None:
-    first, second = own_images.proxy_image("localhost/p:1", PROGRAM), own_images.proxy_image("localhost/p:1", PROGRAM)
+    first, second = (
+        builtin_images.proxy_image("localhost/p:1", PROGRAM),
+        builtin_images.proxy_image("localhost/p:1", PROGRAM),
+    )
     assert first is not None and first == second
     parts = members(first)
     (manifest,) = json.loads(parts["manifest.json"])
@@ -40,7 +43,7 @@ def test_it_holds_the_program_its_libraries_and_nothing_that_depends_on_when_it_
 
 
 def test_without_the_package_there_is_none() -> None:
-    assert own_images.proxy_image("localhost/p:1", "/usr/bin/no-such-program") is None
+    assert builtin_images.proxy_image("localhost/p:1", "/usr/bin/no-such-program") is None
 
 
 @pytest.mark.parametrize(("namespace", "mounted"), [("kube-system", ["/usr", "/etc/ssl/certs"]), ("default", [])])
@@ -48,7 +51,7 @@ async def test_only_the_clusters_own_proxy_sees_the_hosts_programs(namespace, mo
     async with world(agent=False) as w:
 
         async def making(reference: str) -> bytes | None:
-            return own_images.proxy_image(reference, PROGRAM)
+            return builtin_images.proxy_image(reference, PROGRAM)
 
         w.host.own_image = making  # type: ignore[method-assign]
         await w.start_agent()
@@ -83,7 +86,7 @@ async def test_an_image_that_the_node_makes_is_loaded_once_for_all_its_pods(auto
 
         async def making(reference: str) -> bytes | None:
             await trio.sleep(30)  # virtual time: the second pod asks while the image is being built
-            return own_images.proxy_image(reference, PROGRAM)
+            return builtin_images.proxy_image(reference, PROGRAM)
 
         w.host.own_image = making  # type: ignore[method-assign]
         await w.start_agent()
@@ -91,4 +94,4 @@ async def test_an_image_that_the_node_makes_is_loaded_once_for_all_its_pods(auto
         for name in ("first", "second"):
             w.cluster.put(pod(name, containers=(main,)))
         await w.cluster.until(lambda: w.cluster.ready("uid-first") and w.cluster.ready("uid-second"))
-        assert w.runtime.images.loaded == [own_images.proxy_image("localhost/p:1", PROGRAM)]
+        assert w.runtime.images.loaded == [builtin_images.proxy_image("localhost/p:1", PROGRAM)]

@@ -6,7 +6,7 @@ import datetime as dt
 from pathlib import Path
 
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
-from orchestr8.worker.runtime.log_folders import LogDirectories
+from orchestr8.worker.runtime.log_directories import LogDirectories
 
 
 def written(logs: LogDirectories, name: str, uid: str, container_id: str, attempt: int = 0) -> Path:

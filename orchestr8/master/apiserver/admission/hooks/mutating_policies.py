@@ -16,9 +16,9 @@ import msgspec
 
 from orchestr8.api.admission.policies import MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, Mutation
 from orchestr8.api.admission.webhooks import POLICY_VARIABLES
-from orchestr8.api.apply.applying import merge_config
 from orchestr8.api.apply.field_sets import paths
 from orchestr8.api.apply.layout import Layout
+from orchestr8.api.apply.merge import merge_config
 from orchestr8.api.cel.engine import EvaluationFailed, compile_object
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.patch import json_patch

@@ -20,7 +20,7 @@ from pathlib import Path
 import trio
 
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.folders import VolumeDirectories
+from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 
 END_BYTES = 512
 _MARK = b"orchestr8 volume 1\n"

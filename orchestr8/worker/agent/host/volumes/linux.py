@@ -27,7 +27,7 @@ from orchestr8.worker.agent.host.volumes.base import (
     VolumeFailed,
     volume_failures,
 )
-from orchestr8.worker.agent.host.volumes.folders import VolumeDirectories
+from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.pod_mounts import PodMounts
 from orchestr8.worker.disk import disk_bytes
 

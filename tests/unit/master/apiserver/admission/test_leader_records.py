@@ -6,17 +6,17 @@ import pytest
 
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.sources.record import key_of
-from orchestr8.master.state.record_keys import KEY
+from orchestr8.master.state.record_keys import UPGRADE_KEY
 from tests.unit.master.apiserver.local_api import Api
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
-PATH = f"/api/v1/namespaces/{KEY.namespace}/configmaps"
+PATH = f"/api/v1/namespaces/{UPGRADE_KEY.namespace}/configmaps"
 
 
-@pytest.mark.parametrize("name", [KEY.name, key_of("shop", "web").name])
+@pytest.mark.parametrize("name", [UPGRADE_KEY.name, key_of("shop", "web").name])
 async def test_only_administrators_write_the_record(name: str) -> None:
     api, anna = Api(), ClientCertificate("anna", ())
-    await api.call("POST", "/api/v1/namespaces", {"metadata": {"name": KEY.namespace}})
+    await api.call("POST", "/api/v1/namespaces", {"metadata": {"name": UPGRADE_KEY.namespace}})
     rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["*"]}
     await api.made("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "maps"}, "rules": [rule]})
     binding = {"roleRef": {"kind": "ClusterRole", "name": "maps"}, "subjects": [{"kind": "User", "name": "anna"}]}

@@ -11,7 +11,7 @@ from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import LabelSelector, ObjectMeta
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.explain import explain, format_table
 from orchestr8.master.scheduler.framework import ClusterEvent

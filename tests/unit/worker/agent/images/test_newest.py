@@ -12,7 +12,7 @@ from orchestr8.api.cluster.image_settings import ImageSettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.util.names import NameGenerator
-from orchestr8.worker.agent.images.newest import CHECK_SECONDS, RETRY_SECONDS, NewestImages, tags_to_check
+from orchestr8.worker.agent.images.tag_updates import CHECK_SECONDS, RETRY_SECONDS, NewestImages, tags_to_check
 from orchestr8.worker.runtime.image_store import Image
 from tests.fakes.images import FakeImages
 

@@ -18,10 +18,10 @@ from orchestr8.api.network.service import (
     ServiceSpec,
     SessionAffinityConfig,
 )
-from orchestr8.api.pods.container_rules import PROTOCOLS
+from orchestr8.api.pods.container_validation import PROTOCOLS
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_labels
+from orchestr8.api.validation.metadata import check_labels
 
 AFFINITY_SECONDS = 10_800
 

@@ -10,7 +10,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 from orchestr8.api.workloads.autoscaling import (
     CrossVersionObjectReference,
     HorizontalPodAutoscaler,

@@ -14,8 +14,8 @@ from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.manifests import manifest_text
-from orchestr8.manifests.authored import authored_part, with_server_part
 from orchestr8.manifests.manifest_text import Manifest
+from orchestr8.manifests.user_fields import authored_part, with_server_part
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
@@ -24,7 +24,7 @@ from orchestr8.master.controllers.node.node_lifecycle import is_mass_failure
 from orchestr8.master.policy.disruption import budgets_for, current_status
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings, is_tied_to_node
-from orchestr8.master.whatif.trial import Trial
+from orchestr8.master.whatif.simulation import Trial
 from orchestr8.pki.certificates import ADMINS
 
 Nodes = Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=limits.WHATIF_OBJECTS)]

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from distribution import bundled, downloads
+from distribution.build_support import SOURCE, Cache, run
 from distribution.bundled import Bundle, Component
-from distribution.workshop import SOURCE, Cache, run
 from orchestr8.release import file, tree
 from orchestr8.release.archive import Entry, Tarball, join_parts, pack_part
 from orchestr8.release.keys import SigningKey

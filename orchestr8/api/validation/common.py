@@ -10,7 +10,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Condition
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import Syntax
+from orchestr8.api.validation.metadata import Syntax
 
 T = TypeVar("T")
 _REASON = re.compile(r"[A-Za-z](?:[A-Za-z0-9_,:]*[A-Za-z0-9_])?")

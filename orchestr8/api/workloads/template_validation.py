@@ -10,10 +10,10 @@ import msgspec
 from orchestr8.api.machinery.selectors import from_object
 from orchestr8.api.meta import LabelSelector
 from orchestr8.api.pods.pod import EmptyDirVolumeSource, PodTemplateSpec, Volume
-from orchestr8.api.pods.pod_rules import check_template
+from orchestr8.api.pods.pod_validation import check_template
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 
 
 def check_selector_update(errors: FieldErrors, old: Any, new: Any) -> None:

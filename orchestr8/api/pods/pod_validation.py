@@ -6,23 +6,23 @@ import datetime as dt
 
 import msgspec
 
-from orchestr8.api.devices.pod_claim_rules import check_resource_claims
+from orchestr8.api.devices.pod_claim_validation import check_resource_claims
 from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.machinery.content_cache import cached_by_content
 from orchestr8.api.machinery.kind import STATUS, Kind, Subresource, proxy
 from orchestr8.api.pods.confinement import check_confinement
-from orchestr8.api.pods.container_rules import check_container, check_ids
+from orchestr8.api.pods.container_validation import check_container, check_ids
 from orchestr8.api.pods.defaults import carry_over_pod, default_pod
 from orchestr8.api.pods.gated_pods import check_narrowed_nodes, with_nodes_of
-from orchestr8.api.pods.placement_rules import check_placement
+from orchestr8.api.pods.placement_validation import check_placement
 from orchestr8.api.pods.pod import Binding, Container, Eviction, Pod, PodSpec, PodTemplateSpec
 from orchestr8.api.pods.resize import check_pod_resources, check_resize_policies
 from orchestr8.api.pods.summary import pod_restarts, pod_summary
-from orchestr8.api.pods.volume_rules import check_volumes
-from orchestr8.api.storage.volume_rules import check_claim_spec
+from orchestr8.api.pods.volume_validation import check_volumes
+from orchestr8.api.storage.volume_validation import check_claim_spec
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_annotations, check_labels
+from orchestr8.api.validation.metadata import check_annotations, check_labels
 from orchestr8.errors import Cause
 from orchestr8.limits import SECONDS_MAX
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from orchestr8.manifests import yaml_values
-from orchestr8.manifests.authored import Document, authored_part
+from orchestr8.manifests.user_fields import Document, authored_part
 
 _NAMED_FIELDS = 3
 _VALUE_CHARS = 80

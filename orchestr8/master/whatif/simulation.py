@@ -34,7 +34,7 @@ from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
 from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
 from orchestr8.master.policy.disruption import eviction_allowance
-from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.decisions import binding_decisions, pending_decision, transaction_step
 from orchestr8.master.scheduler.loop import next_round, read_cache

@@ -14,7 +14,7 @@ from orchestr8.api.pods.pod import (
 )
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_labels, check_selector
+from orchestr8.api.validation.metadata import check_labels, check_selector
 
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 

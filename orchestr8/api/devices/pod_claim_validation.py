@@ -7,7 +7,7 @@ from collections.abc import Collection
 from orchestr8.api.pods.container import ContainerResourceClaim
 from orchestr8.api.pods.pod import PodSpec
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import check_text, check_unique, enumerate_paths
+from orchestr8.api.validation.common import check_text, check_unique, enumerate_paths
 from orchestr8.api.validation.field_errors import FieldErrors
 
 _SOURCES = "`resourceClaimName`, `resourceClaimTemplateName`"

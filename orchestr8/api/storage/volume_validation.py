@@ -11,15 +11,15 @@ from orchestr8.api.fields import change, fill
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.shape import fields_of
 from orchestr8.api.meta import Object, with_metadata
-from orchestr8.api.pods.placement_rules import check_node_term
-from orchestr8.api.pods.volume_rules import check_host_path, check_nfs
+from orchestr8.api.pods.placement_validation import check_node_term
+from orchestr8.api.pods.volume_validation import check_host_path, check_nfs
 from orchestr8.api.storage import claim as claims
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec, storage_of
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec, StorageClass
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 
 K = TypeVar("K", bound=Object)
 _OLD_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))

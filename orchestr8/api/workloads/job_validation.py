@@ -9,10 +9,10 @@ import msgspec
 from orchestr8.api.fields import json_name
 from orchestr8.api.machinery.selectors import from_object
 from orchestr8.api.pods.pod import PodTemplateSpec
-from orchestr8.api.pods.pod_rules import check_template
+from orchestr8.api.pods.pod_validation import check_template
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_selector
+from orchestr8.api.validation.metadata import check_selector
 from orchestr8.api.workloads import schedule
 from orchestr8.api.workloads.indexes import Indexes
 from orchestr8.api.workloads.jobs import (

@@ -7,8 +7,8 @@ import uuid
 from collections.abc import Sequence
 from typing import Any
 
+from distribution.build_support import sha256
 from distribution.bundled import Component
-from distribution.workshop import sha256
 from orchestr8.release import build_info
 from orchestr8.release.file import Release
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from orchestr8.api.access.trust_projections import check_bundle_projection, check_certificate_projection
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.shape import fields_of
-from orchestr8.api.pods.container_rules import check_field_path, check_inner_path
+from orchestr8.api.pods.container_validation import check_field_path, check_inner_path
 from orchestr8.api.pods.pod import (
     DownwardAPIVolumeFile,
     HostPathVolumeSource,

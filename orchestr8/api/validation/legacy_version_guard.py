@@ -8,7 +8,7 @@ from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod, PodSpec, PodTemplateSpec
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.api.validation.metadata_rules import template_problem
+from orchestr8.api.validation.metadata import template_problem
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job, JobSpec
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet

@@ -20,7 +20,7 @@ from orchestr8.api.machinery.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import check_text, check_unique, enumerate_paths
+from orchestr8.api.validation.common import check_text, check_unique, enumerate_paths
 from orchestr8.api.validation.field_errors import FieldErrors
 
 _VERBS = ("get", "list", "create", "update", "delete", "deletecollection", "patch", "watch", "proxy")

@@ -19,9 +19,9 @@ from orchestr8.api.devices.slices import (
 from orchestr8.api.fields import change, fill
 from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.machinery.kind import STATUS, Kind
-from orchestr8.api.pods.placement_rules import check_node_term
+from orchestr8.api.pods.placement_validation import check_node_term
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import (
+from orchestr8.api.validation.common import (
     check_amount,
     check_conditions,
     check_count,

@@ -5,16 +5,16 @@ from __future__ import annotations
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.state.record_keys import KEY, PREFIX
+from orchestr8.master.state.record_keys import SOURCE_PREFIX, UPGRADE_KEY
 
 
 def check_leader_records(request: AdmissionRequest) -> tuple[str, ...]:
     target = request.target
-    if target.namespace != KEY.namespace or target.kind.name != KEY.kind:
+    if target.namespace != UPGRADE_KEY.namespace or target.kind.name != UPGRADE_KEY.kind:
         return ()
-    if request.name == KEY.name:
+    if request.name == UPGRADE_KEY.name:
         purpose = "it controls upgrades"
-    elif request.name.startswith(PREFIX):
+    elif request.name.startswith(SOURCE_PREFIX):
         purpose = "it determines whose permissions are used to apply a git source"
     else:
         return ()

@@ -21,10 +21,10 @@ from orchestr8.api.cel.values import NONE, Opaque, Optional
 from orchestr8.api.custom.definition import JSONSchemaProps, ValidationRule
 from orchestr8.api.custom.kind import CustomKind, to_json_value
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.api.custom.values import NEW, SchemaChecker, same
+from orchestr8.api.custom.schema_validation import NEW, SchemaChecker, same
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_metadata, check_metadata_update
+from orchestr8.api.validation.metadata import check_metadata, check_metadata_update
 from orchestr8.api.validation.ratcheting import new_errors
 from orchestr8.errors import BadRequest, Cause
 

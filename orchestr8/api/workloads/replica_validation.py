@@ -18,7 +18,12 @@ from orchestr8.api.workloads.replicas import (
     ReplicaSet,
     RollingUpdateDeployment,
 )
-from orchestr8.api.workloads.template_rules import check_amount, check_selected_template, check_selector_update, is_zero
+from orchestr8.api.workloads.template_validation import (
+    check_amount,
+    check_selected_template,
+    check_selector_update,
+    is_zero,
+)
 
 
 def default_replica_set(replica_set: ReplicaSet) -> ReplicaSet:

@@ -8,7 +8,7 @@ from typing import Any
 from orchestr8.master.ingress.gateway.objects import Parsed
 from orchestr8.master.ingress.gateway.survey import SurveyedGateway, survey
 from orchestr8.master.ingress.proxy.secret import CONFIG_FULL_MESSAGE
-from orchestr8.master.ingress.routes.room import ConfigEntry
+from orchestr8.master.ingress.routes.size_limit import ConfigEntry
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 

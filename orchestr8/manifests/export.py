@@ -11,7 +11,7 @@ from typing import Any
 
 from orchestr8.api.machinery.conditions import document_has_finished
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET, SERVICE_ACCOUNT_TOKEN_SECRET
-from orchestr8.manifests.authored import Document, authored_part
+from orchestr8.manifests.user_fields import Document, authored_part
 
 # These kinds describe hosts or runtime state, so users do not keep them in manifests.
 RECORD_KINDS = frozenset(

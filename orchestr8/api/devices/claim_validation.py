@@ -29,7 +29,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.validation import syntax
-from orchestr8.api.validation.common_rules import (
+from orchestr8.api.validation.common import (
     check_amount,
     check_conditions,
     check_text,
@@ -39,7 +39,7 @@ from orchestr8.api.validation.common_rules import (
     enumerate_paths,
 )
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.validation.metadata_rules import check_annotations, check_labels
+from orchestr8.api.validation.metadata import check_annotations, check_labels
 from orchestr8.errors import BadRequest
 
 _MAX_ITEMS = 32  # limit for requests, selectors, constraints, configurations and allocated devices
