@@ -58,7 +58,7 @@ check: venv .tmp/actionlint
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	.tmp/actionlint/bin/actionlint
-	$(BIN)/python -m tests.dead_names
+	$(BIN)/python -m tests.tools.dead_names
 
 dist: venv
 	@.ci/packages zstd

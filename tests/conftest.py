@@ -13,8 +13,8 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.go import QUICK_START
 from tests.kubernetes.server import Server
+from tests.support.go import QUICK_START
 
 collect_ignore = ["vm"]  # these run only when they are named: make test-vm
 

@@ -15,7 +15,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
 from orchestr8.store.command import Key, Put, Txn
-from tests.unit.master.history.cluster import HistoryApi, deployment
+from tests.support.history.cluster import HistoryApi, deployment
 
 _ROUND = 1_000  # writes between two catch-ups; fewer than the store remembers
 _OBJECTS = 500

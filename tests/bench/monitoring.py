@@ -15,10 +15,10 @@ from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.status.report import cluster_status
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.metrics.test_endpoint import POD
-from tests.unit.master.problems.test_listing import NOW, condition, made
-from tests.unit.master.test_status import ALL_THERE, LEADER, MEMBERS
+from tests.support.apiserver.local_api import Api
+from tests.support.master.status import ALL_THERE, LEADER, MEMBERS
+from tests.support.metrics.endpoint import POD
+from tests.support.problems.listing import NOW, condition, made
 
 _RUNS = {"name": "c", "ready": True, "state": {"running": {}}}
 _WELL = {"phase": "Running", "conditions": [condition("Ready", "True")], "containerStatuses": [_RUNS]}

@@ -21,8 +21,8 @@ from tests.bench import machine
 from tests.bench.figures import Figure, Series
 from tests.bench.run import Run
 from tests.install import dist
-from tests.unit.cli import api_server
-from tests.unit.cli.conftest import write_kubeconfig
+from tests.support.cli import api_server
+from tests.support.cli.fixtures import write_kubeconfig
 
 _TARGET = 1.1  # times the virtual environment's
 _COMMANDS = ("--version", "get pods", "master --help")

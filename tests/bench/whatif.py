@@ -17,9 +17,9 @@ from orchestr8.master.state.batches import key_of
 from orchestr8.master.whatif.route import WhatIf
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.command import Put, Txn
-from tests.unit.master.apiserver import samples
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.scheduler.cluster import node
+from tests.support.apiserver import samples
+from tests.support.apiserver.local_api import Api
+from tests.support.scheduler.cluster import node
 
 _CLUSTER_CIDR = "10.70.0.0/16"
 

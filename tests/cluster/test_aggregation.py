@@ -15,8 +15,8 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab.segment import PREFIX
 from tests.cluster.manifests import deployment
 from tests.cluster.space import space
-from tests.unit.master.apiserver.aggregation.test_api_services import SERVICES, api_service
-from tests.unit.master.apiserver.proxy.pods import server_tls
+from tests.support.apiserver.aggregation.api_services import SERVICES, api_service
+from tests.support.apiserver.proxy.pods import server_tls
 
 GROUP = "external.metrics.k8s.io"
 OUTSIDE_IP = f"{PREFIX}.1"  # the segment itself

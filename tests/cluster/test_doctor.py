@@ -18,7 +18,7 @@ from tests.cluster.conftest import MakeLab
 from tests.cluster.faults.shim import Shim
 from tests.cluster.firewalls import rules
 from tests.cluster.lab import Host
-from tests.cluster.test_worker_faults import broken_podman
+from tests.support.cluster.worker_faults import broken_podman
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 Report = dict[str, Any]

@@ -6,7 +6,6 @@ import os
 import signal
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -14,10 +13,10 @@ import pytest
 from tests.cluster import containers
 from tests.cluster.api import NODES, is_live, is_ready, until
 from tests.cluster.cluster import Cluster
-from tests.cluster.lab import Host
 from tests.cluster.manifests import deployment, pod, service, stateful_set
 from tests.cluster.space import Space, space
 from tests.cluster.traffic import traffic
+from tests.support.cluster.worker_faults import broken_podman
 
 _SHORT_CUT_SECONDS = 3.0  # less than the lease of 5 s
 
@@ -207,13 +206,3 @@ def test_a_worker_that_starts_without_podman_says_so_itself_and_finds_its_pods_l
     assert restarts(here.get("Pod", "stays")) == 0
     here.create(pod("last", nodeName="w1"))
     here.pod_when("last", "runs", is_live)
-
-
-@contextmanager
-def broken_podman(host: Host) -> Iterator[None]:
-    """Replace podman, on this host alone, with a program that fails."""
-    host.run(["mount", "--bind", "/bin/false", "/usr/bin/podman"])
-    try:
-        yield
-    finally:
-        host.run(["umount", "/usr/bin/podman"])

@@ -7,7 +7,7 @@ import pytest
 
 from tests.kubernetes.server import Server
 from tests.kubernetes.yardstick import Kubernetes, Yardstick
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from tests.kubernetes.yardstick import MERGE
-from tests.unit.api.valid_objects import GOOD
-from tests.unit.master.apiserver.test_certificates import APPROVED, asks
+from tests.support.api.valid_objects import GOOD
+from tests.support.apiserver.certificates import APPROVED, asks
 
 
 class Change(NamedTuple):

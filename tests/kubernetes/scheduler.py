@@ -19,9 +19,9 @@ from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
 from orchestr8.api.fields import change
 from tests.cluster.api import Api, until
 from tests.kubernetes.server import PROGRAM, Server
-from tests.unit.master.scheduler.cluster import node
-from tests.unit.master.scheduler.devices import Manifest, stored
-from tests.unit.master.scheduler.test_loop import scheduler
+from tests.support.scheduler.cluster import node
+from tests.support.scheduler.devices import Manifest, stored
+from tests.support.scheduler.loop import scheduler
 
 NODE, NODE_LABELS = "beside", {"rack": "one"}
 Get = Callable[[Manifest], Manifest]  # returns an object as it is now

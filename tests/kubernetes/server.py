@@ -19,7 +19,7 @@ from types import TracebackType
 
 from orchestr8.pki import ca, certificates, files, kubeconfig
 from tests.cluster.api import Api, until
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 PROGRAM = Path(__file__).resolve().parents[2] / ".tmp" / "kubernetes-server" / "bin" / "kube-apiserver"
 TOKEN = "token-of-the-administrator"

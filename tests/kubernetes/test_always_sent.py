@@ -9,7 +9,7 @@ from __future__ import annotations
 from orchestr8.api import kinds
 from orchestr8.api.machinery.shape import fields_of, reachable
 from tests.kubernetes.yardstick import Kubernetes
-from tests.unit.api.test_official_schemas import official
+from tests.support.api.official_schemas import official
 
 # Optional in the model, because the code asks whether they were reported yet; whoever writes the status sets them.
 SET_BY_THE_WRITER = {

@@ -6,7 +6,7 @@ import pytest
 
 from orchestr8.api import kinds
 from tests.kubernetes.yardstick import Yardstick, collection_path
-from tests.unit.compose.samples import SAMPLES, converted
+from tests.support.compose.samples import SAMPLES, converted
 
 
 @pytest.mark.parametrize("node", ["", "w1"], ids=["copies", "bind-node"])

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.cluster.api import until
 from tests.kubernetes.yardstick import Kubernetes, Yardstick, unknown_differences
-from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, define, definition, version
+from tests.support.apiserver.versions.crontabs import DEFINITIONS, GROUP, define, definition, version
 
 KIND = "CustomResourceDefinition"
 

@@ -11,7 +11,7 @@ import trio
 from tests.cluster.api import Api
 from tests.kubernetes.scheduler import NODE, Get, kube_scheduler, of_case, ours, reason, theirs
 from tests.kubernetes.server import Server
-from tests.unit.master.scheduler.devices import (
+from tests.support.scheduler.devices import (
     Manifest,
     claim,
     claiming_pod,

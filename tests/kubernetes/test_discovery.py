@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.cluster.api import until
 from tests.kubernetes.yardstick import Answer, Yardstick
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.samples import PODS, pod
 
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 # Without the groups that other tests define on the shared server.

@@ -10,9 +10,9 @@ import pytest
 import trio
 import yaml
 
-from tests.unit.cli.test_history import typed
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.history.cluster import HistoryApi, establish_definitions
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.cli.history import typed
+from tests.support.history.cluster import HistoryApi, establish_definitions
 
 POD = "{containers: [{name: c, image: i}], serviceAccountName: robot, restartPolicy: %s}"
 CLAIM = "{accessModes: [ReadWriteOnce], storageClassName: local, resources: {requests: {storage: 1Gi}}}"

@@ -8,8 +8,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.validation.objects import validate_create, validate_update
 from tests.kubernetes.yardstick import Yardstick
-from tests.unit.api.valid_objects import GOOD
-from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, definition, version
+from tests.support.api.valid_objects import GOOD
+from tests.support.apiserver.versions.crontabs import DEFINITIONS, definition, version
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 TEXT = {"type": "string", "maxLength": 20}

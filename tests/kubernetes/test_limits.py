@@ -9,7 +9,7 @@ import pytest
 
 from orchestr8.limits import KIB, MIB
 from tests.kubernetes.yardstick import MERGE, Yardstick
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, deployment
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, deployment
 
 SECRETS = "/api/v1/namespaces/default/secrets"
 

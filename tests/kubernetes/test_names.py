@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from orchestr8.api import kinds
-from tests.kubernetes.test_odd_objects import KINDS
 from tests.kubernetes.yardstick import Yardstick, collection_path, unknown_differences
-from tests.unit.master.apiserver.test_every_kind import example
+from tests.support.apiserver.every_kind import example
+from tests.support.kubernetes.odd_objects import KINDS
 
 NAMES = ("system:Node_a b", "a.b", "1a", "a" * 64, f"a.{'b' * 62}", "a" * 254)
 

@@ -13,18 +13,10 @@ import pytest
 from orchestr8.api import kinds
 from tests.kubernetes.odd_objects import Schemas
 from tests.kubernetes.yardstick import Yardstick, collection_path, unknown_differences
-from tests.unit.api.valid_objects import GOOD
+from tests.support.api.valid_objects import GOOD
+from tests.support.kubernetes.odd_objects import KINDS
 
 STEP = int(os.environ.get("O8_ODD_STEP", "10"))
-KINDS = (
-    *("ClusterRole", "ClusterRoleBinding", "ConfigMap", "ControllerRevision", "CronJob", "CustomResourceDefinition"),
-    *("DaemonSet", "Deployment", "EndpointSlice", "Endpoints", "Event", "HorizontalPodAutoscaler", "Ingress"),
-    *("IngressClass", "Job", "Lease", "LimitRange", "MutatingWebhookConfiguration", "Namespace", "NetworkPolicy"),
-    *("Node", "PersistentVolume", "PersistentVolumeClaim", "Pod", "PodDisruptionBudget", "PodTemplate"),
-    *("PriorityClass", "ReplicaSet", "ReplicationController", "ResourceQuota", "Role", "RoleBinding", "RuntimeClass"),
-    *("Secret", "Service", "ServiceAccount", "StatefulSet", "StorageClass", "ValidatingAdmissionPolicy"),
-    *("ValidatingAdmissionPolicyBinding", "ValidatingWebhookConfiguration"),
-)
 # Fields that a create ignores, or that have the rules of ``containers``.
 ELSEWHERE = (".status", ".managedFields", ".ephemeralContainers", ".initContainers", ".template.spec")
 # Fields that the real server drops unread, because they are gone or behind a feature gate; we keep and check them.

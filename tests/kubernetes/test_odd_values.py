@@ -9,10 +9,10 @@ import pytest
 from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
 from tests.kubernetes.yardstick import MERGE, Yardstick, collection_path, unknown_differences
-from tests.unit.api.valid_objects import changed_json
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
-from tests.unit.master.apiserver.test_unsupported import node
+from tests.support.api.valid_objects import changed_json
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
+from tests.support.apiserver.unsupported import node
 
 CLAIM = {
     "metadata": {"name": "data"},

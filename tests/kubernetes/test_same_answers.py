@@ -6,8 +6,8 @@ import pytest
 
 from orchestr8.api.kinds import by_name
 from tests.kubernetes.yardstick import Yardstick, collection_path
-from tests.unit.master.apiserver.samples import CONFIG_MAPS
-from tests.unit.master.apiserver.test_every_kind import example
+from tests.support.apiserver.every_kind import example
+from tests.support.apiserver.samples import CONFIG_MAPS
 
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
 TWICE = b"apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: twice\ndata:\n  a: x\n  b: x\n  a: z\n  b: z\n"

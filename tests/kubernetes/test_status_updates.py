@@ -7,9 +7,9 @@ import pytest
 from orchestr8.api.kinds import by_name
 from orchestr8.master.apiserver.messages import ClientCertificate
 from tests.kubernetes.yardstick import MERGE, Yardstick, collection_path
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
-from tests.unit.master.apiserver.test_every_kind import example
+from tests.support.apiserver.every_kind import example
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
 
 conformance, param = pytest.mark.conformance, pytest.param
 MARKED = {"metadata": {"labels": {"by-status": "yes"}, "annotations": {"by-status": "yes"}}}

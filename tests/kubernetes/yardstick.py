@@ -14,7 +14,7 @@ from orchestr8.api.machinery.kind import Kind
 from orchestr8.client import access
 from tests.kubernetes.known_differences import is_known
 from tests.kubernetes.server import Server
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 JSON = "application/json"
 MERGE = "application/merge-patch+json"

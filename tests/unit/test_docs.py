@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.dead_names import ROOT, dead_names
+from tests.tools.dead_names import ROOT, dead_names
 
 DOCUMENTS = sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")])
 SOURCE = '''"""See {name} for more."""
@@ -48,7 +48,7 @@ def test_a_dead_name_is_found_in_comments_docstrings_and_documents(name: str, tm
     "name",
     [
         *("tests/unit/test_docs.py", "unit/test_docs.py", "test_docs.py", "tests/unit/", "tests.unit.test_docs"),
-        *("tests.dead_names.ROOT", "store.view.View", "https://example.org/nothing.py", "FILE.yaml"),
+        *("tests.tools.dead_names.ROOT", "store.view.View", "https://example.org/nothing.py", "FILE.yaml"),
     ],
 )
 def test_names_that_stand_for_something_are_left_alone(name: str, tmp_path: Path) -> None:

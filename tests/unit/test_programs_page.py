@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.known_programs import PAGE, text
+from tests.tools.known_programs import PAGE, text
 
 
 def test_the_page_is_what_would_be_written_today() -> None:
-    assert PAGE.read_text() == text(), "run `python -m tests.known_programs`"
+    assert PAGE.read_text() == text(), "run `python -m tests.tools.known_programs`"

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 
-from tests.vm.test_platforms import PLATFORMS
+from tests.support.vm.platforms import PLATFORMS
 
 # Each lane installs its own Debian 13 cluster. The order within a lane matters only for uninstall.
 _LANES = (

@@ -7,10 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.vm.platforms import PLATFORMS
 from tests.vm.cluster import RESTRICTED, Cluster, installed
 from tests.vm.qemu import until
-
-PLATFORMS = {"debian12": ("bookworm", "x86_64"), "testing": ("forky", "x86_64"), "arm64": ("trixie", "aarch64")}
 
 
 @pytest.fixture(params=PLATFORMS)

@@ -17,7 +17,7 @@ import trio.testing
 from orchestr8.api.cluster.dns_settings import DnsSettings
 from orchestr8.worker.dns.base import ADDRESS, PORT, DnsData
 from orchestr8.worker.dns.server import DnsServer
-from tests.unit.worker.dns.objects import endpoint, known, service, slice_of
+from tests.support.dns.objects import endpoint, known, service, slice_of
 
 ECHO_PORT = 5454
 _AT_ONCE = 16

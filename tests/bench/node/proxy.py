@@ -25,9 +25,9 @@ from orchestr8.master.ingress.routes.backends import routes_of
 from tests.bench import machine
 from tests.bench.figures import Figure, Series
 from tests.cluster.api import until
-from tests.haproxy import running_proxy
-from tests.ports import free_port
-from tests.unit.master.controllers.ingress.objects import ingress, service, settings, view_of
+from tests.support.haproxy import running_proxy
+from tests.support.ingress.classic.objects import ingress, service, settings, view_of
+from tests.support.ports import free_port
 
 HOSTS = 100
 _CONNECTIONS = 32

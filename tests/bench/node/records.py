@@ -21,7 +21,7 @@ from orchestr8.worker.runtime.base import LogOptions
 from orchestr8.worker.runtime.logs import read_log
 from tests.bench.figures import Figure
 from tests.fakes.host import FakeHost
-from tests.unit.worker.agent.world import pod
+from tests.support.agent.world import pod
 
 POD_BYTES = 12_000
 _LOG_MEGABYTES = 10

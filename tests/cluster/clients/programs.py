@@ -20,7 +20,7 @@ import pyte
 import yaml
 
 from tests.cluster.api import until
-from tests.go import QUICK_START
+from tests.support.go import QUICK_START
 
 BIN = Path(sys.executable).parent
 _COMMAND_SECONDS = 60

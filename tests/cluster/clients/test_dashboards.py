@@ -15,7 +15,7 @@ from tests.cluster.api import until
 from tests.cluster.clients import packages
 from tests.cluster.clients.objects import IMAGE, OTHER_IMAGE, deployment
 from tests.cluster.clients.programs import BIN, Program, Terminal
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 K9S = BIN.parent.parent / ".tmp" / "k9s" / "bin" / "k9s"
 _WEB_VIEW = packages.Package(

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import http.client
 import json
-import re
 
 from tests.cluster.clients.objects import ROOT_CA, Object, config_map, deployment, service
 from tests.cluster.clients.programs import Program
-
-PROXY = re.compile(r"Starting to serve on 127\.0\.0\.1:(\d+)")
+from tests.support.cluster.clients.kubectl_more import PROXY
 
 
 def _of_set(name: str) -> Object:

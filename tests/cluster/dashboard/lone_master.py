@@ -12,7 +12,7 @@ from tests.cluster.api import Api, until
 from tests.cluster.cluster import ORCHESTR8
 from tests.cluster.dashboard.people import KUBECONFIG_OPTIONS, MEMBER_BINDING, SHOP
 from tests.cluster.space import Space
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 class LoneMaster:

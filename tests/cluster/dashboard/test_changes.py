@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.people import login_link
 from tests.cluster.manifests import config_map, container, deployment, service
-from tests.git_server import git_server
+from tests.support.git_server import git_server
 
 QUICK = [container("trap exit TERM; sleep 1000000 & wait")]
 

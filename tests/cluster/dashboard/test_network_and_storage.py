@@ -14,8 +14,8 @@ from tests.cluster import manifests
 from tests.cluster.api import until
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.workload_pages import button, check_commands, expect_refused, fact, open_tab, row
-from tests.unit.master.apiserver.local_api import AUTHORITY
-from tests.unit.master.controllers.gateway.manifests import GROUP, backend, gateway, route, rule
+from tests.support.apiserver.local_api import AUTHORITY
+from tests.support.ingress.gateway.manifests import GROUP, backend, gateway, route, rule
 
 ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from tests.cluster.api import until
 from tests.cluster.dashboard.browser import HOSTILE
 from tests.cluster.manifests import pod
-from tests.unit.master.notifications.receivers import Webhook
+from tests.support.notifications.receivers import Webhook
 
 BESIDE_THE_HOSTS = "10.77.0.1"
 HURT = "pod shop/notifications-waits"

@@ -6,7 +6,7 @@ import re
 
 from playwright.sync_api import expect
 
-from tests.unit.cli.test_pages import page_of, parsed
+from tests.support.cli.pages import page_of, parsed
 
 WRITERS = ("admin", "member")
 

@@ -20,11 +20,11 @@ from tests.cluster.faults import previous
 from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS
 from tests.cluster.ingress.conftest import SETTINGS, settings
-from tests.cluster.ingress.test_ingress import asked_until, ingress, proxy_on, without_haproxy
 from tests.cluster.lab import Lab, cgroups, registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.manifests import container, pod
 from tests.cluster.space import Space
+from tests.support.cluster.ingress.ingress import asked_until, ingress, proxy_on, without_haproxy
 
 _ENCODED = "aHVudGVyMg=="
 _INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"

@@ -13,10 +13,10 @@ from tests.cluster.api import Refused, until
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import SETTINGS, apply
-from tests.cluster.ingress.test_ingress import AUTHORITY, asked_until, ingress, web
 from tests.cluster.manifests import service
 from tests.cluster.services.conftest import POOL, use_pools
-from tests.unit.master.controllers.gateway.manifests import GROUP, backend, gateway, https, listener, route, rule
+from tests.support.cluster.ingress.ingress import AUTHORITY, asked_until, ingress, web
+from tests.support.ingress.gateway.manifests import GROUP, backend, gateway, https, listener, route, rule
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"

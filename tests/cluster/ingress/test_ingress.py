@@ -14,43 +14,16 @@ from typing import Any
 import pytest
 
 from orchestr8.pki import ca, certificates
-from tests.cluster.api import Api, Refused, until
+from tests.cluster.api import Refused, until
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
-from tests.cluster.ingress.conftest import PROXIES, SETTINGS, apply
+from tests.cluster.ingress.conftest import SETTINGS, apply
 from tests.cluster.lab.host import Host
-from tests.cluster.manifests import deployment, service
+from tests.support.cluster.ingress.ingress import AUTHORITY, asked_until, ingress, proxy_on, web, without_haproxy
 
-STATUS = "/orchestr8/v1/status"
 REFUSAL = 'reason="ProxyRefusedConfiguration"'
-AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
-
-
-def ingress(name: str, *rules: tuple[str, str, str], **spec: Any) -> dict[str, Any]:
-    """``rules``: host, path (Prefix), service."""
-    made = [
-        {
-            "host": host,
-            "http": {
-                "paths": [
-                    {
-                        "path": path,
-                        "pathType": "Prefix",
-                        "backend": {"service": {"name": target, "port": {"name": "http"}}},
-                    }
-                ]
-            },
-        }
-        for host, path, target in rules
-    ]
-    meta = {"name": name}
-    return {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": meta, "spec": {"rules": made, **spec}}
-
-
-def web(name: str, replicas: int = 1) -> tuple[dict[str, Any], dict[str, Any]]:
-    return deployment(name, replicas=replicas), service(name, {"name": "http", "port": 80, "targetPort": 8080})
 
 
 def create_certificate(kubectl: Program, name: str, host: str) -> None:
@@ -61,28 +34,6 @@ def create_certificate(kubectl: Program, name: str, host: str) -> None:
     certificate.write_bytes(chain)
     private.write_bytes(ca.key_to_pem(key))
     kubectl("create", "secret", "tls", name, f"--cert={certificate}", f"--key={private}")
-
-
-def asked_until(address: str, host: str, path: str = "/", *, status: int = 200, trust: str = "") -> str:
-    def look() -> tuple[int, str]:
-        try:
-            return ask(address, host, path, trust=trust)
-        except OSError as error:
-            return 0, repr(error)
-
-    answer = until(f"{host}{path} answers {status} at {address}", look, holds=lambda seen: seen[0] == status)
-    return answer[1]
-
-
-def proxy_on(cluster: Cluster, node: str) -> dict[str, Any]:
-    """Return the status of the container of a node's proxy; {} while it has none."""
-    pods = [pod for pod in cluster.api.items(PROXIES) if pod["spec"]["nodeName"] == node]
-    return next((each for pod in pods for each in pod["status"].get("containerStatuses", ())), {})
-
-
-def without_haproxy(api: Api) -> list[str]:
-    problems = api.get(STATUS)["problems"]
-    return sorted(each["hurts"] for each in problems if each["reason"] == "HAProxyMissing")
 
 
 @contextmanager

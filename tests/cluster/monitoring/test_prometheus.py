@@ -18,7 +18,7 @@ from tests.cluster.cluster import API_PORT, Cluster
 from tests.cluster.manifests import config_map, container, pod
 from tests.cluster.monitoring.accounts import account
 from tests.cluster.space import Object, Space
-from tests.unit.master.metrics.test_endpoint import PROMTOOL
+from tests.support.metrics.endpoint import PROMTOOL
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAMS = ROOT / ".tmp" / "prometheus" / "bin"

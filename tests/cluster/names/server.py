@@ -12,7 +12,7 @@ import trio.testing
 from orchestr8.api.cluster.dns_settings import DnsSettings
 from orchestr8.worker.dns.base import DnsData
 from orchestr8.worker.dns.server import DnsServer
-from tests.unit.worker.dns.objects import endpoint, known, service, slice_of
+from tests.support.dns.objects import endpoint, known, service, slice_of
 
 MANY = 40  # a Service with this many endpoints has an answer that fits no datagram
 

@@ -11,7 +11,7 @@ import pytest
 from orchestr8.worker.network.base import HealthCheck
 from tests.cluster.api import until
 from tests.cluster.network.conftest import Network, Nodes
-from tests.cluster.network.test_services import names, service
+from tests.support.cluster.network.services import names, service
 
 VIP = "10.77.0.222"
 

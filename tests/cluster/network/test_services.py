@@ -14,17 +14,7 @@ import pytest
 from orchestr8.worker.network.base import Backend, ProxyPort
 from tests.cluster.lab import HostProcess
 from tests.cluster.network.conftest import HERE, Nodes, Pod, answering, wait_listening
-
-WEB = "10.96.0.10"
-
-
-def service(*pods: Pod, **changes: Any) -> ProxyPort:
-    fields = {"name": "default/web/http", "cluster_ip": WEB, "protocol": "tcp", "port": 80, **changes}
-    return ProxyPort(backends=tuple(sorted(pod.backend for pod in pods)), **fields)
-
-
-def names(answers: list[str]) -> set[str]:
-    return {answer.split()[0] for answer in answers}
+from tests.support.cluster.network.services import WEB, names, service
 
 
 def inside(pod: Pod, program: str, *arguments: object) -> list[str]:

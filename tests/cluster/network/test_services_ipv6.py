@@ -12,7 +12,7 @@ from orchestr8.worker.network.base import Backend, NodeRoute, ProxyPort
 from tests.cluster.api import until
 from tests.cluster.conftest import MakeLab
 from tests.cluster.network.conftest import SERVICE_CIDR, Nodes
-from tests.cluster.network.test_services import names
+from tests.support.cluster.network.services import names
 
 WEB, VIP = "fd00:96::10", "fd00:77::222"
 NODES = {"w1": "fd00:77::11", "w2": "fd00:77::12"}

@@ -13,7 +13,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
 from tests.cluster.pods.told import has_ended, output
 from tests.cluster.space import Object, Space
-from tests.unit.master.scheduler.devices import exactly, manifest
+from tests.support.scheduler.devices import exactly, manifest
 
 SETTINGS = '[worker.devices]\n"example.com/fuse" = ["/dev/fuse=2"]\n'
 GADGETS = {

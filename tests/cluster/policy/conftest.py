@@ -21,7 +21,7 @@ from orchestr8.worker.network.base import NodeRoute
 from tests.cluster.conftest import MakeLab
 from tests.cluster.lab import Host, Lab
 from tests.cluster.network.conftest import SERVICE_CIDR, Network
-from tests.unit.worker.network.policy.two_nodes import NAMES, NODES, SPACES, TwoNodes, ip_of, name_of, namespace, pod
+from tests.support.network.policy.two_nodes import NAMES, NODES, SPACES, TwoNodes, ip_of, name_of, namespace, pod
 
 HERE = Path(__file__).resolve().parent
 PROBES = (("TCP", 80), ("TCP", 81), ("UDP", 80), ("UDP", 81))

@@ -18,9 +18,9 @@ from orchestr8.worker.network.policy.loader import replacements
 from orchestr8.worker.network.policy.ruleset import policy_table
 from tests.cluster.network.conftest import Network
 from tests.cluster.policy.conftest import Nine, Prober
-from tests.cluster.policy.test_truth_table import BOTH, OUT, at, block, come, go, labels, spaces
-from tests.unit.worker.network.policy.test_policies import anything
-from tests.unit.worker.network.policy.two_nodes import NODES, TwoNodes, pod
+from tests.support.cluster.policy.truth_table import BOTH, OUT, at, block, come, go, labels, spaces
+from tests.support.network.policy.policies import anything
+from tests.support.network.policy.two_nodes import NODES, TwoNodes, pod
 
 DENY_ALL = tuple(at(space=space, policy_types=BOTH) for space in "xyz")
 CONNECT = """

@@ -11,6 +11,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
 from tests.cluster.pressure.conftest import SetNodes
 from tests.cluster.space import Object, Space
+from tests.support.cluster.pressure.bounds import gone
 
 BOMB = "bomb() { bomb | bomb & }; sleep 1; bomb; sleep 1000"
 PIDS_LIMIT = 64
@@ -18,15 +19,6 @@ PIDS_LIMIT = 64
 
 def statuses(pod: Object) -> dict[str, dict[str, Any]]:
     return {each["name"]: each for each in pod["status"].get("containerStatuses", [])}
-
-
-def gone(here: Space, *names: str) -> None:
-    """Waits until these pods are."""
-
-    def left() -> set[str]:
-        return {each["metadata"]["name"] for each in here.objects("Pod")} & set(names)
-
-    until(f"{', '.join(names)} are gone", left, holds=lambda remaining: not remaining)
 
 
 def restarts(pod: Object) -> list[int]:

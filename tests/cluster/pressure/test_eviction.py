@@ -14,8 +14,8 @@ from tests.cluster.lab.cgroups import is_unified
 from tests.cluster.manifests import container, pod
 from tests.cluster.pressure import groups
 from tests.cluster.pressure.conftest import SetNodes
-from tests.cluster.pressure.test_bounds import gone
 from tests.cluster.space import Object, Space
+from tests.support.cluster.pressure.bounds import gone
 
 MIB = 1024**2
 GIB = 1024 * MIB

@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from functools import partial
 
 from tests.cluster.api import until
-from tests.cluster.clients.objects import IMAGE, pod
+from tests.cluster.clients.objects import IMAGE
 from tests.cluster.clients.programs import Program
-
-
-def start(kubectl: Program, name: str, script: str, **container: object) -> None:
-    wanted = pod(name, script, restartPolicy="Never")
-    wanted["spec"]["containers"][0].update(container)
-    kubectl("apply", "-f", "-", stdin=json.dumps(wanted))
-    kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=40s")
+from tests.support.cluster.streams.attach import start
 
 
 def test_run_gives_a_container_what_is_piped_into_it_and_shows_its_output(kubectl: Program, cli: Program) -> None:

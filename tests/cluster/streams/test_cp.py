@@ -9,7 +9,7 @@ import pytest
 
 from tests.cluster.clients.objects import RUNS
 from tests.cluster.clients.programs import Program
-from tests.cluster.streams.test_attach import start
+from tests.support.cluster.streams.attach import start
 
 
 @pytest.mark.parametrize("name", ["kubectl", "orchestr8"])

@@ -8,7 +8,7 @@ import pytest
 
 from tests.cluster.clients.objects import IMAGE, RUNS
 from tests.cluster.clients.programs import Program
-from tests.cluster.streams.test_attach import start
+from tests.support.cluster.streams.attach import start
 
 _LOOK = "for p in /proc/[0-9]*; do tr '\\0' ' ' <$p/cmdline; echo; done; echo looked"
 

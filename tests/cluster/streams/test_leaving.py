@@ -11,7 +11,7 @@ from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.containers import only
 from tests.cluster.lab import Host
-from tests.cluster.streams.test_attach import start
+from tests.support.cluster.streams.attach import start
 
 Pod = dict[str, Any]
 GONE_SECONDS = 30  # row 20 of the fault matrix

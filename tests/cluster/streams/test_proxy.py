@@ -13,9 +13,9 @@ from kubernetes import client, config
 
 from tests.cluster.clients.objects import IMAGE, service
 from tests.cluster.clients.programs import Program
-from tests.cluster.clients.test_kubectl_more import PROXY
 from tests.cluster.cluster import Cluster
 from tests.cluster.streams.forwarded import page
+from tests.support.cluster.clients.kubectl_more import PROXY
 
 # The second listens on the pod's localhost only.
 SERVERS = """

@@ -14,7 +14,7 @@ from kubernetes import client, config
 from kubernetes.stream import portforward
 
 from tests.cluster.clients.programs import Program
-from tests.cluster.streams.test_port_forward import start
+from tests.support.cluster.streams.port_forward import start
 
 
 @pytest.fixture

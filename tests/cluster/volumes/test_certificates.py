@@ -12,13 +12,13 @@ import pytest
 from cryptography import x509
 
 from orchestr8.pki import ca
-from tests import pod_signer
 from tests.cluster.api import Refused, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab.programs import push_on_busybox, with_libraries
 from tests.cluster.manifests import FOR_EVER, container, pod, service
 from tests.cluster.space import Object, Space
 from tests.cluster.volumes.objects import ended, event_when, inside, mount, output, runs
+from tests.support import pod_signer
 
 BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"
 ONE, TWO, MANY, MESH = (f"example.com/{name}" for name in ("one", "two", "many", "mesh"))

@@ -32,7 +32,7 @@ from orchestr8.raft.membership.members import (
 )
 from orchestr8.store.state import State
 from tests.simulation.raft.cluster import put, running
-from tests.unit.raft.manual_masters import ManualMasters
+from tests.support.raft.manual_masters import ManualMasters
 
 
 @pytest.fixture

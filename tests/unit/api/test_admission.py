@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.validation.objects import validate_create
-from tests.unit.api.valid_objects import changed
+from tests.support.api.valid_objects import changed
 
 W = "webhooks[0]"
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from typing import Any
 
 import pytest
@@ -12,14 +11,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.columns import Cell, duration
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.pods.summary import pod_summary
-
-NOW = dt.datetime(2024, 5, 1, 12, 0, 0, tzinfo=dt.UTC)
-MADE = {"name": "x", "creationTimestamp": "2024-05-01T11:55:00Z"}
-
-
-def cells(kind: str, **fields: Any) -> list[Cell]:
-    value = {"metadata": MADE, **fields}
-    return kinds.by_name(kind).row(codec.from_builtins(kind, value), NOW)
+from tests.support.api.columns import MADE, NOW, cells
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from orchestr8.api.machinery.columns import Cell
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.validation.objects import validate_create, validate_update
 from orchestr8.api.validation.unsupported_fields import find_unsupported
-from tests.unit.api.valid_objects import NONE, changed, good
+from tests.support.api.valid_objects import NONE, changed, good
 
 NOW = dt.datetime(2024, 5, 1, 12, tzinfo=dt.UTC)
 META = {"name": "sum", "namespace": "default", "uid": "u1"}

@@ -6,16 +6,13 @@ vanishes or comes twice for somebody. What a note must say stands in the message
 
 from __future__ import annotations
 
-import json
-from functools import cache
-from importlib.resources import files
 from typing import Any
 
 import pytest
 
 from orchestr8.api import openapi
+from tests.support.api.official_schemas import official
 
-OFFICIAL = "v1.37.0-local"
 NOTES = {
     "x-kubernetes-list-type": "list_type",
     "x-kubernetes-list-map-keys": "map_keys",
@@ -32,13 +29,6 @@ OURS = (
     "io.k8s.api.core.v1.NodeOverlay",
     "io.k8s.api.core.v1.WireGuardKey",
 )
-
-
-@cache
-def official() -> dict[str, Any]:
-    folder = files("kubernetes_validate") / "kubernetes-json-schema" / OFFICIAL
-    definitions: dict[str, Any] = json.loads((folder / "_definitions.json").read_text())["$defs"]
-    return definitions
 
 
 def differences(where: str, ours: dict[str, Any], theirs: dict[str, Any]) -> list[str]:

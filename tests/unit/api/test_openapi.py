@@ -18,7 +18,7 @@ import pytest
 from orchestr8.api import kinds, openapi
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.machinery.shape import fields_of
-from tests.go import QUICK_START
+from tests.support.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")
 

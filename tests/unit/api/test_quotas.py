@@ -9,7 +9,7 @@ import pytest
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.validation.objects import validate_create, validate_update
-from tests.unit.api.valid_objects import META, changed
+from tests.support.api.valid_objects import META, changed
 
 
 @pytest.mark.parametrize(

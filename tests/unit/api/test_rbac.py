@@ -17,8 +17,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.validation.objects import validate_create, validate_update
 from orchestr8.errors import Forbidden
-from tests.unit.api.test_columns import cells
-from tests.unit.api.valid_objects import changed, good
+from tests.support.api.columns import cells
+from tests.support.api.valid_objects import changed, good
 
 REFUSED: list[tuple[str, str, Any, str, str]] = [
     ("Role", "metadata.name", "a/b", "metadata.name", "or contain '/'"),

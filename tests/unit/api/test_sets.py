@@ -13,7 +13,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.columns import Cell
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.validation.objects import validate_create, validate_update
-from tests.unit.api.valid_objects import changed, good
+from tests.support.api.valid_objects import changed, good
 
 NOW = dt.datetime(2024, 5, 1, 12, 0, 0, tzinfo=dt.UTC)
 SPEC = "spec.updateStrategy"

@@ -16,7 +16,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.patch import strategic_merge_patch
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import BadRequest
-from tests.go import QUICK_START
+from tests.support.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")
 

@@ -21,7 +21,7 @@ from orchestr8.api.fields import ApiStruct
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.machinery.shape import FieldInfo, Shape, fields_of
 from orchestr8.api.patch import strategic_merge_patch
-from tests.go import QUICK_START
+from tests.support.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")
 _OTHERS = (

@@ -12,8 +12,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.validation.objects import validate_create, validate_update
-from tests.unit.api.invalid_fields import BROKEN, C
-from tests.unit.api.valid_objects import META, POD_SPEC, changed, good
+from tests.support.api.invalid_fields import BROKEN, C
+from tests.support.api.valid_objects import META, POD_SPEC, changed, good
 
 
 @pytest.mark.parametrize("kind", [kind.kind for kind in kinds.KINDS])

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from orchestr8.backup import archive, directory, encryption
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error
-from tests.unit.backup import build
-from tests.unit.backup.build import KEY, OTHER_KEY
+from tests.support.backup import build
+from tests.support.backup.build import KEY, OTHER_KEY
 
 
 @pytest.fixture(scope="module")

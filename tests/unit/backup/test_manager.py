@@ -18,10 +18,10 @@ from orchestr8.backup import archive, create, directory, manager, recovery_keys
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import BadRequest, CorruptState, NotFound, Unavailable
 from orchestr8.pki.authorities import Authorities
-from tests.unit.backup import build
-from tests.unit.backup.build import KEY, OTHER_KEY
-from tests.unit.backup.master import FixedClock, LocalStore, keeper, with_kube_system
-from tests.unit.store.build import config_map, put, run, txn
+from tests.support.backup import build
+from tests.support.backup.build import KEY, OTHER_KEY
+from tests.support.backup.master import FixedClock, LocalStore, keeper, with_kube_system
+from tests.support.store.build import config_map, put, run, txn
 
 DAY = dt.timedelta(days=1)
 GIB = 1 << 30

@@ -18,8 +18,8 @@ from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.recovery import recover
 from orchestr8.raft.membership.members import INVITED, Members, founding_members
-from tests.unit.backup import build
-from tests.unit.backup.build import KEY, OTHER_KEY
+from tests.support.backup import build
+from tests.support.backup.build import KEY, OTHER_KEY
 
 LATER = build.NOW + dt.timedelta(days=3)
 MEMBERS = {"m1": "10.0.0.1:7443", "m2": "10.0.0.2:7443", "m3": "10.0.0.3:7443"}

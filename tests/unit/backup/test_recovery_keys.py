@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from orchestr8.backup import recovery_keys
 from orchestr8.errors import BadRequest, CorruptState
-from tests.unit.backup.build import KEY, OTHER_KEY
+from tests.support.backup.build import KEY, OTHER_KEY
 
 
 def test_the_printed_key_has_fourteen_groups_and_is_not_in_its_repr() -> None:

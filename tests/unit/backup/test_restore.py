@@ -16,9 +16,9 @@ from orchestr8.backup.restore import RestoreStep, restore
 from orchestr8.errors import BadRequest, Conflict, CorruptState, LimitExceeded, NotFound, Orchestr8Error, Unavailable
 from orchestr8.store.command import StageChunk, SwapState, Txn
 from orchestr8.util.names import NameGenerator
-from tests.unit.backup.build import KEY, OTHER_KEY
-from tests.unit.backup.master import LocalStore, keeper
-from tests.unit.store.build import config_map, put, run, txn
+from tests.support.backup.build import KEY, OTHER_KEY
+from tests.support.backup.master import LocalStore, keeper
+from tests.support.store.build import config_map, put, run, txn
 
 
 class Stand:

@@ -16,8 +16,8 @@ from orchestr8.pki import authorities, ca
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.pki.trust import Trust
 from orchestr8.util.names import NameGenerator
-from tests.unit.backup import build
-from tests.unit.backup.master import FixedClock, LocalStore
+from tests.support.backup import build
+from tests.support.backup.master import FixedClock, LocalStore
 
 
 async def test_a_backup_has_both_cas_and_another_follows_the_drop(tmp_path: Path, autojump_clock: MockClock) -> None:

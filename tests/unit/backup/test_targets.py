@@ -14,8 +14,8 @@ from orchestr8.backup.copies import open_target
 from orchestr8.backup.protocols import CopyTarget, TargetFailed
 from orchestr8.config import BackupSection, S3Credentials, s3_credentials
 from orchestr8.errors import ConfigError
-from tests.unit.backup import s3_stub
-from tests.unit.backup.s3_stub import BUCKET, REGION, Store
+from tests.support.backup import s3_stub
+from tests.support.backup.s3_stub import BUCKET, REGION, Store
 
 # -- the signature, against the values that the specification gives for its examples (AWS, "Authenticating Requests:
 #    Using the Authorization Header")

@@ -12,8 +12,8 @@ from click.testing import CliRunner, Result
 
 from orchestr8.cli.main import main
 from orchestr8.pki import files
-from tests.unit.master.apiserver.kubectl import Kubectl, kubectl_for
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.kubectl import Kubectl, kubectl_for
+from tests.support.apiserver.local_api import Api
 
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from orchestr8.backup import directory
-from tests.unit.backup import build
-from tests.unit.backup.build import KEY
+from tests.support.backup import build
+from tests.support.backup.build import KEY
 
 PATH = "/orchestr8/v1/backups"
 NAME = "orchestr8-20261124T123005Z-r4.o8b"

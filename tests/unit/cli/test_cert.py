@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.cli.api_server import status
+from tests.support.cli.api_server import status
 
 PATH = "/orchestr8/v1/certificates"
 ENDS = 4_102_444_800

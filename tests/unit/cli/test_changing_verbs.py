@@ -6,18 +6,11 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, deployment, pod
-from tests.unit.master.apiserver.test_certificates import PATH as REQUESTS
-from tests.unit.master.apiserver.test_certificates import asks
-
-
-def web() -> dict[str, Any]:
-    document = deployment()
-    spec = document["spec"]["template"]["spec"]
-    spec["initContainers"] = [{"name": "first", "image": "first:1"}]
-    spec["containers"] = [{"name": "main", "image": "web:1", "env": [{"name": "A", "value": "1"}]}]
-    return document
+from tests.support.apiserver.certificates import PATH as REQUESTS
+from tests.support.apiserver.certificates import asks
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, deployment, pod
+from tests.support.cli.changing_verbs import web
+from tests.support.cli.kubectl_comparison import both
 
 
 async def test_labels_and_annotations(tmp_path: Path) -> None:

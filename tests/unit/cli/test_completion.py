@@ -18,7 +18,7 @@ from orchestr8.cli.main import main
 from orchestr8.cli.shell import completion as shells
 from orchestr8.cli.shell import installed_files
 from orchestr8.cli.verbs import completion
-from tests.unit.cli.conftest import write_kubeconfig
+from tests.support.cli.fixtures import write_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
 

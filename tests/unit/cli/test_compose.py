@@ -15,9 +15,9 @@ from click.testing import CliRunner, Result
 from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
 from orchestr8.cli.main import main
-from tests.unit.compose.samples import one_service, write
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.compose.samples import one_service, write
 
 MERGE = "application/merge-patch+json"
 SHOP = "/api/v1/namespaces/shop"

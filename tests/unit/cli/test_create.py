@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.cli.kubectl_comparison import BothPrograms, both
-from tests.unit.master.apiserver.samples import config_map
+from tests.support.apiserver.samples import config_map
+from tests.support.cli.create import shown
+from tests.support.cli.kubectl_comparison import BothPrograms, both
 
 LINES = {
     "workloads": """
@@ -104,18 +105,6 @@ async def test_create_leaves_the_object_that_kubectl_leaves(tmp_path: Path, sort
 def _cut(words: list[str]) -> tuple[list[str], list[str], list[str]]:
     index = words.index("--") if "--" in words else len(words)
     return words[:index], words[index : index + 1], words[index + 1 :]
-
-
-def shown(text: str) -> Any:
-    """Go writes empty fields, too."""
-    return _without_empty(json.loads(text))
-
-
-def _without_empty(value: Any) -> Any:
-    if isinstance(value, dict):
-        pruned = {key: _without_empty(item) for key, item in value.items()}
-        return {key: item for key, item in pruned.items() if item not in (None, {}, [], "", 0)}
-    return [_without_empty(item) for item in value] if isinstance(value, list) else value
 
 
 async def test_what_makes_no_sense_is_refused(tmp_path: Path) -> None:

@@ -6,9 +6,9 @@ import pytest
 
 from orchestr8.cli.verbs import daemons
 from orchestr8.pki.kubeconfig import MergedKubeconfig
-from tests.unit.cli import api_server
-from tests.unit.cli.conftest import write_kubeconfig
-from tests.unit.cli.test_terminal import terminal
+from tests.support.cli import api_server
+from tests.support.cli.fixtures import write_kubeconfig
+from tests.support.cli.terminal import terminal
 
 
 class WithLinks(api_server.ApiServer):

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.cli.kubectl_comparison import BothPrograms, both
-from tests.unit.cli.test_changing_verbs import web
-from tests.unit.master.apiserver.samples import config_map
+from tests.support.apiserver.samples import config_map
+from tests.support.cli.changing_verbs import web
+from tests.support.cli.kubectl_comparison import BothPrograms, both
 
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"a": "1", "b": "2"}}
 

@@ -9,9 +9,9 @@ from orchestr8.cli.verbs import doctor
 from orchestr8.doctor.host_checks import no_forwarding, slow_disk
 from orchestr8.doctor.model import CheckResult, Examination
 from orchestr8.doctor.report import HostAnswer, doctor_report
-from tests import ports
-from tests.unit.cli import api_server
-from tests.unit.cli.conftest import write_kubeconfig
+from tests.support import ports
+from tests.support.cli import api_server
+from tests.support.cli.fixtures import write_kubeconfig
 
 DOCTOR, STATUS = ("POST", "/orchestr8/v1/doctor"), ("GET", "/orchestr8/v1/status")
 SLOW, OFF = slow_disk("w1", 0.2), no_forwarding("w1")

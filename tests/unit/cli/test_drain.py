@@ -10,21 +10,13 @@ import pytest
 
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.cli.objects.evictions import DrainDecision, DrainRules, decide
-from tests.unit.cli.kubectl_comparison import BothPrograms, both
-from tests.unit.master.apiserver.samples import PODS, pod
-
-NODES = "/api/v1/nodes"
+from tests.support.apiserver.samples import PODS, pod
+from tests.support.cli.drain import NODES, owned
+from tests.support.cli.kubectl_comparison import BothPrograms, both
 
 
 def node(name: str, **labels: str) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}}
-
-
-def owned(name: str, kind: str, **spec: Any) -> dict[str, Any]:
-    document = pod(name, nodeName="w1", **spec)
-    owner = {"apiVersion": "apps/v1", "kind": kind, "name": "o", "uid": "1", "controller": True}
-    document["metadata"]["ownerReferences"] = [owner]
-    return document
 
 
 async def with_nodes(two: BothPrograms) -> None:

@@ -12,9 +12,9 @@ import pytest
 from orchestr8.api.patch import merge_patch
 from orchestr8.cli.objects.changes import conflicting_field
 from orchestr8.cli.verbs.edit import merge_patch_between
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.cli.test_changing_verbs import web
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map
+from tests.support.cli.changing_verbs import web
+from tests.support.cli.kubectl_comparison import both
 
 
 @pytest.fixture(autouse=True)

@@ -1,6 +1,5 @@
 """`exec` over a real WebSocket to a small server that speaks Kubernetes' channels."""
 
-import json
 import os
 from urllib.parse import parse_qs, urlsplit
 
@@ -10,29 +9,12 @@ from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import Channels
 from orchestr8.cli.verbs.exec import relay
 from orchestr8.client.access import load
-from tests.unit.cli.api_server import status
+from tests.support.cli.api_server import status
+from tests.support.cli.exec import PODS, ended, web_1
 
-PODS = "/api/v1/namespaces/default/pods"
+__all__ = ["web_1"]  # fixtures
+
 EXEC = f"{PODS}/web-1/exec"
-
-
-@pytest.fixture(autouse=True)
-def web_1(api):
-    containers = [{"name": "side"}, {"name": "app"}]
-    metadata = {"name": "web-1", "namespace": "default", "labels": {"app": "web", "tier": "front"}}
-    metadata["annotations"] = {"kubectl.kubernetes.io/default-container": "app"}
-    status = {"phase": "Running"}
-    document = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata}
-    return api.put(f"{PODS}/web-1", {**document, "spec": {"containers": containers}, "status": status})
-
-
-def ended(code=0):
-    """The last message: how the command ended."""
-    said = {"status": "Success"}
-    if code:
-        causes = [{"reason": "ExitCode", "message": str(code)}]
-        said = {"status": "Failure", "reason": "NonZeroExitCode", "message": "failed", "details": {"causes": causes}}
-    return bytes([3]) + json.dumps(said).encode()
 
 
 def test_output_goes_to_stdout_and_stderr_and_the_exit_code_is_the_commands(cli, api):

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.master.apiserver.samples import (
+from tests.support.apiserver.samples import (
     CONFIG_MAPS,
     DEPLOYMENTS,
     PODS,
@@ -15,6 +14,7 @@ from tests.unit.master.apiserver.samples import (
     pod,
     service,
 )
+from tests.support.cli.kubectl_comparison import both
 
 JSONPATHS = [
     "{.items[*].metadata.name}",

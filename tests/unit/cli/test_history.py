@@ -5,19 +5,10 @@ import re
 from functools import partial
 
 import pytest
-import trio
-from click.testing import CliRunner
 
-from orchestr8.cli.main import main
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.history.cluster import DEPLOYMENTS, HistoryApi, deployment
-
-
-async def typed(line, kubeconfig, stdin=None, code=0):
-    environment = {"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)}
-    result = await trio.to_thread.run_sync(partial(CliRunner().invoke, main, line.split(), stdin, environment))
-    assert result.exit_code == code, f"{result.output}{result.exception!r}"
-    return result.output
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.cli.history import typed
+from tests.support.history.cluster import DEPLOYMENTS, HistoryApi, deployment
 
 
 @pytest.fixture

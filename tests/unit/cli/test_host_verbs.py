@@ -4,52 +4,19 @@ import base64
 import os
 import subprocess
 import sys
-import threading
-from contextlib import contextmanager
 
 import pytest
-import trio
 import yaml
-from click.testing import CliRunner
 from cryptography import x509
 
 from orchestr8 import config
 from orchestr8.cli.host.units import quote_for_unit
-from orchestr8.cli.main import main
-from orchestr8.errors import Unavailable
-from orchestr8.pki import ca, certificates, files, join, tls_contexts
-from orchestr8.pki.authorities import Authorities
-from orchestr8.pki.certificate_service import CertificateService
-from orchestr8.pki.join_tokens import BootstrapTokens
-from orchestr8.pki.trust import Trust
-from orchestr8.rpc.network import TlsNetwork
-from orchestr8.rpc.server import serve
-from orchestr8.util.clock import Clock
-from orchestr8.util.names import system_name_generator, with_port
-from tests.unit.pki.identities import today
+from orchestr8.pki import ca, certificates, files
+from orchestr8.util.names import with_port
+from tests.support.cli.host_verbs import desk_of, first, ok, run
+from tests.support.pki.identities import today
 
-
-def run(*words, home="/nowhere", stdin=None):
-    words = [str(word) for word in words]
-    return CliRunner().invoke(main, words, input=stdin, env={"HOME": str(home)}, catch_exceptions=False)
-
-
-def ok(*words, home="/nowhere"):
-    result = run(*words, home=home)
-    assert result.exit_code == 0, result.output
-    return result
-
-
-@pytest.fixture
-def first(tmp_path):
-    """(the configuration of a first master that was set up, what was printed)."""
-    file = tmp_path / "etc" / "master.toml"
-    result = ok(
-        *("master", "init", "--name", "m1", "--address", "127.0.0.1", "--member", "m2=127.0.0.2:7443"),
-        *("--data-dir", tmp_path / "m1", "--config", file),
-        home=tmp_path,
-    )
-    return file, result.stdout
+__all__ = ["first"]  # fixtures
 
 
 def test_an_ipv6_address_stands_in_brackets_wherever_a_port_follows(tmp_path):
@@ -194,48 +161,6 @@ def test_a_token_for_a_master_that_is_not_listed_is_refused(first):
     result = run("token", "for-member", "m9", "--config", file)
     assert result.exit_code == 1
     assert "other masters: m2" in result.stderr
-
-
-class NoQuorum:
-    async def read_barrier(self):
-        raise Unavailable("no quorum yet")
-
-
-class Founders(dict):
-    def addresses(self):
-        return dict(self)
-
-
-@contextmanager
-def desk_of(folder, members, now=None):
-    """A master's desk that serves joins, in a thread, before there is a quorum. ``now``: by its clock."""
-    authority = files.load_authority(folder / "pki")
-    identity = join.master_identity(folder / "pki", Authorities(authority), "m1", ["127.0.0.1"], now or today())
-    tls = TlsNetwork(
-        client=tls_contexts.rpc_client(identity.ca_pem, identity), server=tls_contexts.rpc_server(identity)
-    )
-    bootstrap = BootstrapTokens(folder / "bootstrap-tokens")
-    desk = CertificateService(
-        Trust(Authorities(authority)), Founders(members), NoQuorum(), Clock(), system_name_generator(), bootstrap
-    )
-    started = threading.Event()
-    shared = {}
-
-    async def body():
-        async with trio.open_nursery() as nursery:
-            shared["scope"] = nursery.cancel_scope
-            shared["token"] = trio.lowlevel.current_trio_token()
-            shared["address"] = await nursery.start(serve, tls, "127.0.0.1:0", desk.service())
-            started.set()
-
-    thread = threading.Thread(target=trio.run, args=(body,))
-    thread.start()
-    assert started.wait(10)
-    try:
-        yield shared["address"]
-    finally:
-        shared["token"].run_sync_soon(shared["scope"].cancel)
-        thread.join()
 
 
 def test_a_second_master_joins_with_the_printed_line_and_can_be_configured_from_it(first, tmp_path):

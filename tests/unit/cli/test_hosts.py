@@ -18,10 +18,10 @@ from orchestr8.master.controllers.node import reboot
 from orchestr8.master.whatif.route import WhatIf
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.cli.test_drain import NODES, owned
-from tests.unit.master.apiserver.fakes import FakeMasters, FakeWorker
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.fakes import FakeMasters, FakeWorker
+from tests.support.apiserver.samples import PODS, pod
+from tests.support.cli.drain import NODES, owned
+from tests.support.cli.kubectl_comparison import both
 
 SETS = "/apis/apps/v1/namespaces/default/replicasets"
 MERGE = "application/merge-patch+json"

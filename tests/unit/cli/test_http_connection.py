@@ -12,7 +12,7 @@ import pytest
 from orchestr8.cli.transport.http_connection import HttpsConnection
 from orchestr8.errors import BadRequest
 from orchestr8.pki import tls_contexts
-from tests.unit.cli import api_server
+from tests.support.cli import api_server
 
 _OK = b"HTTP/1.1 200 OK\r\n"
 _CHUNKED = _OK + b"Transfer-Encoding: Chunked\r\n\r\n"

@@ -13,7 +13,7 @@ from orchestr8.backup import archive
 from orchestr8.backup.new_cluster import NewCluster
 from orchestr8.cli.verbs.init import print_restored
 from orchestr8.config import load_worker
-from tests.unit.backup import build
+from tests.support.backup import build
 
 
 def test_workers_find_a_master_at_an_address_that_is_new_to_them(

@@ -14,10 +14,10 @@ from orchestr8.pki import ca, certificates, files, kubeconfig
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.rpc.network import listen
 from orchestr8.worker import requirements
-from tests.ports import free_port
-from tests.unit.cli import api_server
-from tests.unit.cli.test_host_verbs import desk_of, first, run
-from tests.unit.pki.identities import identity, today
+from tests.support.cli import api_server
+from tests.support.cli.host_verbs import desk_of, first, run
+from tests.support.pki.identities import identity, today
+from tests.support.ports import free_port
 
 __all__ = ["first"]
 DAY = dt.timedelta(days=1)

@@ -12,8 +12,8 @@ from structlog.testing import capture_logs
 from orchestr8.cli.display.usage_history import sparkline
 from orchestr8.cli.main import main
 from orchestr8.cli.verbs import logs
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.logs.two_nodes import site
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.logs.two_nodes import site
 
 
 @asynccontextmanager

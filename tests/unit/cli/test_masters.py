@@ -3,7 +3,7 @@
 import pytest
 
 from orchestr8.pki import join_tokens
-from tests.unit.cli.api_server import status
+from tests.support.cli.api_server import status
 
 PATH = "/orchestr8/v1/masters"
 

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 import yaml
 
-from tests.unit.master.metrics.test_endpoint import PROMTOOL
+from tests.support.metrics.endpoint import PROMTOOL
 
 POD = 'namespace="shop",pod="web"'
 CLAIM = '{namespace="shop",persistentvolumeclaim="data"}'

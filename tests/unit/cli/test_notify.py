@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.unit.cli import api_server
+from tests.support.cli import api_server
 
 PATH = "/orchestr8/v1/notifications"
 

@@ -3,45 +3,21 @@
 from __future__ import annotations
 
 import re
-import shlex
 
 import click
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.api import kinds
 from orchestr8.cli.display import dashboard_pages
 from orchestr8.cli.main import main
 from orchestr8.cli.verbs import status
-from orchestr8.client.resources import Catalogue, Resource
 from orchestr8.master.dashboard.files import STATIC_DIR
-from tests.unit.cli import api_server
-from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
-
-CATALOGUE = Catalogue(
-    tuple(
-        Resource(each.group, each.version, each.plural, each.kind, each.namespaced, each.kind.lower(), each.short_names)
-        for each in kinds.KINDS
-    )
+from tests.support.cli import api_server
+from tests.support.cli.pages import CATALOGUE, page_of
+from tests.support.cli.terminal import (
+    hostile,  # noqa: F401 - a fixture
+    typed,  # noqa: F401 - a fixture
 )
-
-
-def parsed(line: str) -> click.Context:
-    """Parse a line as the command line does, without running it. Raises click's errors."""
-    program, *words = shlex.split(line, comments=True)
-    context = main.make_context(program, words)
-    while isinstance(context.command, click.Group) and (words := [*context._protected_args, *context.args]):
-        name, command, words = context.command.resolve_command(context, words)
-        context = command.make_context(name, words, parent=context)
-    return context
-
-
-def page_of(line: str, applied: dashboard_pages.Applied = ()) -> str:
-    """Return what stands behind ``#/`` in the address that the command prints."""
-    context = parsed(line)
-    namespace = context.params.get("namespace") or "default"
-    address = dashboard_pages.address_of(context, "https://m1", namespace, CATALOGUE.find, applied)
-    return address.removeprefix("https://m1/ui/#/")
 
 
 @pytest.mark.parametrize(

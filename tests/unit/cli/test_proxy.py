@@ -22,10 +22,14 @@ from orchestr8.cli.transport.http import ApiClient
 from orchestr8.client.access import load
 from orchestr8.client.session import open_client
 from orchestr8.errors import ConfigError, Unavailable
-from tests.ports import free_port
-from tests.unit.cli import api_server
-from tests.unit.cli.conftest import Cli
-from tests.unit.cli.test_exec import PODS, ended, web_1  # noqa: F401 - a fixture
+from tests.support.cli import api_server
+from tests.support.cli.exec import (
+    PODS,  # noqa: F401 - a fixture
+    ended,  # noqa: F401 - a fixture
+    web_1,  # noqa: F401 - a fixture
+)
+from tests.support.cli.fixtures import Cli
+from tests.support.ports import free_port
 
 SCHEMES = ("http", "https", "socks5")
 PROXY_SOURCE = "127.0.0.77"  # the proxies connect from here, which the API server records

@@ -9,10 +9,10 @@ from typing import Any
 
 import trio
 
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.cli.test_changing_verbs import web
-from tests.unit.master.apiserver.samples import DEPLOYMENTS, PODS, pod
-from tests.unit.master.apiserver.versions.crontabs import define, definition, version
+from tests.support.apiserver.samples import DEPLOYMENTS, PODS, pod
+from tests.support.apiserver.versions.crontabs import define, definition, version
+from tests.support.cli.changing_verbs import web
+from tests.support.cli.kubectl_comparison import both
 
 EVENTS = "/api/v1/namespaces/default/events"
 READY = {"status": {"conditions": [{"type": "Ready", "status": "True"}], "phase": "Running"}}

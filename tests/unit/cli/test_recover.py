@@ -23,9 +23,9 @@ from orchestr8.raft.membership.members import founding_members
 from orchestr8.raft.membership.replaced import REPLACED, Replacement, save_replacement
 from orchestr8.store.command import encode_batch
 from orchestr8.store.state import State
-from tests.ports import free_port
 from tests.simulation.raft.cluster import put
-from tests.unit.pki.identities import today
+from tests.support.pki.identities import today
+from tests.support.ports import free_port
 
 WRITTEN_AT = dt.datetime(2026, 11, 24, 14, 3, 12, tzinfo=dt.UTC)
 MEMBERS = {f"m{number}": f"192.0.2.{number}:7443" for number in (1, 2, 3)}  # RFC 5737: nobody answers there

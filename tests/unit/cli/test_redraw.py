@@ -3,8 +3,11 @@
 import pytest
 
 from orchestr8.cli.display import redraw
-from tests.unit.cli import api_server
-from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
+from tests.support.cli import api_server
+from tests.support.cli.terminal import (
+    hostile,  # noqa: F401 - a fixture
+    typed,  # noqa: F401 - a fixture
+)
 
 STATUS = ("GET", "/orchestr8/v1/status")
 WELL = {"quorum": True, "leader": "m1", "term": 1, "revision": 7}

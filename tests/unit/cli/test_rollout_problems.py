@@ -7,7 +7,7 @@ import json
 import pytest
 
 from orchestr8.cli.objects import rollouts
-from tests.unit.cli.test_verbs import DEPLOYMENTS, deployment, replica_set
+from tests.support.cli.verbs import DEPLOYMENTS, deployment, replica_set
 
 WHY = "/orchestr8/v1/why/default/web-2-a"
 PROBLEM = {

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.cli.test_changing_verbs import web
-from tests.unit.cli.test_create import shown
-from tests.unit.master.apiserver.samples import DEPLOYMENTS, PODS, SERVICES, deployment, pod, service
+from tests.support.apiserver.samples import DEPLOYMENTS, PODS, SERVICES, deployment, pod, service
+from tests.support.cli.changing_verbs import web
+from tests.support.cli.create import shown
+from tests.support.cli.kubectl_comparison import both
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 LINES = {

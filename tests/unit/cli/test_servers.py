@@ -9,9 +9,9 @@ import pytest
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import Channels
 from orchestr8.client.access import load
-from tests.unit.cli import api_server
-from tests.unit.cli.conftest import Cli, write_kubeconfig
-from tests.unit.cli.test_exec import ended
+from tests.support.cli import api_server
+from tests.support.cli.exec import ended
+from tests.support.cli.fixtures import Cli, write_kubeconfig
 
 PATH = "/orchestr8/v1/masters"
 STATUS = "/orchestr8/v1/status"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.cli.api_server import status
+from tests.support.cli.api_server import status
 
 PODS = "/api/v1/namespaces/default/pods"
 WHY = "/orchestr8/v1/why/default/a"

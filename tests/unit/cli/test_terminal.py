@@ -1,13 +1,8 @@
 """A terminal gets nothing from a cluster that it would obey, whatever the verb; a pipe gets every byte."""
 
 import json
-import os
-import pty
 import re
 import sys
-import threading
-import tty
-from contextlib import contextmanager
 
 import pytest
 import structlog
@@ -15,11 +10,10 @@ import structlog
 from orchestr8 import logs
 from orchestr8.cli import main
 from orchestr8.util import terminal_text
-from tests.unit.cli import api_server
-from tests.unit.cli.conftest import write_kubeconfig
+from tests.support.cli.terminal import HOSTILE, hostile, terminal, typed
 
-# A title, a cleared screen, a question that the terminal answers as if typed, a colour, text in another order.
-HOSTILE = "\x1b]0;title\x07\x1b[2J\x9b5n\x1b[35mred\rover\u202eend\x08"
+__all__ = ["hostile"]  # fixtures
+
 OBEYED = re.compile(r"[\x00-\x08\x0b-\x1a\x1c-\x1f\x7f-\x9f\u202a-\u202e]|\x1b(?!\[[0-9;]*[mGK])|\x1b\[35")
 
 # A line for each verb, which asks the cluster where the verb can.
@@ -98,92 +92,6 @@ LINES = {
     "install": "install --unit-dir {home}/units",
     "uninstall": "uninstall --unit-dir {home}/units",
 }
-
-
-@contextmanager
-def terminal(monkeypatch):
-    """Standard output and error are one terminal in the block; the list holds what it got, afterwards."""
-    ours, theirs = pty.openpty()
-    tty.setraw(theirs)
-    got: list[bytes] = []
-
-    def read():
-        while True:
-            try:
-                got.append(os.read(ours, 65536))
-            except OSError:
-                return
-
-    reader = threading.Thread(target=read)
-    reader.start()
-    with os.fdopen(theirs, "w", encoding="utf-8") as stream, monkeypatch.context() as patch:
-        patch.setattr(sys, "stdout", stream)
-        patch.setattr(sys, "stderr", stream)
-        yield got
-        sys.stdout.flush()
-        sys.stderr.flush()
-    reader.join(10)
-    os.close(ours)
-
-
-class Hostile(api_server.ApiServer):
-    """``refuses``: every request, in its own words; else whatever text it has in an answer ends hostile."""
-
-    refuses = False
-
-    def answer(self, method, target, body, content_type, accept):
-        if target in ("/api", "/apis"):
-            return super().answer(method, target, body, content_type, accept)
-        if self.refuses:
-            return 422, api_server.status(422, "Invalid", f"no {HOSTILE}" * 2)
-        if target.endswith("/log") or "/log?" in target:
-            return 200, f"said {HOSTILE}\n".encode()
-        code, said = super().answer(method, target, body, content_type, accept)
-        return code, poisoned(said)
-
-
-def poisoned(value, key=""):
-    if isinstance(value, str):
-        return value if key in ("kind", "apiVersion", "resourceVersion", "type", "reason") else value + HOSTILE
-    if isinstance(value, list):
-        return [poisoned(each) for each in value]
-    if isinstance(value, dict):
-        return {name: poisoned(each, name) for name, each in value.items()}
-    return value
-
-
-@pytest.fixture
-def hostile(tmp_path, monkeypatch):
-    api = Hostile()
-    pod = {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": "web", "namespace": "default"},
-        "spec": {"containers": [{"name": "main", "image": "i"}]},
-        "status": {"phase": "Pending", "message": "m"},
-    }
-    api.put("/api/v1/namespaces/default/pods/web", pod)
-    api.put("/api/v1/nodes/w1", {"kind": "Node", "metadata": {"name": "w1"}, "spec": {}, "status": {}})
-    (tmp_path / "pod.yaml").write_text(str(pod).replace("'", '"').replace('"web"', '"new"'))
-    monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setenv("EDITOR", "true")
-    monkeypatch.setattr(os, "_exit", sys.exit)
-    with api_server.serving(api) as address:
-        monkeypatch.setenv("KUBECONFIG", str(write_kubeconfig(tmp_path / "config", [address])))
-        yield api
-
-
-def typed(line, monkeypatch):
-    """Run the command line and return what a terminal shows of it."""
-    with terminal(monkeypatch) as got:
-        monkeypatch.setattr(sys, "argv", ["orchestr8", *line.split()])
-        try:
-            main.run()
-        except SystemExit:
-            pass
-        except (KeyError, TypeError) as error:  # an answer that makes no sense: what Python would print of it
-            print(error, file=sys.stderr)
-    return b"".join(got).decode()
 
 
 def test_every_verb_is_tried():

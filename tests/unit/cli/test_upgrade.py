@@ -11,8 +11,8 @@ from orchestr8.cli.release_source import release_file
 from orchestr8.cli.verbs import upgrade
 from orchestr8.release.file import read_manifest
 from orchestr8.release.manifest import BadRelease
-from tests import ports
 from tests.fakes.releases import small_release
+from tests.support import ports
 
 PATH = upgrade.PATH
 

@@ -12,11 +12,11 @@ from click.testing import CliRunner
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.cli.main import VERBS, main
 from orchestr8.pki import join_tokens
-from tests.unit.cli.api_server import status
-from tests.unit.cli.conftest import write_kubeconfig
+from tests.support.cli.api_server import status
+from tests.support.cli.fixtures import write_kubeconfig
+from tests.support.cli.verbs import DEPLOYMENTS, deployment, replica_set
 
 PODS = "/api/v1/namespaces/default/pods"
-DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 
 WEB = """\
 apiVersion: apps/v1
@@ -206,7 +206,7 @@ def test_a_dead_master_is_passed_over(cli, two_pods):
 def test_a_server_of_another_cluster_gets_nothing(cli, api):
     from orchestr8.client.access import load
     from orchestr8.pki import ca, certificates, kubeconfig
-    from tests.unit.cli.api_server import NOW
+    from tests.support.cli.api_server import NOW
 
     (server,) = load([cli.kubeconfig]).servers
     cli.kubeconfig.write_text(kubeconfig.render(ca.create(NOW), certificates.admin(), [server], NOW))
@@ -311,27 +311,6 @@ def test_scale_sets_the_wish(cli, api):
     assert api.requests[-1][2] == {"spec": {"replicas": 5}}
 
 
-def deployment(**status_fields):
-    return {
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": {
-            "name": "web",
-            "namespace": "default",
-            "generation": 2,
-            "annotations": {"deployment.kubernetes.io/revision": "2"},
-        },
-        "spec": {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": {}},
-        "status": {
-            "observedGeneration": 2,
-            "replicas": 3,
-            "updatedReplicas": 3,
-            "availableReplicas": 3,
-            **status_fields,
-        },
-    }
-
-
 @pytest.mark.parametrize(
     ("status_fields", "words"),
     [
@@ -353,25 +332,6 @@ def test_a_rollout_past_its_deadline_fails_with_a_way_back(cli, api):
     result = cli("rollout status deploy/web")
     assert result.exit_code == 1
     assert "orchestr8 rollout undo deploy/web" in result.stderr
-
-
-def replica_set(revision, image, owner):
-    return {
-        "kind": "ReplicaSet",
-        "metadata": {
-            "name": f"web-{revision}",
-            "namespace": "default",
-            "labels": {"app": "web"},
-            "annotations": {"deployment.kubernetes.io/revision": str(revision)},
-            "ownerReferences": [{"uid": owner, "kind": "Deployment", "name": "web"}],
-        },
-        "spec": {
-            "template": {
-                "metadata": {"labels": {"app": "web", "pod-template-hash": f"h{revision}"}},
-                "spec": {"containers": [{"name": "web", "image": image}]},
-            }
-        },
-    }
 
 
 def test_undo_goes_back_to_the_template_of_the_revision_before(cli, api):

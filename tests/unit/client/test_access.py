@@ -9,7 +9,7 @@ import yaml
 from orchestr8.client.access import EXTENSION, load, ssl_context
 from orchestr8.errors import ConfigError
 from orchestr8.pki import ca, certificates, kubeconfig
-from tests.unit.pki.identities import NOW
+from tests.support.pki.identities import NOW
 
 
 def write(path, **changes):

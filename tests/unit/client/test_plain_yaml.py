@@ -10,7 +10,7 @@ from orchestr8.client import plain_yaml
 from orchestr8.manifests import yaml_values
 from orchestr8.pki import ca, certificates, kubeconfig
 from tests.cluster.cluster import KUBECTL
-from tests.unit.pki.identities import NOW
+from tests.support.pki.identities import NOW
 
 _WORDS = [
     "a",

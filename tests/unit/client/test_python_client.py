@@ -14,8 +14,8 @@ import trio
 
 import orchestr8.client
 from orchestr8.api import kinds
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
 
 PAGE = Path(__file__).parents[3] / "docs/reference/python-client.md"
 

@@ -1,4 +1,4 @@
-"""Test that every public Python name of every release still works. tests/public_names.py records the lists."""
+"""Test that every public Python name of every release still works. tests/tools/public_names.py records the lists."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from tests import public_names
 from tests.cluster.faults import previous
+from tests.tools import public_names
 
 RELEASED = Path(__file__).with_name("released")
 

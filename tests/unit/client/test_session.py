@@ -12,8 +12,8 @@ from orchestr8.client.access import Access, load
 from orchestr8.client.connection import Connection
 from orchestr8.client.session import open_client
 from orchestr8.errors import Conflict, Expired, MasterReplaced, NotFound, OutcomeUnknown, Unavailable
-from tests.unit.cli import api_server
-from tests.unit.cli.conftest import write_kubeconfig
+from tests.support.cli import api_server
+from tests.support.cli.fixtures import write_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
 

@@ -1,13 +1,5 @@
-from __future__ import annotations
+"""Fixtures for the tests in this directory."""
 
-from pathlib import Path
+from tests.support.compose.fixtures import folder
 
-import pytest
-
-
-@pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The present folder, that of a project named shop."""
-    (tmp_path / "shop").mkdir()
-    monkeypatch.chdir(tmp_path / "shop")
-    return Path.cwd()
+__all__ = ["folder"]  # fixtures

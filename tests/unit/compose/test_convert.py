@@ -12,7 +12,7 @@ from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import keys, shapes
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.worker.agent.environment import expand
-from tests.unit.compose.samples import SAMPLES, converted, find, one_service, pod, write
+from tests.support.compose.samples import SAMPLES, converted, find, one_service, pod, write
 
 
 @pytest.fixture(scope="module")

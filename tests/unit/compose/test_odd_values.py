@@ -13,7 +13,7 @@ from typing import Any
 from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import yaml_file
 from orchestr8.compose.files import Options
-from tests.unit.compose.samples import EVERYTHING, converted
+from tests.support.compose.samples import EVERYTHING, converted
 
 ODD = (None, "", True, -1, 1.5, 10**30, "a:b:c/d=e", "\0é²", "$", [], [None], [[]], [{}], {}, {"a": {"b": None}})
 STEP = int(os.environ.get("O8_ODD_STEP", "37"))

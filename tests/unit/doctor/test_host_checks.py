@@ -15,7 +15,7 @@ from orchestr8.doctor.host import check_host
 from orchestr8.doctor.host_checks import evaluate_host
 from orchestr8.doctor.model import CgroupFacts, PodmanApi, problems_of
 from orchestr8.problems import FAILURE, WARNING
-from tests.unit.doctor.hosts import DISK, GIB, HOST, WORKER, master, worker
+from tests.support.doctor.hosts import DISK, GIB, HOST, WORKER, master, worker
 
 OLD_CGROUPS = CgroupFacts(version=1, controllers=("cpu", "cpuacct", "devices", "freezer", "memory", "pids"))
 SILENT = PodmanApi(socket="/run/podman/podman.sock", of_systemd=True, error="Connection refused")

@@ -20,8 +20,8 @@ from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.audit.log import FILE_NAME, AuditLog, RotatingFile
-from tests.unit.master.apiserver.local_api import ADMIN, Api
-from tests.unit.master.apiserver.samples import PODS, config_map
+from tests.support.apiserver.local_api import ADMIN, Api
+from tests.support.apiserver.samples import PODS, config_map
 
 MAPS, SECRETS = "/api/v1/namespaces/default/configmaps", "/api/v1/namespaces/default/secrets"
 PROXY = "/api/v1/namespaces/default/pods/none:80/proxy"

@@ -10,8 +10,8 @@ from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.audit.log import RotatingFile
 from orchestr8.master.audit.search import AuditFilter, AuditSearch, search
 from orchestr8.master.state.protocols import MasterStreams
-from tests.unit.master.history.cluster import ANN, BOB, VIEWER, HistoryApi
-from tests.unit.rpc.memory import MASTER, pair
+from tests.support.history.cluster import ANN, BOB, VIEWER, HistoryApi
+from tests.support.rpc.memory import MASTER, pair
 
 START = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 

@@ -11,8 +11,8 @@ from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.validation.objects import validate_create
 from orchestr8.master.controllers.network.dns_service import missing_dns_service
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import SERVICES, service
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import SERVICES, service
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.master.state.events import record_events
 from orchestr8.store.plan import PlannedEvent
-from tests.unit.master.controllers.cluster import World, replica_set
+from tests.support.controllers.cluster import World, replica_set
 
 
 def test_the_events_of_a_replication_controller_come_from_the_component_that_kubernetes_has_for_it() -> None:

@@ -10,7 +10,7 @@ from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.kubelet_access import server_names
 from orchestr8.pki import ca, certificates
-from tests.unit.master.apiserver.fakes import AUTHORITY
+from tests.support.apiserver.fakes import AUTHORITY
 
 MASTER, OWN = "10.0.0.1", "10.0.0.9"
 

@@ -7,8 +7,8 @@ import pytest
 from orchestr8.api.network.service import Endpoints, EndpointSlice, Service
 from orchestr8.master.controllers.network.kubernetes_service import decide
 from orchestr8.store.plan import NOTHING, Create, Update
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.controllers.cluster import World
+from tests.support.apiserver.local_api import Api
+from tests.support.controllers.cluster import World
 
 CIDR = "10.96.0.0/16"
 

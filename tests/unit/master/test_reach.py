@@ -10,9 +10,9 @@ from orchestr8.api.meta import LabelSelector, with_metadata
 from orchestr8.api.network.policy import IPBlock, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort
 from orchestr8.errors import BadRequest
 from orchestr8.master.explain.reachability import OutsideAddresses, Peers, compute_reach, load_neighbourhood
-from tests.cluster.policy.test_truth_table import CASES
-from tests.unit.worker.network.policy.test_policies import anything
-from tests.unit.worker.network.policy.two_nodes import NAMES, SPACES, TwoNodes, namespace, pod, policy
+from tests.support.cluster.policy.truth_table import CASES
+from tests.support.network.policy.policies import anything
+from tests.support.network.policy.two_nodes import NAMES, SPACES, TwoNodes, namespace, pod, policy
 
 NINE = [
     *(namespace(space, ns=space) for space in SPACES),

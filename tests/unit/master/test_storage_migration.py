@@ -10,11 +10,11 @@ import pytest
 import trio
 
 from orchestr8.master.apiserver.versions import storage_migration
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.test_every_kind import MERGE, TIMED, path_of
-from tests.unit.master.apiserver.versions.converter import converted, converting, old
-from tests.unit.master.apiserver.versions.crontabs import CRONTABS, DEFINITIONS, GROUP, define
-from tests.unit.master.apiserver.versions.webhook import webhook
+from tests.support.apiserver.every_kind import MERGE, TIMED, path_of
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.converter import converted, converting, old
+from tests.support.apiserver.versions.crontabs import CRONTABS, DEFINITIONS, GROUP, define
+from tests.support.apiserver.versions.webhook import webhook
 
 MIGRATIONS = path_of("StorageVersionMigration")
 

@@ -12,10 +12,11 @@ from orchestr8.api.core.events import Event
 from orchestr8.master.status import store_health
 from orchestr8.master.status.problems.masters import STATE_DIFFERS, store_problems
 from orchestr8.master.status.report import cluster_status
-from orchestr8.raft.health.stats import AuditStatus, StaleDisk, StoreStats
+from orchestr8.raft.health.stats import AuditStatus, StaleDisk
 from orchestr8.raft.membership.founding import KEPT
 from tests.simulation.cluster.world import world_of
-from tests.unit.master.test_status import DIFFERS, LEADER, MEMBERS, holding
+from tests.support.master.status import DIFFERS, LEADER, MEMBERS, holding
+from tests.support.master.store_health import HELD
 
 UNDECIDED = AuditStatus(index=9, seconds_ago=2.0, differing=(), undecided=("m1", "m2"))
 AGREES = AuditStatus(index=9, seconds_ago=2.0, differing=(), undecided=())
@@ -61,22 +62,6 @@ def test_each_master_that_differs_gets_an_event() -> None:
     (said,) = store_health.mismatch_events(DIFFERS)
     assert (said.type, said.reason, said.regarding.kind) == ("Warning", "StateDiffers", "Master")
     assert store_health.mismatch_events(AGREES) == ()
-
-
-HELD = StoreStats(
-    objects=10,
-    store_bytes=5_000,
-    journal_bytes=70_000,
-    snapshot_seconds_ago=12.34,
-    disk_total_bytes=10 << 30,
-    disk_free_bytes=9 << 30,
-    has_reserve=True,
-    low_on_space=False,
-    masters_low_on_space=(),
-    sync_p99_seconds=0.004,
-    sync_counts=(1, 2, 3, 0, 0, 0, 0, 0, 0, 0, 0, 1),
-    sync_sum_seconds=3.5,
-)
 
 
 def test_status_tells_what_the_store_holds() -> None:

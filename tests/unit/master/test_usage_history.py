@@ -10,8 +10,8 @@ from orchestr8.api.access.rbac import PolicyRule
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from tests.fakes.host import GIB
-from tests.unit.master.logs.two_nodes import site, until
-from tests.unit.worker.agent.world import pod
+from tests.support.agent.world import pod
+from tests.support.logs.two_nodes import site, until
 
 USAGE = "/orchestr8/v1/usage"
 

@@ -25,9 +25,9 @@ from orchestr8.outbound.connections import proxy_for
 from orchestr8.pki import ca, certificates
 from orchestr8.worker.runtime.image_store import RegistryTrust
 from orchestr8.worker.runtime.registry_tags import tag_digest
-from tests.git_server import git_server
-from tests.http_proxy import http_proxy
-from tests.unit.master.notifications.test_delivery import outcome
+from tests.support.git_server import git_server
+from tests.support.http_proxy import http_proxy
+from tests.support.notifications.delivery import outcome
 
 NAME = "server.test"
 DIGEST = "sha256:" + "a" * 64

@@ -13,7 +13,7 @@ from orchestr8.pki import bearer_tokens, ca, certificates, kubeconfig, tls_conte
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.files import load_authority, load_identity, save_authority, save_identity, write_private
 from orchestr8.pki.join import due_at, is_expired, master_identity
-from tests.unit.pki.identities import NOW, identity
+from tests.support.pki.identities import NOW, identity
 
 AUTHORITY = ca.create(NOW)
 DAY = dt.timedelta(days=1)

@@ -34,7 +34,7 @@ from orchestr8.store.command import Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
-from tests.unit.pki.identities import identity, today
+from tests.support.pki.identities import identity, today
 
 STRANGER = RpcPeer("", frozenset(), "10.0.0.66:4000")
 

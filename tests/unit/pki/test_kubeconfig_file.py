@@ -13,7 +13,7 @@ import yaml
 
 from orchestr8.errors import ConfigError
 from orchestr8.pki import ca, certificates, kubeconfig
-from tests.unit.pki.identities import today
+from tests.support.pki.identities import today
 
 NOW = today()
 AUTHORITY, OTHER = ca.create(NOW), ca.create(NOW)

@@ -11,7 +11,7 @@ from orchestr8.errors import BadRequest, TooManyRequests, Unauthenticated
 from orchestr8.pki import join_tokens
 from orchestr8.pki.certificate_service import TRIES, JoinAttempts
 from orchestr8.pki.join_tokens import BootstrapTokens
-from tests.unit.pki.identities import NOW
+from tests.support.pki.identities import NOW
 
 HOUR = dt.timedelta(hours=1)
 TOKEN = join_tokens.new(random.Random(1), "0" * 64)

@@ -12,7 +12,7 @@ from orchestr8.errors import CorruptState
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.files.snapshot import SnapshotHead
 from tests.simulation.raft.disk import SimDisk
-from tests.unit.raft.manual_masters import ManualMasters
+from tests.support.raft.manual_masters import ManualMasters
 
 
 def driver() -> Driver:

@@ -16,7 +16,7 @@ from orchestr8.pki.encryption_keys import FILE, EncryptionKeys
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.journal import Journal, recover, segment_name
 from tests.simulation.raft.disk import SimDisk
-from tests.unit.raft.manual_masters import entry
+from tests.support.raft.manual_masters import entry
 
 SECRET = b"hunter2 hunter2 hunter2"
 

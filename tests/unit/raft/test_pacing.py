@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8 import limits
-from tests.unit.raft.manual_masters import ManualMasters
+from tests.support.raft.manual_masters import ManualMasters
 
 _SOON_SECONDS = limits.FOLLOWER_LAG_SECONDS / 50
 _AT_THE_LATEST_SECONDS = limits.FOLLOWER_LAG_SECONDS + limits.COMMIT_NOTICE_DELAY_SECONDS + 0.001

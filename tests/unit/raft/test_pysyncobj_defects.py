@@ -23,7 +23,7 @@ from orchestr8.raft.files import journal as journals
 from orchestr8.raft.files.journal import Journal
 from orchestr8.raft.membership.members import founding_members
 from orchestr8.store.state import State
-from tests.unit.raft.manual_masters import ManualMasters, entry, fresh_journal
+from tests.support.raft.manual_masters import ManualMasters, entry, fresh_journal
 
 
 def heartbeat(term: int, prev: int, prev_term: int, commit: int = 1) -> Message:

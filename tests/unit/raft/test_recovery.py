@@ -21,7 +21,7 @@ from orchestr8.raft.files.recovery import create_next_segment, recover
 from orchestr8.raft.membership.members import founding_members
 from orchestr8.store.state import State
 from tests.simulation.raft.disk import SimDisk
-from tests.unit.raft.manual_masters import entry
+from tests.support.raft.manual_masters import entry
 
 FOUNDERS = founding_members({"a": "a:1"})
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from orchestr8 import limits
-from tests.unit.raft.manual_masters import ManualMasters
+from tests.support.raft.manual_masters import ManualMasters
 
 
 def test_a_follower_whose_disk_hangs_does_not_pile_up_answers() -> None:

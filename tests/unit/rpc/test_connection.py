@@ -18,7 +18,7 @@ from orchestr8.errors import (
 from orchestr8.rpc.connection import open_connection
 from orchestr8.rpc.frame import CALL, encode
 from orchestr8.rpc.service import RpcService
-from tests.unit.rpc.memory import MASTER, NODE, STRANGER, pair
+from tests.support.rpc.memory import MASTER, NODE, STRANGER, pair
 
 
 async def echo(peer, params):

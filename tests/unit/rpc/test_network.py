@@ -24,7 +24,7 @@ from orchestr8.rpc.connection import connect
 from orchestr8.rpc.network import TlsNetwork, split_address
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import MASTERS, NODES, RpcService
-from tests.unit.pki.identities import NOW, identity, today
+from tests.support.pki.identities import NOW, identity, today
 
 
 async def whoami(peer, params):

@@ -15,7 +15,7 @@ from orchestr8.store import staging
 from orchestr8.store.command import Command, LeaderClaim, StageChunk, SwapState
 from orchestr8.store.state import State
 from orchestr8.store.stored import DecodedCache
-from tests.unit.store.build import config_map, expect, filled, pod, put, run, txn
+from tests.support.store.build import config_map, expect, filled, pod, put, run, txn
 
 
 def old() -> State:

@@ -14,7 +14,7 @@ from orchestr8.errors import CorruptState, Expired
 from orchestr8.store import snapshot
 from orchestr8.store.command import LeaderClaim
 from orchestr8.store.state import State, StateLoader
-from tests.unit.store.build import config_map, filled, owned, pod, put, run, txn
+from tests.support.store.build import config_map, filled, owned, pod, put, run, txn
 
 
 def whole() -> State:

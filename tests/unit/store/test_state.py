@@ -29,7 +29,7 @@ from orchestr8.store.command import (
     encode_batch,
 )
 from orchestr8.store.state import State
-from tests.unit.store.build import config_map, delete, expect, filled, key, pod, put, run, txn
+from tests.support.store.build import config_map, delete, expect, filled, key, pod, put, run, txn
 
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 

@@ -11,7 +11,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Expired
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, ChangeHistory, View
-from tests.unit.store.build import config_map, delete, filled, key, owned, pod, put, run, txn
+from tests.support.store.build import config_map, delete, filled, key, owned, pod, put, run, txn
 
 
 def names(pods: list[Pod]) -> list[str]:

@@ -14,7 +14,7 @@ from orchestr8.worker.agent.node.kubelet_api.series import activity
 from orchestr8.worker.agent.pods.observed import ObservedPod
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.timings import Timings, timed
-from tests.unit.worker.agent.world import pod
+from tests.support.agent.world import pod
 
 
 class Slow:

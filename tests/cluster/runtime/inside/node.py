@@ -41,8 +41,8 @@ from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
 from tests.fakes.names import FakeNames
 from tests.simulation.network import SimNetwork
-from tests.unit.worker.agent.test_agent import read_logs
-from tests.unit.worker.agent.world import Cluster, Master
+from tests.support.agent.agent import read_logs
+from tests.support.agent.world import Cluster, Master
 
 SOCKET = os.environ["ORCHESTR8_TEST_PODMAN"]
 IMAGE = "localhost/busybox:1"

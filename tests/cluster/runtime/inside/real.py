@@ -33,7 +33,7 @@ from orchestr8.worker.runtime.image_store import ImagePullFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
 from orchestr8.worker.runtime.processes import CGROUP_ROOT, is_conmon
-from tests.unit.worker.runtime.test_images_contract import archive, pieces
+from tests.support.runtime.images_contract import archive, pieces
 
 SOCKET = os.environ["ORCHESTR8_TEST_PODMAN"]
 IMAGE = "localhost/busybox:1"

@@ -7,18 +7,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from tests.cluster.api import Refused, until
 from tests.kubernetes.server import Server
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS
-from tests.unit.master.apiserver.versions.crontabs import define
+from tests.support.api.cel.against_kubernetes import EXPRESSIONS
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS
+from tests.support.apiserver.versions.crontabs import define
 
-EXPRESSIONS = [
-    line for line in Path(__file__).with_name("expressions.txt").read_text().splitlines() if not line.startswith("#")
-]
 # Kubernetes fails with the words of a Go library here; ours say what is expected.
 OWN_WORDS = ("quantity('x')", "semver('1').", "url('a')", "cidr('10.0.0.0').")
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"

@@ -10,7 +10,7 @@ import pytest
 from orchestr8.api.cel.engine import EvaluationFailed, compile_expression, compile_object
 from orchestr8.api.cel.library import OVERLOADS
 from orchestr8.errors import BadRequest
-from tests.unit.api.cel.test_against_kubernetes import EXPRESSIONS
+from tests.support.api.cel.against_kubernetes import EXPRESSIONS
 
 
 @pytest.mark.parametrize(

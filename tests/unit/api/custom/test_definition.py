@@ -12,7 +12,7 @@ from orchestr8.api.custom.kind import kinds_of, version_sort_key
 from orchestr8.api.custom.shape import shape_of
 from orchestr8.api.machinery.shape import members
 from orchestr8.api.validation.objects import validate_create
-from tests.unit.api.custom.schemas import definition
+from tests.support.api.custom.schemas import definition
 
 TEXT, NUMBER = {"type": "string"}, {"type": "integer"}
 ASKED = {"clientConfig": {"service": {"namespace": "a", "name": "b"}}, "conversionReviewVersions": ["v1"]}

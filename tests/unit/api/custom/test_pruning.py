@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.custom.pruning import fill_defaults, prune
-from tests.unit.api.custom.schemas import schema
+from tests.support.api.custom.schemas import schema
 
 TEXT = {"type": "string"}
 OPEN = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

@@ -10,7 +10,7 @@ from orchestr8.api.cel.engine import EvaluationFailed, compile_expression
 from orchestr8.api.custom.cel_rules import check_rules, schema_rules
 from orchestr8.api.custom.schema_validation import NEW
 from orchestr8.errors import BadRequest, Invalid
-from tests.unit.api.custom.schemas import schema
+from tests.support.api.custom.schemas import schema
 
 LIST = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
 

@@ -7,7 +7,7 @@ import pytest
 from orchestr8.api.cel.engine import matches
 from orchestr8.api.custom.schema_validation import NEW, SchemaChecker
 from orchestr8.api.validation.field_errors import FieldErrors
-from tests.unit.api.custom.schemas import schema
+from tests.support.api.custom.schemas import schema
 
 A, B = {"type": "integer"}, {"type": "string"}
 

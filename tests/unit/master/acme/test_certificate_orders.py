@@ -10,8 +10,8 @@ from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.acme import certificate_orders
 from orchestr8.master.ingress.acme.certificate_orders import HOSTS_ANNOTATION, RENEW_AT_ANNOTATION, CertificateOrder
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.ingress.objects import NOW, ingress, service, tls, view_of
-from tests.unit.master.controllers.ingress.objects import settings as switched_on
+from tests.support.ingress.classic.objects import NOW, ingress, service, tls, view_of
+from tests.support.ingress.classic.objects import settings as switched_on
 
 DIRECTORY = "https://ca.example.com/dir"
 ACME = AcmeSettings(directory=DIRECTORY)

@@ -22,9 +22,9 @@ from orchestr8.pki import ca, certificates
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator
 from tests.cluster.api import until
-from tests.ports import free_port
-from tests.unit.master.acme.test_issuer import cluster_with, proxy_answer
-from tests.unit.master.controllers.ingress.objects import NOW
+from tests.support.ingress.acme.issuer import cluster_with, proxy_answer
+from tests.support.ingress.classic.objects import NOW
+from tests.support.ports import free_port
 
 HOST = "127.0.0.1"
 KEY = ca.base64url(b"\xfb\xff" * 16)

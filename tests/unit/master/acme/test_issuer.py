@@ -11,10 +11,7 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.api.core.configuration import ConfigMap, Secret
-from orchestr8.api.encoding import codec
-from orchestr8.api.machinery.defaults import apply_defaults
-from orchestr8.master.ingress import classic as names
+from orchestr8.api.core.configuration import Secret
 from orchestr8.master.ingress.acme.certificate_orders import RENEW_AT_ANNOTATION
 from orchestr8.master.ingress.acme.client import WebResponse
 from orchestr8.master.ingress.acme.issuer import run_issuer
@@ -22,35 +19,11 @@ from orchestr8.pki import ca, certificates
 from orchestr8.pki.acme import certificate_id
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator
-from tests.unit.master.acme.test_client import BASE, Authority, plain
-from tests.unit.master.controllers.ingress.objects import AUTHORITY, NOW, ingress
-from tests.unit.master.nodes.fakes import FakeStore
+from tests.support.ingress.acme.client import BASE, Authority, plain
+from tests.support.ingress.acme.issuer import cluster_with, proxy_answer
+from tests.support.ingress.classic.objects import AUTHORITY, NOW
 
 MINUTE, HOUR = 60, 3_600
-PROXY = {
-    "kind": "Pod",
-    "metadata": {"name": "proxy", "namespace": names.NAMESPACE, "labels": {names.POD_LABEL: "proxy"}},
-    "status": {"hostIP": "127.0.0.1", "conditions": [{"type": "Ready", "status": "True"}]},
-}
-
-
-def cluster_with(acme: dict[str, Any], *more: dict[str, Any]) -> FakeStore:
-    """Return a store with an Ingress that needs a certificate, and a proxy."""
-    settings = {"kind": "ClusterSettings", "metadata": {"name": "cluster"}}
-    objects = [
-        *({"kind": "Namespace", "metadata": {"name": name}} for name in ("shop", names.NAMESPACE)),
-        {**settings, "spec": {"ingress": {"enabled": True, "acme": acme}}},
-        ingress("web", ("h.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["h.com"], "secretName": "t"}]),
-    ]
-    store = FakeStore()
-    store.put(*(apply_defaults(codec.from_builtins(each["kind"], each)) for each in (*objects, PROXY, *more)))
-    return store
-
-
-def proxy_answer(store: FakeStore, url: str) -> WebResponse:
-    challenges = store.view().get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
-    assert challenges is not None
-    return WebResponse(200, {}, challenges.data[url.rpartition("/")[2]].encode())
 
 
 class World(Authority):

@@ -1,10 +1,5 @@
-from __future__ import annotations
+"""Fixtures for the tests in this directory."""
 
-import pytest
+from tests.support.apiserver.fixtures import api
 
-from tests.unit.master.apiserver.local_api import Api
-
-
-@pytest.fixture
-async def api() -> Api:
-    return Api()
+__all__ = ["api"]  # fixtures

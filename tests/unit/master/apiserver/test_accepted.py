@@ -9,9 +9,9 @@ import pytest
 
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.volume import StorageClass
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map
 
 SERVICES = "/api/v1/namespaces/default/services"
 SERVICE: dict[str, Any] = {"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}}

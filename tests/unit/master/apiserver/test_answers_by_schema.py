@@ -9,8 +9,8 @@ import jsonschema
 import pytest
 
 from orchestr8.api import openapi
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import (
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import (
     CONFIG_MAPS,
     DEPLOYMENTS,
     PODS,

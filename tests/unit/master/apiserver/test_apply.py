@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import msgspec
 import pytest
 
 from orchestr8.api.access.rules import Attributes
@@ -13,16 +12,13 @@ from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass
-from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.controllers.transactions import transactions
-from orchestr8.store.command import Key
-from orchestr8.store.plan import Plan, Update
 from orchestr8.store.view import View
-from tests.unit.master.apiserver.local_api import Answered, Api
-from tests.unit.master.apiserver.samples import (
+from tests.support.apiserver.apply import scale
+from tests.support.apiserver.local_api import Answered, Api
+from tests.support.apiserver.samples import (
     CONFIG_MAPS,
     DEPLOYMENTS,
     PODS,
@@ -147,17 +143,6 @@ async def test_what_an_autoscaler_set_stays_when_the_applier_leaves_it_out(api: 
     left = (await apply(api, f"{DEPLOYMENTS}/web", silent)).value
     assert left["spec"]["replicas"] == 5
     assert managed(left)["kube-controller-manager Update scale"] == {"f:spec": {"f:replicas": {}}}
-
-
-def scale(api: Api, replicas: int) -> None:
-    """Write /scale as an autoscaler does."""
-    view = api.store.view()
-    current: Any = view.get(Deployment, "default", "web")
-    scaled = msgspec.structs.replace(current, spec=msgspec.structs.replace(current.spec, replicas=replicas))
-    plan = Plan((Update(scaled, subresource="scale"),))
-    key = Key("Deployment", "default", "web")
-    for txn in transactions(view, key, plan, api.deps.clock.now(), api.deps.names):
-        assert not api.store.commit(txn).error
 
 
 async def test_who_may_patch_but_not_create_does_not_create(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.kubectl import Kubectl, kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
+from tests.support.apiserver.kubectl import Kubectl, kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
 
 SERVER_SIDE = ("apply", "--server-side", "-f", "-")
 

@@ -16,12 +16,12 @@ from click.testing import CliRunner
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.cli.main import main
 from orchestr8.master.controllers.cluster import custom_resource_definitions
-from tests.unit.master.apiserver.kubectl import Kubectl, kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, SERVICES, config_map, deployment, service
-from tests.unit.master.apiserver.test_apply import scale
-from tests.unit.master.apiserver.versions.crontabs import CRONTABS, control, crontab, definition
-from tests.unit.master.apiserver.versions.test_apply import defined
+from tests.support.apiserver.apply import scale
+from tests.support.apiserver.kubectl import Kubectl, kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, SERVICES, config_map, deployment, service
+from tests.support.apiserver.versions.apply import defined
+from tests.support.apiserver.versions.crontabs import CRONTABS, control, crontab, definition
 
 Apply = Callable[..., Awaitable[str]]
 

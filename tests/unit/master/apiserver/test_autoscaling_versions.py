@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.workloads.autoscaling_v1 import BEHAVIOR, CONDITIONS, CURRENT_METRICS, METRICS, from_v2, to_v2
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 V1, V2 = (f"/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers" for version in ("v1", "v2"))
 WEB = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}

@@ -20,11 +20,11 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
 from orchestr8.master.backups.route import BackupHandler
 from orchestr8.util.names import NameGenerator
-from tests.unit.backup import build
-from tests.unit.backup.build import KEY
-from tests.unit.backup.master import FixedClock, LocalStore, keeper
-from tests.unit.master.apiserver.fakes import FakeWorker, deps
-from tests.unit.store.build import config_map, put, run, txn
+from tests.support.apiserver.fakes import FakeWorker, deps
+from tests.support.backup import build
+from tests.support.backup.build import KEY
+from tests.support.backup.master import FixedClock, LocalStore, keeper
+from tests.support.store.build import config_map, put, run, txn
 
 ADMIN = ClientCertificate("kubernetes-admin", ("system:masters",))
 VIEWER = ClientCertificate("jo", ("orchestr8:viewers",))

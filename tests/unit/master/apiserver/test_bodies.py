@@ -13,9 +13,9 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.formats import protobuf
 from orchestr8.master.apiserver.formats.bodies import load_yaml
 from orchestr8.master.apiserver.messages import HttpError, Query
-from tests.unit.master.apiserver.formats.packing import enveloped, field, packed
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
+from tests.support.apiserver.formats.packing import enveloped, field, packed
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
 
 YAML = "application/yaml"
 PROTOBUF = protobuf.CONTENT_TYPE

@@ -12,8 +12,8 @@ from orchestr8.api.cluster.security_settings import SecuritySettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service, SliceEndpointPort
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import DEPLOYMENTS, PODS, SERVICES, deployment, pod, service
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import DEPLOYMENTS, PODS, SERVICES, deployment, pod, service
 
 MERGE = "application/merge-patch+json"
 MASTER, NODE, FREE = "10.0.0.1", "10.0.0.2", "10.0.0.3"

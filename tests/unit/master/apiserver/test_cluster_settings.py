@@ -16,9 +16,9 @@ from orchestr8.worker.agent.eviction import manager
 from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.pods import container_spec
 from orchestr8.worker.agent.pods.runtime_events import LOG_FILES_DEFAULT
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.controllers.cluster import World
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.controllers.cluster import World
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 ONE = f"{SETTINGS}/cluster"

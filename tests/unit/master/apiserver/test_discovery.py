@@ -10,7 +10,7 @@ import hatch_build
 from orchestr8.api import kinds
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.discovery import discover
-from tests.unit.master.apiserver.fakes import get
+from tests.support.apiserver.fakes import get
 
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 AGGREGATED_BETA = "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"

@@ -11,9 +11,9 @@ import pytest
 from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
 from orchestr8.master.apiserver.handler import ApiHandler
-from tests.unit.api.valid_objects import GOOD
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.api.valid_objects import GOOD
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
 
 MERGE = "application/merge-patch+json"
 VARIABLE = {"name": "A", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}}

@@ -4,8 +4,8 @@ import pytest
 
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.dashboard import edit
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import DEPLOYMENTS, deployment
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import DEPLOYMENTS, deployment
 
 EDIT = "/orchestr8/v1/edit"
 WEB = f"{DEPLOYMENTS}/web"

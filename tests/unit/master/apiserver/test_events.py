@@ -9,8 +9,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.master.controllers.cleanup import expiry
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import control
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import control
 
 CORE = "/api/v1/namespaces/default/events"
 NEWER = "/apis/events.k8s.io/v1/namespaces/default/events"

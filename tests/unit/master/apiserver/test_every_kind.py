@@ -2,48 +2,25 @@
 
 from __future__ import annotations
 
-import copy
 from typing import Any
 
 import pytest
 
 from orchestr8.api.kinds import by_name
-from tests import pod_signer
-from tests.unit.api.valid_objects import DRIVER, GOOD
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.test_certificates import asks
-from tests.unit.master.apiserver.test_watch import watching
-from tests.unit.master.apiserver.versions.crontabs import control
+from tests.support import pod_signer
+from tests.support.api.valid_objects import DRIVER
+from tests.support.apiserver.every_kind import CONDITIONS, MERGE, TIMED, example, path_of
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import control
+from tests.support.apiserver.watch import watching
 
-MERGE = "application/merge-patch+json"
 VERBS = {"create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"}
 NAMES = {
     "CustomResourceDefinition": ("as.example.com", "bs.example.com", "cs.example.com"),
     "IPAddress": ("192.0.2.1", "2001:db8::1", "192.0.2.3"),
 }
 conformance, param = pytest.mark.conformance, pytest.param
-
-
-def path_of(kind: str, *, everywhere: bool = False) -> str:
-    kind_info = by_name(kind)
-    root = f"/apis/{kind_info.api_version}" if kind_info.group else f"/api/{kind_info.version}"
-    return f"{root}/{'namespaces/default/' if kind_info.namespaced and not everywhere else ''}{kind_info.plural}"
-
-
-def example(kind: str, name: str = "", labels: dict[str, str] | None = None) -> dict[str, Any]:
-    """Return a valid object of that kind, with another name if one is given."""
-    body = {"apiVersion": by_name(kind).api_version, "kind": kind, **copy.deepcopy(GOOD[kind])}
-    body["metadata"] = {**body["metadata"], "labels": labels or {}} | ({"name": name} if name else {})
-    if kind == "CertificateSigningRequest":
-        body["spec"] = asks()["spec"]
-    if kind == "ClusterTrustBundle":
-        body["spec"]["trustBundle"] = AUTHORITY.certificate_pem.decode()
-    if kind == "PodCertificateRequest":
-        body["spec"]["stubPKCS10Request"] = pod_signer.stub_request()
-    if kind == "CustomResourceDefinition" and name:  # its name tells plural and group
-        body["spec"]["names"] = {"plural": name.partition(".")[0], "kind": name.partition(".")[0].title()}
-    return body
 
 
 @pytest.mark.parametrize(
@@ -167,7 +144,6 @@ async def test_objects_are_made_found_watched_changed_and_removed(api: Api, kind
     assert [name for change, name in changes if change == "DELETED"] == [first, second]
 
 
-CONDITIONS = {"conditions": [{"type": "Told", "status": "True", "reason": "Test", "message": "by a test"}]}
 BALANCED = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1"}]}}
 BALANCED_BY_VIP = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1", "ipMode": "VIP"}]}}
 
@@ -292,7 +268,6 @@ async def test_a_namespace_is_patched_updated_and_held_by_a_finalizer(api: Api) 
 
 
 WAYS = ("update", "apply-patch+yaml", "json-patch+json", "merge-patch+json", "strategic-merge-patch+json")
-TIMED = {"conditions": [CONDITIONS["conditions"][0] | {"lastTransitionTime": "2026-01-01T00:00:00Z"}]}
 ALLOCATED = {"allocation": {"devices": {"results": [{"request": "a", "driver": DRIVER, "pool": "w1", "device": "a"}]}}}
 
 

@@ -12,8 +12,8 @@ from orchestr8.api.workloads.disruption import PodDisruptionBudget
 from orchestr8.master.apiserver.admission.chain import AdmissionChain
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request, Response
-from tests.unit.master.apiserver.local_api import ADMIN, Api
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.local_api import ADMIN, Api
+from tests.support.apiserver.samples import PODS, pod
 
 BUDGETS = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
 READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}

@@ -6,7 +6,6 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import h11
 import msgspec
 import pytest
 import trio
@@ -18,56 +17,10 @@ from orchestr8 import limits
 from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.server import HttpServer
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.http import Client
+from tests.support.apiserver.local_api import Api
 
 LONG_BODY = bytes(range(256)) * 1_000
-
-
-class Client:
-    """Act as one connection to a server whose handler is ``answer``; ``headers`` are those of the last response."""
-
-    def __init__(self, stream: trio.abc.Stream) -> None:
-        self.stream = stream
-        self.headers: dict[str, str] = {}
-        self._http = h11.Connection(h11.CLIENT)
-
-    async def send(self, data: bytes) -> None:
-        await self.stream.send_all(data)
-
-    async def ask(self, method: str, path: str, body: bytes = b"", **headers: str) -> tuple[int, bytes]:
-        """Return the status and body of one exchange."""
-        fields = [("host", "m1"), *((name.replace("_", "-"), value) for name, value in headers.items())]
-        if body:
-            fields.append(("content-length", str(len(body))))
-        await self.send(self._http.send(h11.Request(method=method, target=path, headers=fields)) or b"")
-        if body:
-            await self.send(self._http.send(h11.Data(data=body)) or b"")
-        self._http.send(h11.EndOfMessage())
-        found = await self.read()
-        if self._http.our_state is h11.DONE and self._http.their_state is h11.DONE:
-            self._http.start_next_cycle()
-        return found
-
-    async def read(self) -> tuple[int, bytes]:
-        status, body = 0, b""
-        while True:
-            event = self._http.next_event()
-            if event is h11.NEED_DATA:
-                self._http.receive_data(bytes(await self.stream.receive_some(65536)))
-            elif isinstance(event, h11.Response):
-                status = event.status_code
-                self.headers = {name.decode(): value.decode("latin-1") for name, value in event.headers}
-            elif isinstance(event, h11.Data):
-                body += bytes(event.data)
-            else:
-                return status, body
-
-    async def rest(self) -> bytes:
-        """Return everything until the server closes."""
-        found = b""
-        while data := await self.stream.receive_some(65536):
-            found += bytes(data)
-        return found
 
 
 class Server:

@@ -10,8 +10,8 @@ from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from tests.unit.master.apiserver.fakes import FakeWorker
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.fakes import FakeWorker
+from tests.support.apiserver.local_api import Api
 
 DIGEST = f"sha256:{'a' * 64}"
 PATH = f"/orchestr8/v1/images/blobs/{DIGEST}"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import pod
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import pod
 
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
 CRON_JOBS = "/apis/batch/v1/namespaces/default/cronjobs"

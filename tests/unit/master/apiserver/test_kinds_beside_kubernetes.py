@@ -11,9 +11,9 @@ import pytest
 
 from orchestr8.client import access
 from tests.kubernetes.server import Server
-from tests.unit.api.valid_objects import DRIVER
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.test_every_kind import example, path_of
+from tests.support.api.valid_objects import DRIVER
+from tests.support.apiserver.every_kind import example, path_of
+from tests.support.apiserver.local_api import Api
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 CHANGING = ("Age", "Created At", "MissingPL")  # with the time, or by a controller

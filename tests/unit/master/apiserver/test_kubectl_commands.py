@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 import trio
 
-from tests.unit.master.apiserver.kubectl import Kubectl, kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.kubectl import Kubectl, kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
 
 CONTROLLER = {
     "apiVersion": "v1",

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
 
 LIMITS = "/api/v1/namespaces/default/limitranges"
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"

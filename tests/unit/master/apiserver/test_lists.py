@@ -7,8 +7,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
-from tests.unit.master.apiserver.local_api import Answered, Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS, config_map, pod
+from tests.support.apiserver.local_api import Answered, Api
+from tests.support.apiserver.samples import CONFIG_MAPS, PODS, config_map, pod
 
 
 def _names(answer: Answered) -> list[str]:

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 import trio
 
-from tests.unit.master.apiserver.local_api import Answered, Api
-from tests.unit.master.apiserver.samples import config_map
-from tests.unit.master.apiserver.versions.crontabs import CRONTABS, crontab, define, definition, version
+from tests.support.apiserver.local_api import Answered, Api
+from tests.support.apiserver.samples import config_map
+from tests.support.apiserver.versions.crontabs import CRONTABS, crontab, define, definition, version
 
 MERGE = "application/merge-patch+json"
 CORE = "/api/v1/namespaces/default"

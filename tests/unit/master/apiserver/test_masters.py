@@ -9,7 +9,7 @@ import pytest
 from orchestr8.errors import Conflict, NoQuorum
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.raft.membership.members import AddMember, DemoteMember, MoveMember, PromoteMember, RemoveMember
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 PATH = "/orchestr8/v1/masters"
 VIEWER = ClientCertificate("jo", ("orchestr8:viewers",))

@@ -12,8 +12,8 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.nodes.usage import ContainerUsage, NodeUsage, PodUsage
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
 
 ROOT = "/apis/metrics.k8s.io/v1beta1"
 MIB = 1024 * 1024

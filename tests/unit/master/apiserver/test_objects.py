@@ -11,8 +11,8 @@ import pytest
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
 from orchestr8.errors import NoQuorum, OutcomeUnknown, TooManyRequests, Unavailable
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import (
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import (
     CONFIG_MAPS,
     DEPLOYMENTS,
     PODS,

@@ -8,8 +8,8 @@ from typing import Any
 
 from tests.cluster.api import until
 from tests.kubernetes.server import Server
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, define, definition, version
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import DEFINITIONS, define, definition, version
 
 KEEP = "x-kubernetes-preserve-unknown-fields"
 TEXT = {"type": "string"}

@@ -9,19 +9,9 @@ import pytest
 
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.explain import route
-from tests.unit.master.apiserver import samples
-from tests.unit.master.apiserver.local_api import Api
-
-RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
-ANN = {"impersonate_user": "ann"}
-
-
-async def allow_ann(api, group, *resources):
-    name = {"name": resources[0]}
-    rule = {"apiGroups": [group], "resources": resources, "verbs": ["get", "list"]}
-    await api.made("POST", f"{RBAC}/roles", {"metadata": name, "rules": [rule]})
-    binding = {"metadata": name, "roleRef": {"kind": "Role", **name}, "subjects": [{"kind": "User", "name": "ann"}]}
-    await api.made("POST", f"{RBAC}/rolebindings", binding)
+from tests.support.apiserver import samples
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.pod_questions import ANN, allow_ann
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import DEPLOYMENTS, PODS, deployment, pod
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import DEPLOYMENTS, PODS, deployment, pod
 
 NAMESPACE = "/api/v1/namespaces/default"
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"

@@ -22,11 +22,11 @@ from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.controller_registry import run_controllers
 from tests.cluster.faults import previous
-from tests.unit.api.valid_objects import changed_json
-from tests.unit.master.apiserver.admission.test_controller_pods import PODS, Beating
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import SERVICES, service
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
+from tests.support.api.valid_objects import changed_json
+from tests.support.apiserver.admission.controller_pods import PODS, Beating
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import SERVICES, service
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
 
 MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"

@@ -12,12 +12,12 @@ from orchestr8.api.cluster.resource_quota import ResourceQuota
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request, Response
 from orchestr8.master.controllers.cluster import resource_quotas
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import ADMIN, Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS, SERVICES, config_map, pod, service
-from tests.unit.master.apiserver.test_every_kind import example, path_of
-from tests.unit.master.apiserver.versions import crontabs
-from tests.unit.master.apiserver.versions.crontabs import control
+from tests.support.apiserver.every_kind import example, path_of
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import ADMIN, Api
+from tests.support.apiserver.samples import CONFIG_MAPS, PODS, SERVICES, config_map, pod, service
+from tests.support.apiserver.versions import crontabs
+from tests.support.apiserver.versions.crontabs import control
 
 conformance, param = pytest.mark.conformance, pytest.param
 QUOTAS = "/api/v1/namespaces/default/resourcequotas"

@@ -14,7 +14,7 @@ from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.reviews import review
 from orchestr8.store.state import State
-from tests.unit.master.apiserver.fakes import state_with
+from tests.support.apiserver.fakes import state_with
 
 ADMIN = Identity("kubernetes-admin", ("system:masters", "system:authenticated"))
 VIEWER = Identity("vera", ("orchestr8:viewers", "system:authenticated"))

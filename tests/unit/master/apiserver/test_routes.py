@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import HttpError, Query, Request
 from orchestr8.master.apiserver.routes import request_verb, resource_target
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, PODS
 
 
 @pytest.mark.parametrize(

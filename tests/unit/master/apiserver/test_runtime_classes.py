@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from orchestr8.api.encoding import codec
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
-from tests.unit.master.apiserver.test_unsupported import HARDENED
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
+from tests.support.apiserver.unsupported import HARDENED
 
 CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"
 ON_SSD = {"key": "disk", "operator": "Exists"}

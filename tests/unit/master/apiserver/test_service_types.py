@@ -8,9 +8,9 @@ import pytest
 
 from orchestr8.api.network.service import Service
 from orchestr8.worker.dns.zone import Zone
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import SERVICES, service
-from tests.unit.worker.dns.objects import known
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import SERVICES, service
+from tests.support.dns.objects import known
 
 conformance, param = pytest.mark.conformance, pytest.param
 OUTSIDE = {"type": "ExternalName", "externalName": "foo.example.com"}

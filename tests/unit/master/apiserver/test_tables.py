@@ -12,8 +12,8 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.formats.tables import IncludeObject, TableForm
-from tests.unit.master.apiserver.fakes import get
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.fakes import get
+from tests.support.apiserver.local_api import Api
 
 NOW = dt.datetime(2026, 2, 2, 12, 0, 42, tzinfo=dt.UTC)
 POD = Pod(metadata=ObjectMeta(name="a", namespace="x", creation_timestamp=NOW - dt.timedelta(seconds=42)))

@@ -14,8 +14,8 @@ from orchestr8.master.apiserver.messages import AnyResponse, Query, Request, Res
 from orchestr8.raft.membership.lost_quorum import continue_as_only_voter, read_surviving_copy
 from orchestr8.raft.store import ReplicatedStore
 from tests.simulation.cluster.world import World, world_of
-from tests.unit.master.apiserver.local_api import ADMIN
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, config_map
+from tests.support.apiserver.local_api import ADMIN
+from tests.support.apiserver.samples import CONFIG_MAPS, config_map
 
 
 async def _leader(world: World) -> str:

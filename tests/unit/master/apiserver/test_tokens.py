@@ -4,7 +4,7 @@ import pytest
 
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta
-from tests.unit.master.apiserver.local_api import EPOCH_SECONDS, Api
+from tests.support.apiserver.local_api import EPOCH_SECONDS, Api
 
 PATH = "/api/v1/namespaces/default/serviceaccounts/web/token"
 REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from orchestr8.pki import ca
-from tests import pod_signer
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.test_certificates import ANN, GROUP, RBAC
-from tests.unit.master.apiserver.test_every_kind import MERGE, example, path_of
+from tests.support import pod_signer
+from tests.support.apiserver.certificates import ANN, GROUP, RBAC
+from tests.support.apiserver.every_kind import MERGE, example, path_of
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.apiserver.local_api import Api
 
 BUNDLES, REQUESTS = path_of("ClusterTrustBundle"), path_of("PodCertificateRequest")
 ROOT = AUTHORITY.certificate_pem.decode()

@@ -7,15 +7,11 @@ from typing import Any
 import pytest
 
 from orchestr8.api.encoding import codec
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
+from tests.support.apiserver.unsupported import HARDENED, node
 
 CEPH = pod(volumes=[{"name": "v", "cephfs": {"monitors": ["10.0.0.9"]}}])
-
-
-def node(version: str) -> Any:
-    status = {"nodeInfo": {"kubeletVersion": version}}
-    return codec.from_builtins("Node", {"metadata": {"name": "w1"}, "status": status})
 
 
 async def test_they_are_taken_and_named(api: Api) -> None:
@@ -24,9 +20,6 @@ async def test_they_are_taken_and_named(api: Api) -> None:
     assert warned.status == 201 and "spec.schedulingGroup has no effect" in warned.warnings[0]
     warned = await api.call("POST", PODS, CEPH)
     assert warned.status == 201 and "spec.volumes[0].cephfs: not supported by orchestr8" in "".join(warned.warnings)
-
-
-HARDENED = {"metadata": {"name": "cluster"}, "spec": {"security": {"defaults": "hardened"}}}
 
 
 @pytest.mark.parametrize("stored", [node("v0.1.0"), codec.from_builtins("ClusterSettings", HARDENED)])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.master.apiserver.messages import ClientCertificate
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 PATH = "/orchestr8/v1/volumes"
 VIEWER = ClientCertificate("jo", ("orchestr8:viewers",))

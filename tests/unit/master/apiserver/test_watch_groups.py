@@ -14,7 +14,7 @@ from orchestr8.errors import Expired
 from orchestr8.master.apiserver.messages import EagerSend
 from orchestr8.master.apiserver.verbs import watch_groups
 from orchestr8.store.command import Key
-from tests.unit.raft.test_watch import MINE, Held, remembering
+from tests.support.raft.watch import MINE, Held, remembering
 
 OTHER = Key("Secret", "default", "other")
 

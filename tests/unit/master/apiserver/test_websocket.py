@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 import trio.testing
-import wsproto
 from wsproto import events
 
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, ClientSocket, Request, SocketResponse
 from orchestr8.master.apiserver.server import HttpServer
+from tests.support.apiserver.websocket import Client
 
 
 class Echo:
@@ -45,38 +45,6 @@ class Echo:
             raise
         finally:
             self.done.set()
-
-
-class Client:
-    def __init__(self, stream: trio.abc.Stream) -> None:
-        self.stream = stream
-        self.ws = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)
-
-    async def send(self, event: events.Event) -> None:
-        await self.stream.send_all(self.ws.send(event))
-
-    async def receive(self) -> events.Event:
-        while True:
-            for event in self.ws.events():
-                return event
-            data = await self.stream.receive_some(65536)
-            self.ws.receive_data(bytes(data) or None)
-
-    async def closed(self) -> int:
-        """Return the code with which the server closes; the client closes, too."""
-        event = await self.receive()
-        assert isinstance(event, events.CloseConnection), event
-        await self.send(event.response())
-        return int(event.code)
-
-    async def message(self) -> bytes:
-        whole = b""
-        while True:
-            event = await self.receive()
-            assert isinstance(event, events.BytesMessage), event
-            whole += bytes(event.data)
-            if event.message_finished:
-                return whole
 
 
 @asynccontextmanager

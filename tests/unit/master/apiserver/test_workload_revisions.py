@@ -10,10 +10,10 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.workloads import deployment
 from orchestr8.master.history import workload_revisions
 from orchestr8.store.command import Key
-from tests.unit.cli.test_rollback import APPS, with_revisions
-from tests.unit.master.apiserver import samples
-from tests.unit.master.apiserver.test_pod_questions import ANN, allow_ann
-from tests.unit.master.history.cluster import MERGE, HistoryApi
+from tests.support.apiserver import samples
+from tests.support.apiserver.pod_questions import ANN, allow_ann
+from tests.support.cli.rollback import APPS, with_revisions
+from tests.support.history.cluster import MERGE, HistoryApi
 
 ROUTE = "/orchestr8/v1/revisions/default"
 WEB = f"{samples.DEPLOYMENTS}/web"

@@ -2,45 +2,23 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 import msgspec
 import pytest
 
-from orchestr8.api.cluster.api_services import APIService
-from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.autoscaler.decide import adapter_queries
-from tests.unit.master.autoscaler.test_decide import Cluster
+from tests.support.autoscaler.adapters import AVERAGE, CHOSEN, QUEUE, WHOLE, metric, registered, values
+from tests.support.autoscaler.decide import Cluster
 
 CUSTOM = "/apis/custom.metrics.k8s.io/v1beta2/namespaces/default"
 EXTERNAL = "/apis/external.metrics.k8s.io/v1beta1/namespaces/default"
-AVERAGE, WHOLE = {"type": "AverageValue", "averageValue": "10"}, {"type": "Value", "value": "10"}
-CHOSEN = {"name": "queue", "selector": {"matchLabels": {"scaledobject.keda.sh/name": "web"}}}
-
-
-def metric(type_: str, target: Any = AVERAGE, identifier: Any = None, **more: Any) -> dict[str, Any]:
-    return {"type": type_, type_.lower(): {"metric": identifier or {"name": "hits"}, "target": target, **more}}
 
 
 def of_object(api_version: str, kind: str, target: Any = WHOLE) -> dict[str, Any]:
     return metric("Object", target, describedObject={"apiVersion": api_version, "kind": kind, "name": "front"})
-
-
-QUEUE = metric("External", AVERAGE, CHOSEN)
-
-
-def registered(cluster: Cluster) -> Cluster:
-    for name in ("v1beta1.custom", "v1beta2.custom", "v1beta1.external"):
-        cluster.put(APIService(metadata=ObjectMeta(name=f"{name}.metrics.k8s.io")))
-    return cluster
-
-
-def values(**by_name: str) -> bytes:
-    items = [{"describedObject": {"name": name.replace("_", "-")}, "value": value} for name, value in by_name.items()]
-    return json.dumps({"items": items}).encode()
 
 
 def answered(followed: Any, answer: bytes | str) -> Cluster:

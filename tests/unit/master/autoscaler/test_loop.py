@@ -13,9 +13,9 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.autoscaler.loop import SYNC_PERIOD_SECONDS, run_autoscaler
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.util.clock import Clock
-from tests.unit.master.autoscaler.test_adapters import QUEUE, registered, values
-from tests.unit.master.autoscaler.test_decide import Cluster
-from tests.unit.master.controllers.cluster import LocalStore
+from tests.support.autoscaler.adapters import QUEUE, registered, values
+from tests.support.autoscaler.decide import Cluster
+from tests.support.controllers.cluster import LocalStore
 
 
 async def no_adapter(api_service: str, path: str, identity: Identity) -> bytes:

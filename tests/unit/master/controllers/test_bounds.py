@@ -19,8 +19,8 @@ from orchestr8.master.controllers.transactions import transactions, within_names
 from orchestr8.master.controllers.workloads import cronjob, statefulset
 from orchestr8.master.controllers.workloads.replicaset import decide
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, key, replica_set, template
-from tests.unit.master.controllers.test_statefulset import DB, stateful_set
+from tests.support.controllers.cluster import World, key, replica_set, template
+from tests.support.controllers.statefulset import DB, stateful_set
 
 WEB = Key("ReplicaSet", "default", "web")
 

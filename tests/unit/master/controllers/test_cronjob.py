@@ -15,7 +15,7 @@ from orchestr8.master.controllers.workloads.cronjob import decide
 from orchestr8.master.controllers.workloads.job_status import deadline
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
-from tests.unit.master.controllers.cluster import EPOCH, World
+from tests.support.controllers.cluster import EPOCH, World
 
 TICK = Key("CronJob", "default", "tick")
 TEMPLATE = {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "tick:1"}]}}

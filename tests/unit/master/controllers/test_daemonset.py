@@ -30,7 +30,7 @@ from orchestr8.master.scheduler.cache import SchedulerCache as Scheduled
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.state.object_state import is_active, is_available
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, node, template
+from tests.support.controllers.cluster import World, node, template
 
 LOG = Key("DaemonSet", "default", "log")
 

@@ -20,7 +20,7 @@ from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.master.controllers.cleanup import expiry, garbage_collector, namespaces
 from orchestr8.master.controllers.cluster import cluster_defaults
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, deployment, pod, replica_set, template
+from tests.support.controllers.cluster import World, deployment, pod, replica_set, template
 
 
 def family():

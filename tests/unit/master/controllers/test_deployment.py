@@ -16,8 +16,8 @@ from orchestr8.errors import Conflict
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.controllers.workloads import deployment, replicaset, revisions, rollout
 from orchestr8.store.command import Key
-from tests.unit.master.controllers import cluster as build
-from tests.unit.master.controllers.cluster import World, key, template
+from tests.support.controllers import cluster as build
+from tests.support.controllers.cluster import World, key, template
 
 WEB = Key("Deployment", "default", "web")
 

@@ -13,8 +13,8 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers.devices import device_taints
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.scheduler.devices import claim, claiming_pod, manifest, stored
+from tests.support.controllers.cluster import World
+from tests.support.scheduler.devices import claim, claiming_pod, manifest, stored
 
 RULE = Key("DeviceTaintRule", "", "broken")
 # pod -> its pool and its tolerations

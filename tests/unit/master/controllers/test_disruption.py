@@ -18,7 +18,7 @@ from orchestr8.errors import TooManyRequests
 from orchestr8.master.controllers.workloads.disruption import affected, decide
 from orchestr8.master.policy.disruption import current_status, spend_disruption
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, deployment, pod, replica_set
+from tests.support.controllers.cluster import World, deployment, pod, replica_set
 
 WEB = Key("PodDisruptionBudget", "default", "web")
 ALL = LabelSelector(match_labels={"app": "web"})

@@ -16,7 +16,7 @@ from orchestr8.api.network.service import (
 )
 from orchestr8.master.controllers.network import endpoint_mirroring
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World
+from tests.support.controllers.cluster import World
 
 WEB = Key("Endpoints", "default", "web")
 

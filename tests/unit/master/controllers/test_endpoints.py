@@ -11,7 +11,7 @@ from orchestr8.api.pods.pod import Container, ContainerPort, Pod
 from orchestr8.api.pods.status import PodIP
 from orchestr8.master.controllers.network import endpoint_slices, endpoints
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, node, pod
+from tests.support.controllers.cluster import World, node, pod
 
 WEB = Key("Service", "default", "web")
 

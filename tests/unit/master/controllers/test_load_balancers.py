@@ -19,7 +19,7 @@ from orchestr8.api.network.service import Endpoint, EndpointConditions, Endpoint
 from orchestr8.master.controllers.network import load_balancers
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, node
+from tests.support.controllers.cluster import World, node
 
 ALL = Key("Service", "", "")
 

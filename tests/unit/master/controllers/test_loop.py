@@ -21,7 +21,7 @@ from orchestr8.master.controllers import Controller, loop
 from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent
 from orchestr8.util.clock import Clock
-from tests.unit.master.controllers.cluster import EPOCH, LocalStore, World, deployment, key, node, pod, template
+from tests.support.controllers.cluster import EPOCH, LocalStore, World, deployment, key, node, pod, template
 
 SHOP = Key("Namespace", "", "default")
 

@@ -15,7 +15,7 @@ from orchestr8.api.well_known import NOT_READY_TAINT, OUT_OF_SERVICE_TAINT, UNRE
 from orchestr8.master.controllers.node import node_lifecycle
 from orchestr8.master.controllers.node.failure_detector import FailureDetector, HostEvidence, is_dead
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, node, pod
+from tests.support.controllers.cluster import World, node, pod
 
 LEASE, EVICTION = limits.NODE_LEASE_SECONDS, limits.EVICTION_SECONDS
 

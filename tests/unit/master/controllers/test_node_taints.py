@@ -11,7 +11,7 @@ from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.well_known import NOT_READY_TAINT, UNREACHABLE_TAINT
 from orchestr8.master.controllers.node.node_lifecycle import desired_taints
-from tests.unit.master.controllers.cluster import EPOCH
+from tests.support.controllers.cluster import EPOCH
 
 PREFIX = "node.kubernetes.io"
 MINE = Taint(key="gpu", value="yes", effect="NoSchedule")

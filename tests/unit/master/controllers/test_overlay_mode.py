@@ -11,7 +11,7 @@ from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.controllers.network import overlay_mode
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World
+from tests.support.controllers.cluster import World
 
 KEY = Key("ClusterSettings", "", "cluster")
 

@@ -19,18 +19,11 @@ from orchestr8.master.controllers.cluster import flow_control
 from orchestr8.master.controllers.network import ip_addresses
 from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.state import State
-from tests.unit.api.valid_objects import good
-from tests.unit.master.controllers.cluster import World, key
+from tests.support.api.valid_objects import good
+from tests.support.controllers.cluster import World, key
+from tests.support.controllers.published_objects import follow
 
 RANGES = ServiceRanges.parse("10.96.0.0/16", "30000-32767", "10.70.0.0/16")
-
-
-def follow(world: World, controller: Any, since: int, *arguments: Any) -> None:
-    """Run a controller for the keys that the changes since a revision wake, until nothing changes."""
-    while changes := list(world.state.since(since)):
-        since = world.state.revision
-        for woken in [each for change in changes for each in controller.affected(change, world.view)]:
-            world.step(controller.decide, woken, *arguments)
 
 
 def service(name: str, *addresses: str) -> Service:

@@ -15,7 +15,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.master.controllers.workloads import replicaset
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, key, pod, replica_set, template
+from tests.support.controllers.cluster import World, key, pod, replica_set, template
 
 WEB = Key("ReplicaSet", "default", "web")
 

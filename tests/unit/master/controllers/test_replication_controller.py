@@ -9,7 +9,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replication_controller import ReplicationController, ReplicationControllerSpec
 from orchestr8.master.controllers.workloads.replicaset import affected, all_keys, decide
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, pod, template
+from tests.support.controllers.cluster import World, pod, template
 
 OLD = Key("ReplicationController", "default", "old")
 

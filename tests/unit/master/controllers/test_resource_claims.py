@@ -15,8 +15,8 @@ from orchestr8.api.meta import owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers.devices import resource_claims
 from orchestr8.store.plan import PlannedEvent
-from tests.unit.master.controllers.cluster import World, pod
-from tests.unit.master.scheduler.devices import claim, claiming_pod, exactly, manifest, stored
+from tests.support.controllers.cluster import World, pod
+from tests.support.scheduler.devices import claim, claiming_pod, exactly, manifest, stored
 
 SHARED = stored(claim("shared", exactly("r", "gpus")))
 TEMPLATE = stored(

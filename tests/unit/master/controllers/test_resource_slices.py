@@ -10,7 +10,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.master.controllers.devices import resource_slices
 from orchestr8.store.state import State
-from tests.unit.master.controllers.cluster import World, node
+from tests.support.controllers.cluster import World, node
 
 
 def report(world: World, name: str, devices: dict[str, tuple[str, ...]]) -> None:

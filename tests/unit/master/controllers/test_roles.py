@@ -13,7 +13,7 @@ from orchestr8.api.meta import LabelSelector, ObjectMeta, with_metadata
 from orchestr8.api.validation.objects import validate_create
 from orchestr8.master.controllers.cluster import cluster_roles as roles
 from orchestr8.master.controllers.cluster.default_roles import BINDINGS, ROLES
-from tests.unit.master.controllers.cluster import World
+from tests.support.controllers.cluster import World
 
 RULE = PolicyRule(verbs=("get",), api_groups=("example.com",), resources=("boats",))
 VIEWED = {"rbac.authorization.k8s.io/aggregate-to-view": "true"}

@@ -9,8 +9,8 @@ from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Update
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.controllers.cluster import World
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.controllers.cluster import World
 
 KEY = Key("Namespace", "", "default")
 CERTIFICATE = {"ca.crt": AUTHORITY.certificate_pem.decode()}

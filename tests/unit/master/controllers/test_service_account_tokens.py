@@ -13,8 +13,8 @@ from orchestr8.master.controllers.cluster import service_account_tokens
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.controllers.cluster import World
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.controllers.cluster import World
 
 KEY = Key("Secret", "default", "key")
 ACCOUNT = ServiceAccount(metadata=ObjectMeta(name="web", namespace="default", uid="uid-web"))

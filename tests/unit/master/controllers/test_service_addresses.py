@@ -20,7 +20,7 @@ from orchestr8.master.controllers.network.service_addresses import affected
 from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING
-from tests.unit.master.controllers.cluster import World, node
+from tests.support.controllers.cluster import World, node
 
 RANGES = ServiceRanges.parse("10.96.0.0/16", "30000-32767", "10.70.0.0/16")
 ALL_NODES = Key("Node", "", "")

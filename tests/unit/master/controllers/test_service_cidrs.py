@@ -12,7 +12,7 @@ from orchestr8.errors import Invalid
 from orchestr8.master.controllers.network import service_addresses, service_cidrs
 from orchestr8.master.controllers.network.service_ranges import ServiceRanges
 from orchestr8.store.plan import NOTHING
-from tests.unit.master.controllers.cluster import World, key, node
+from tests.support.controllers.cluster import World, key, node
 
 RANGES = ServiceRanges.parse("10.96.0.0/30", "30000-32767", "10.80.0.0/16")
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.api.meta import LabelSelector, ManagedFieldsEntry, ObjectMeta, controller_of, with_metadata
+from orchestr8.api.meta import ManagedFieldsEntry, ObjectMeta, controller_of, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import ContainerState, ContainerStateRunning, ContainerStateWaiting, ContainerStatus
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -19,26 +19,13 @@ from orchestr8.api.workloads.stateful import (
     StatefulSet,
     StatefulSetOrdinals,
     StatefulSetPersistentVolumeClaimRetentionPolicy,
-    StatefulSetSpec,
     StatefulSetUpdateStrategy,
 )
 from orchestr8.master.controllers.workloads.statefulset import decide
-from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World, template
+from tests.support.controllers.cluster import World, template
+from tests.support.controllers.statefulset import DB, stateful_set
 
-DB = Key("StatefulSet", "default", "db")
 RUNNING = ContainerState(running=ContainerStateRunning())
-
-
-def stateful_set(replicas: int = 3, **spec: Any) -> StatefulSet:
-    values = {
-        "replicas": replicas,
-        "selector": LabelSelector(match_labels={"app": "web"}),
-        "service_name": "db",
-        "template": template(),
-        **spec,
-    }
-    return StatefulSet(metadata=ObjectMeta(name="db", namespace="default"), spec=StatefulSetSpec(**values))
 
 
 def rolling(**values: Any) -> StatefulSetUpdateStrategy:

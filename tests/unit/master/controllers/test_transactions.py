@@ -16,7 +16,7 @@ from orchestr8.master.controllers import transactions as module
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.store.command import Compare, Delete, Key, Put
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus
-from tests.unit.master.controllers.cluster import World, key, pod, replica_set
+from tests.support.controllers.cluster import World, key, pod, replica_set
 
 NOBODY = Key("ReplicaSet", "default", "nobody")
 

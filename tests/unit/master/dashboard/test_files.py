@@ -4,7 +4,7 @@ import gzip
 import re
 
 from orchestr8.master.dashboard.files import STATIC_DIR
-from tests.unit.master.dashboard.masters import masters
+from tests.support.dashboard.masters import masters
 
 FIRST_PAGE_BYTES = 120_000
 _CHECKER_SUFFIXES = (".json", ".ts")  # configuration and types for `make check`, which are not served

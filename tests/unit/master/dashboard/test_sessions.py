@@ -9,7 +9,7 @@ from orchestr8 import limits
 from orchestr8.master.apiserver.transport.headers import build_request
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities, Step
-from tests.unit.master.dashboard.masters import (
+from tests.support.dashboard.masters import (
     HOST,
     ROOT,
     SESSION,

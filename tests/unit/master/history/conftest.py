@@ -1,8 +1,5 @@
-import pytest
+"""Fixtures for the tests in this directory."""
 
-from tests.unit.master.history.cluster import HistoryApi
+from tests.support.history.fixtures import api
 
-
-@pytest.fixture
-async def api():
-    return HistoryApi()
+__all__ = ["api"]  # fixtures

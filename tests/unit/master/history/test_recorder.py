@@ -12,8 +12,8 @@ from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.store.state import State
-from tests.unit.master.history.cluster import HistoryApi
-from tests.unit.rpc.memory import MASTER, pair
+from tests.support.history.cluster import HistoryApi
+from tests.support.rpc.memory import MASTER, pair
 
 ALONE = MasterStreams(tuple, None)
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from tests.unit.master.history.cluster import ANN, BOB, DEPLOYMENTS, MERGE, VIEWER, deployment, establish_definitions
+from tests.support.history.cluster import ANN, BOB, DEPLOYMENTS, MERGE, VIEWER, deployment, establish_definitions
 
 WEB = "deployments.apps/default/web"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

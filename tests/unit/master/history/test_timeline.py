@@ -7,7 +7,7 @@ from orchestr8.master.history import recorder
 from orchestr8.master.history.ledger import Bounds, HistoryEntry, Ledger
 from orchestr8.master.history.rollouts import rollouts
 from orchestr8.store.command import Key
-from tests.unit.master.history.cluster import ANN, BOB, DEPLOYMENTS, VIEWER, deployment
+from tests.support.history.cluster import ANN, BOB, DEPLOYMENTS, VIEWER, deployment
 
 WEB = "deployments.apps/default/web"
 SHOWN = ("type", "reason", "name", "message")

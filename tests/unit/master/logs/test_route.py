@@ -13,8 +13,8 @@ from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.api.workloads.replicas import Deployment, DeploymentSpec
 from orchestr8.store.command import Delete, Key, Txn
 from tests.fakes.host import GIB
-from tests.unit.master.logs.two_nodes import LOGS, site, until
-from tests.unit.worker.agent.world import container, pod
+from tests.support.agent.world import container, pod
+from tests.support.logs.two_nodes import LOGS, site, until
 
 WEB = "selector=app%3Dweb"
 

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 import subprocess
-from pathlib import Path
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
@@ -17,33 +15,13 @@ from orchestr8.master.metrics.object_series import MAX_SAMPLES_PER_OBJECT
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.problems import RecentStatus
 from orchestr8.util.exposition import Exposition
-from tests.unit.api.valid_objects import GOOD
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.problems.test_listing import EARLIER, NOW, OWNED, condition, made
-from tests.unit.master.problems.test_shared import RBAC
+from tests.support.api.valid_objects import GOOD
+from tests.support.apiserver.local_api import Api
+from tests.support.metrics.endpoint import POD, PROMTOOL, samples
+from tests.support.problems.listing import EARLIER, NOW, condition, made
+from tests.support.problems.shared import RBAC
 
-PROMTOOL = Path(__file__).resolve().parents[4] / ".tmp" / "promtool" / "usr" / "bin" / "promtool"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-CRASHING = {
-    "name": "c",
-    "restartCount": 4,
-    "state": {"waiting": {"reason": "CrashLoopBackOff"}},
-    "lastState": {"terminated": {"reason": "OOMKilled", "exitCode": 137}},
-}
-POD = made(
-    "Pod",
-    metadata=OWNED,
-    spec={
-        "nodeName": "w1",
-        "containers": [{"name": "c", "image": "web:1", "resources": {"requests": {"cpu": "250m", "memory": "1Ki"}}}],
-        "volumes": [{"name": "data", "ephemeral": {}}],
-    },
-    status={"phase": "Running", "conditions": [condition("Ready", "False")], "containerStatuses": [CRASHING]},
-)
-
-
-def samples(text):
-    return [sample for family in text_string_to_metric_families(text.decode()) for sample in family.samples]
 
 
 def values(found, metric, **labels):

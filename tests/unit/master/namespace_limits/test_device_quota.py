@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from orchestr8.master.policy.namespace_limits.quota_enforcement import limit_violation
 from orchestr8.master.policy.namespace_limits.quota_usage import total_usage
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.namespace_limits.test_quota_usage import quota
-from tests.unit.master.scheduler.devices import claim, exactly, stored
+from tests.support.controllers.cluster import World
+from tests.support.namespace_limits.quota_usage import quota
+from tests.support.scheduler.devices import claim, exactly, stored
 
 GPUS, DISKS = (f"{name}.deviceclass.resource.k8s.io/devices" for name in ("gpus", "disks"))
 

@@ -19,8 +19,8 @@ from orchestr8.master.policy.namespace_limits.quota_usage import total_usage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan
 from orchestr8.store.view import View
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.namespace_limits.test_quota_usage import made, pod, quota
+from tests.support.controllers.cluster import World
+from tests.support.namespace_limits.quota_usage import made, pod, quota
 
 QUOTA = Key("ResourceQuota", "default", "quota")
 

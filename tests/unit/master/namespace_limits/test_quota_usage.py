@@ -8,26 +8,11 @@ from typing import Any
 import pytest
 
 from orchestr8.api.cluster.resource_quota import ResourceQuota, ResourceQuotaSpec
-from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import quantity
-from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.master.policy.namespace_limits.quota_usage import total_usage, usage_of
-from tests.unit.master.controllers.cluster import World
-
-
-def made(kind: str, **fields: Any) -> Any:
-    return apply_defaults(codec.from_builtins(kind, {"metadata": {"name": "x", "namespace": "default"}, **fields}))
-
-
-def pod(requests: dict[str, str] | None = None, limits: dict[str, str] | None = None, **spec: Any) -> Any:
-    resources = {"requests": requests or {}, "limits": limits or {}}
-    return made("Pod", spec={"containers": [{"name": "main", "image": "a:1", "resources": resources}], **spec})
-
-
-def quota(*names: str, most: str = "9", **spec: Any) -> ResourceQuota:
-    resource_quota = codec.from_builtins("ResourceQuota", {"spec": {"hard": dict.fromkeys(names, most), **spec}})
-    return with_metadata(resource_quota, name="quota", namespace="default")  # type: ignore[no-any-return]
+from tests.support.controllers.cluster import World
+from tests.support.namespace_limits.quota_usage import made, pod, quota
 
 
 def formatted_usage(obj: Any, *names: str, **spec: Any) -> dict[str, str]:

@@ -11,8 +11,8 @@ from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.master.nodes.reports import PodReport, StatusStep, pod_status_step
 from orchestr8.master.state.batches import transaction
 from orchestr8.worker.agent.assignments import Assignments
-from tests.unit.master.controllers.cluster import World, node
-from tests.unit.master.scheduler.devices import claim, claiming_pod, stored
+from tests.support.controllers.cluster import World, node
+from tests.support.scheduler.devices import claim, claiming_pod, stored
 
 
 def told(world: World) -> set[str]:

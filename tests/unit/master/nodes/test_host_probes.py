@@ -15,7 +15,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.controllers.node.failure_detector import is_dead
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
-from tests.unit.master.nodes.fakes import Masters, masters
+from tests.support.nodes.fakes import Masters, masters
 
 OLDER = None  # a worker that does not know the question
 

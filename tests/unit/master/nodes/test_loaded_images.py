@@ -16,8 +16,8 @@ from orchestr8.errors import Forbidden, NotFound, Unavailable
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.store.command import Key
-from tests.unit.master.nodes.fakes import FakeStore, Masters, masters
-from tests.unit.master.nodes.test_sessions import settled
+from tests.support.nodes.fakes import FakeStore, Masters, masters
+from tests.support.nodes.sessions import settled
 
 DIGEST = f"sha256:{'a' * 64}"
 PART = bytes(100_000)

@@ -16,7 +16,7 @@ from orchestr8.errors import Forbidden
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.tokens import NodeTokenService
 from orchestr8.rpc.service import NODES, RpcPeer
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 W1 = RpcPeer("system:node:w1", frozenset({NODES}), "192.0.2.1:1")
 

@@ -31,10 +31,10 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 from tests.simulation.network import SimNetwork
 from tests.simulation.raft.disk import SimDisk
-from tests.unit.master.nodes.fakes import EPOCH_SECONDS, key_of
-from tests.unit.master.nodes.test_feed import Worker
-from tests.unit.master.nodes.test_sessions import worker_service
-from tests.unit.master.scheduler.cluster import node, pod
+from tests.support.nodes.fakes import EPOCH_SECONDS, key_of
+from tests.support.nodes.feed import Worker
+from tests.support.nodes.sessions import worker_service
+from tests.support.scheduler.cluster import node, pod
 
 MEMBERS = {name: f"{name}:7443" for name in ("m1", "m2", "m3")}
 

@@ -10,8 +10,8 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.store.command import Key
-from tests.unit.master.volumes.objects import node, pod
-from tests.unit.master.volumes.test_told import world
+from tests.support.volumes.objects import node, pod
+from tests.support.volumes.told import world
 
 
 def handlers(messages: list[dict[str, Any]]) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from typing import Any
 
 import msgspec
@@ -10,32 +9,17 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.cluster.node import Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint
+from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint
 from orchestr8.api.core.events import Event
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, PodSpec
 from orchestr8.api.pods.status import PodCondition, PodStatus
 from orchestr8.api.storage.volume import LEFT_ON, PersistentVolume
 from orchestr8.errors import BadRequest, Forbidden, Invalid, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
-from orchestr8.rpc.connection import RpcConnection, connect
-from tests.unit.master.nodes.fakes import Masters, master_peer, masters
-
-NOON = dt.datetime(2026, 1, 1, 12, tzinfo=dt.UTC)
-
-
-def sent_node(name: str, **labels: str) -> Node:
-    return Node(
-        metadata=ObjectMeta(name=name, labels=labels),
-        status=NodeStatus(
-            addresses=(NodeAddress(type="InternalIP", address="10.0.0.9"),),
-            capacity={"cpu": "4", "memory": "8Gi", "pods": "110"},
-            allocatable={"cpu": "4", "memory": "7Gi", "pods": "110"},
-            conditions=(NodeCondition(type="Ready", status="True", last_heartbeat_time=NOON),),
-            node_info=NodeSystemInfo(operating_system="linux", architecture="amd64", boot_id="b1"),
-        ),
-    )
+from orchestr8.rpc.connection import connect
+from tests.support.nodes.fakes import Masters, master_peer, masters
+from tests.support.nodes.service import NOON, register, sent_node, status
 
 
 def of_machine(machine_id: str) -> Node:
@@ -53,15 +37,6 @@ def pod(name: str, node: str | None = "w1", **meta: Any) -> Pod:
 
 
 DEFAULT = Namespace(metadata=ObjectMeta(name="default"))
-
-
-async def register(worker: RpcConnection, node: Node | None = None) -> Any:
-    return await worker.call("node.register", {"node": codec.encode(node or sent_node("w1"))})
-
-
-def status(name: str, uid: str | None = None, **fields: Any) -> dict[str, Any]:
-    body = msgspec.json.encode(PodStatus(**fields))
-    return {"namespace": "default", "name": name, "uid": uid or f"uid-{name}", "status": body}
 
 
 def get(made: Masters, cls: type, name: str, namespace: str = "default") -> Any:

@@ -9,34 +9,12 @@ import trio
 
 from orchestr8.errors import Forbidden, NotFound, Unavailable
 from orchestr8.rpc.connection import connect
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
-from tests.unit.master.nodes.fakes import Masters, master_peer, masters
-from tests.unit.master.nodes.test_service import register
+from orchestr8.rpc.service import MessageStream, RpcPeer
+from tests.support.nodes.fakes import master_peer, masters
+from tests.support.nodes.service import register
+from tests.support.nodes.sessions import settled, worker_service
 
 THREE = ("m1", "m2", "m3")
-
-
-async def logs(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-    """Three lines of a container that exists; what happens here happens on the worker."""
-    if params["uid"] != "u1":
-        raise NotFound(f"no pod {params['uid']} on this node")
-    for i in range(3):
-        await stream.send(f"line {i}\n".encode())
-
-
-async def echo(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-    async for message in stream:
-        await stream.send({"channel": "stdout", "data": message["data"].upper()})
-    await stream.send({"exit_code": 7})
-
-
-def worker_service(**streams: Any) -> RpcService:
-    return RpcService(streams={"pod.logs": logs, "pod.exec": echo, **streams}, roles=(MASTERS,))
-
-
-async def settled(made: Masters) -> None:
-    """Links are up and reports were exchanged."""
-    await trio.sleep(3)
 
 
 @pytest.mark.parametrize("asked", THREE)

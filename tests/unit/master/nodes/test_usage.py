@@ -9,7 +9,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.rpc.service import RpcPeer
-from tests.unit.master.nodes.fakes import masters
+from tests.support.nodes.fakes import masters
 
 THREE = ("m1", "m2", "m3")
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import email
 import email.policy
@@ -15,33 +14,15 @@ from hypothesis import strategies as st
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.master.notifications import message
-from orchestr8.master.notifications.channels import SECRET_TYPE, channels, parse_settings
-from orchestr8.master.notifications.decide import Notice
+from orchestr8.master.notifications.channels import channels
 from orchestr8.master.policy.address_guard import cluster_guard
 from orchestr8.master.status.problems.listing import state_problems
-from orchestr8.problems import Problem, by_id
 from orchestr8.util.addresses import parse_address
-from tests.unit.master.problems.test_listing import NOW, made
-from tests.unit.master.test_status import holding
+from tests.support.master.status import holding
+from tests.support.notifications.channels import ENVELOPE, HOOK, MAIL, notice_of, parsed, secret
+from tests.support.problems.listing import NOW, made
 
-HOOK = {"url": "https://chat.example.org/hooks/KEY"}
-MAIL = {"url": "smtp://mail.example.org", "to": "ops@example.org, dev@example.org", "from": "cluster@example.org"}
-ENVELOPE = message.Envelope(id="1", master="m1", page="https://m1:6443/ui/#/problems", at=NOW)
 LOUD = "```\n<!channel> @everyone <@U1> [x](https://example.org) \x1b[2J\u202e\r\nBcc: all@example.org"
-
-
-def parsed(keys, namespace="kube-system"):
-    return parse_settings(namespace, {key: text.encode() for key, text in keys.items()})
-
-
-def secret(name, namespace="shop", **keys):
-    data = {key: base64.b64encode(text.encode()).decode() for key, text in (keys or HOOK).items()}
-    return made("Secret", name, {"namespace": namespace}, type=SECRET_TYPE, data=data)
-
-
-def notice_of(*causes):
-    problems = [Problem(reason="Odd", cause=each, hurts=f"pod a/p{n}", remedy="wait") for n, each in enumerate(causes)]
-    return Notice(opened=by_id(problems))
 
 
 @pytest.mark.parametrize(

@@ -8,13 +8,11 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.errors import Unavailable
-from orchestr8.master.notifications import message
-from orchestr8.master.notifications.delivery import deliver
 from orchestr8.master.policy.address_guard import AddressGuard
-from tests.ports import free_port
-from tests.unit.master.notifications.receivers import LOGIN, Mailbox, Webhook, babbler, server_tls
-from tests.unit.master.notifications.test_channels import ENVELOPE, MAIL, notice_of, parsed
+from tests.support.notifications.channels import MAIL
+from tests.support.notifications.delivery import outcome
+from tests.support.notifications.receivers import LOGIN, Mailbox, Webhook, babbler, server_tls
+from tests.support.ports import free_port
 
 # aiosmtpd's own warnings: of a field that it still sets itself, and of a login that it does not see to be over TLS.
 pytestmark = pytest.mark.filterwarnings("ignore:Session.login_data is deprecated", "ignore:Requiring AUTH while not")
@@ -23,18 +21,6 @@ pytestmark = pytest.mark.filterwarnings("ignore:Session.login_data is deprecated
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory):
     return server_tls(tmp_path_factory.mktemp("tls"))
-
-
-async def outcome(url, guard=None, **keys):
-    """Return "" if the message was taken, else why not."""
-    settings = parsed({**(MAIL if url.startswith("smtp") else {}), "url": url, **keys})
-    write = message.mail if settings.address.is_mail else message.webhook_body
-    try:
-        await deliver(settings, write(settings, notice_of("it is odd\n.\nQUIT"), ENVELOPE), guard)
-    except Unavailable as error:
-        assert "127.0.0.1" not in error.message and "KEY" not in error.message
-        return error.message
-    return ""
 
 
 async def test_a_webhook_gets_the_message_and_no_redirect_is_followed():

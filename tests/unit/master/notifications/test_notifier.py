@@ -23,11 +23,11 @@ from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, RecentStatus, by_id
 from orchestr8.store.command import Key, Put, Txn
 from tests.simulation.cluster.world import world_of
-from tests.unit.master.apiserver.local_api import ADMIN, Api
-from tests.unit.master.metrics.test_endpoint import samples
-from tests.unit.master.notifications.test_channels import HOOK, secret
-from tests.unit.master.problems.test_listing import NOW, made
-from tests.unit.master.problems.test_shared import grant, problem
+from tests.support.apiserver.local_api import ADMIN, Api
+from tests.support.metrics.endpoint import samples
+from tests.support.notifications.channels import HOOK, secret
+from tests.support.problems.listing import NOW, made
+from tests.support.problems.shared import grant, problem
 
 PATH = "/orchestr8/v1/notifications"
 MINUTE = 60

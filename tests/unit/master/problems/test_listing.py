@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.doctor.host_checks import no_forwarding
 from orchestr8.master.apiserver.metrics_endpoint import write_problems
@@ -18,27 +17,8 @@ from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.pki import ca, certificates
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, as_message, merged, problem_lines
 from orchestr8.util.exposition import Exposition
-from tests.unit.master.test_status import holding
-
-NOW = dt.datetime(2026, 11, 24, 12, 0, tzinfo=dt.UTC)
-EARLIER, JUST_NOW = "2026-11-24T11:55:00Z", "2026-11-24T11:59:55Z"
-QUOTA = "exceeded quota: small, requested: pods=1, used: pods=2, limited: pods=2"
-
-
-def made(kind: str, name: str = "web", metadata: dict[str, Any] | None = None, **parts: Any) -> Object:
-    place = {} if kind in ("Node", "LoadedImage", "ClusterSettings", "IngressClass") else {"namespace": "shop"}
-    head = {"name": name, "uid": f"uid-{name}", "creationTimestamp": EARLIER, **place, **(metadata or {})}
-    return codec.from_builtins(kind, {"metadata": head, **parts})
-
-
-def condition(kind: str, status: str, **more: str) -> dict[str, str]:
-    return {"type": kind, "status": status, "lastTransitionTime": EARLIER, **more}
-
-
-def event(kind: str, reason: str, message: str, at: str = EARLIER) -> Object:
-    about = {"kind": kind, "name": "web", "uid": "uid-web"}
-    times = {"firstTimestamp": at, "lastTimestamp": at}
-    return made("Event", f"web.{reason.lower()}", involvedObject=about, reason=reason, message=message, **times)
+from tests.support.master.status import holding
+from tests.support.problems.listing import JUST_NOW, NO_CLASS, NOW, OWNED, QUOTA, STUCK, condition, event, made
 
 
 def node(*conditions: dict[str, str]) -> Object:
@@ -53,12 +33,8 @@ def lines(*objects: Object) -> list[str]:
     return problem_lines(state_problems(holding(*objects), NOW), NOW)
 
 
-STUCK = {"updatedReplicas": 1, "availableReplicas": 2}
-STUCK["conditions"] = [condition("Progressing", "False", reason="ProgressDeadlineExceeded")]  # type: ignore[assignment]
-OWNED = {"ownerReferences": [{"kind": "Deployment", "name": "web", "uid": "d", "controller": True}]}
 RUN = {"ownerReferences": [{"kind": "CronJob", "name": "tidy", "uid": "c", "controller": True}]}
 REFUSED = event("StatefulSet", "FailedCreate", f"Error creating: {QUOTA}")
-NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "ssd" not found')
 
 
 @pytest.mark.parametrize(

@@ -29,11 +29,11 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.exposition import Exposition
 from orchestr8.worker.network.host.problems import HostNetworkFacts, RequiredPort, find_problems
 from tests.simulation.cluster.world import world_of
-from tests.unit.master.metrics.test_endpoint import samples
-from tests.unit.master.problems.test_listing import NO_CLASS, NOW, QUOTA, STUCK, condition, made
-from tests.unit.master.problems.test_shared import waiting_pod
-from tests.unit.master.test_status import ALL_THERE, LEADER, MEMBERS, holding
-from tests.unit.master.test_store_health import HELD
+from tests.support.master.status import ALL_THERE, LEADER, MEMBERS, holding
+from tests.support.master.store_health import HELD
+from tests.support.metrics.endpoint import samples
+from tests.support.problems.listing import NO_CLASS, NOW, QUOTA, STUCK, condition, made
+from tests.support.problems.shared import waiting_pod
 
 WHOM = {
     "CreateContainerConfigError": "pod shop/placed",

@@ -25,8 +25,8 @@ from orchestr8.master.status.problems import cluster
 from orchestr8.master.status.problems.cluster import cluster_problems
 from orchestr8.master.status.problems.pods import problem_of
 from orchestr8.problems import PROBLEMS_SHOWN, problem_lines
-from tests.unit.master.nodes.fakes import FakeStore
-from tests.unit.master.scheduler.cluster import NOON, pod
+from tests.support.nodes.fakes import FakeStore
+from tests.support.scheduler.cluster import NOON, pod
 
 RUNS = "Running"
 BEFORE = NOON - dt.timedelta(minutes=5)

@@ -11,21 +11,11 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.status import problems_route as route
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.status.problems.stale import unused_images, version_skew
-from orchestr8.problems import Problem, ProblemSubject, RecentStatus, by_id
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.problems.test_listing import NOW, OWNED, made
-from tests.unit.master.test_status import holding
-
-RBAC = "/apis/rbac.authorization.k8s.io/v1"
-
-
-def problem(hurts, reason="Odd", **more):
-    return Problem(reason=reason, cause="it is odd", hurts=hurts, remedy="wait", **more)
-
-
-def waiting_pod(name, reason, metadata=OWNED):
-    status = {"phase": "Pending", "containerStatuses": [{"name": "c", "state": {"waiting": {"reason": reason}}}]}
-    return made("Pod", name, metadata, spec={"nodeName": "w1"}, status=status)
+from orchestr8.problems import ProblemSubject, RecentStatus, by_id
+from tests.support.apiserver.local_api import Api
+from tests.support.master.status import holding
+from tests.support.problems.listing import NOW, made
+from tests.support.problems.shared import grant, problem, waiting_pod
 
 
 @pytest.mark.parametrize(
@@ -74,14 +64,6 @@ def test_a_loaded_image_that_nothing_names_is_told_after_a_month():
         for_rollback = made("ReplicaSet", spec={"template": {"spec": {"containers": [{"name": "c", "image": name}]}}})
         remedies = [each.remedy for each in unused_images(holding(image, for_rollback), later)]
         assert remedies == ["orchestr8 image remove docker.io/library/web:1"] * is_told
-
-
-async def grant(api, user, namespace, *rules):
-    named = {"metadata": {"name": user}}
-    await api.made("POST", f"{RBAC}/namespaces/{namespace}/roles", {**named, "rules": rules})
-    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": user}
-    binding = {**named, "roleRef": role, "subjects": [{"kind": "User", "name": user}]}
-    await api.made("POST", f"{RBAC}/namespaces/{namespace}/rolebindings", binding)
 
 
 async def test_each_user_gets_the_problems_of_what_he_may_read():

@@ -14,7 +14,7 @@ from orchestr8.master.scheduler.cycle import in_scheduling_order, schedule
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS, STATIC_FILTERS
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodInfo
 from orchestr8.master.scheduler.scores import DYNAMIC_SCORES, STATIC_SCORES, ZONE_WEIGHT, zone_rating
-from tests.unit.master.scheduler.cluster import cluster, node, pod, term, waiting
+from tests.support.scheduler.cluster import cluster, node, pod, term, waiting
 
 
 def placed(made: SchedulerCache) -> dict[str, str]:

@@ -17,19 +17,11 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.errors import Conflict, OutcomeUnknown
 from orchestr8.master.controllers.devices import resource_slices
 from orchestr8.master.scheduler.explain import explain
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.nodes.fakes import FakeStore
-from tests.unit.master.scheduler.cluster import NOON, node, pod
-from tests.unit.master.scheduler.devices import (
-    claim,
-    claiming_pod,
-    device_class,
-    exactly,
-    manifest,
-    resource_slice,
-    stored,
-)
-from tests.unit.master.scheduler.test_loop import get, nodes_of, scheduled, scheduler
+from tests.support.controllers.cluster import World
+from tests.support.nodes.fakes import FakeStore
+from tests.support.scheduler.cluster import NOON, node, pod
+from tests.support.scheduler.devices import claim, claiming_pod, device_class, exactly, manifest, resource_slice, stored
+from tests.support.scheduler.loop import get, nodes_of, scheduled, scheduler
 
 GPU, OTHER = "example.com/gpu", "other.example.com"
 

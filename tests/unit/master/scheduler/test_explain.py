@@ -12,8 +12,8 @@ from orchestr8.errors import NotFound
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.explain import explain, format_table
 from orchestr8.master.scheduler.framework import ClusterEvent
-from tests.unit.master.nodes.fakes import FakeStore
-from tests.unit.master.scheduler.cluster import NOON, cluster, node, pod, waiting
+from tests.support.nodes.fakes import FakeStore
+from tests.support.scheduler.cluster import NOON, cluster, node, pod, waiting
 
 
 def stored(*objects: object) -> FakeStore:

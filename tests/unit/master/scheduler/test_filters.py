@@ -11,7 +11,7 @@ from orchestr8.api.pods.pod import ContainerPort, NodeSelectorRequirement, NodeS
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS, STATIC_FILTERS
 from orchestr8.master.scheduler.framework import FilterResult
 from orchestr8.master.scheduler.info import NodeInfo
-from tests.unit.master.scheduler.cluster import cluster, node, pod, term
+from tests.support.scheduler.cluster import cluster, node, pod, term
 
 
 def failed(wanting: Pod, on: Node, *there: Pod) -> list[FilterResult]:

@@ -23,8 +23,8 @@ from orchestr8.master.scheduler.families import PodFamilies
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import VolumeRequirements
 from orchestr8.master.scheduler.pod_requests import PodRequests, pod_requests
-from tests.unit.master.nodes.fakes import FakeStore, key_of
-from tests.unit.master.scheduler.cluster import cluster, node, pod
+from tests.support.nodes.fakes import FakeStore, key_of
+from tests.support.scheduler.cluster import cluster, node, pod
 
 
 def container(name: str, cpu: str, *, restart: str | None = None) -> Container:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
@@ -11,44 +9,12 @@ import trio
 
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.core.events import Event
-from orchestr8.api.core.namespace import Namespace
-from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod, Toleration
-from orchestr8.api.pods.status import PodCondition
 from orchestr8.errors import OutcomeUnknown, Unavailable
 from orchestr8.master.scheduler import loop
-from orchestr8.master.scheduler.loop import run_scheduler
-from orchestr8.util.clock import Clock
-from orchestr8.util.names import system_name_generator
-from tests.unit.master.nodes.fakes import EPOCH_SECONDS, FakeStore
-from tests.unit.master.scheduler.cluster import node, pod
-
-DEFAULT = Namespace(metadata=ObjectMeta(name="default"))
-
-
-@asynccontextmanager
-async def scheduler(*objects: Any) -> AsyncIterator[FakeStore]:
-    store = FakeStore()
-    store.put(DEFAULT, *objects)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_scheduler, store, Clock(EPOCH_SECONDS), system_name_generator())
-        yield store
-        nursery.cancel_scope.cancel()
-
-
-def get(store: FakeStore, name: str) -> Pod:
-    pod = store.view().get(Pod, "default", name)
-    assert pod is not None
-    return pod
-
-
-def scheduled(store: FakeStore, name: str) -> PodCondition:
-    (condition,) = (each for each in get(store, name).status.conditions if each.type == "PodScheduled")
-    return condition
-
-
-def nodes_of(store: FakeStore) -> dict[str, str | None]:
-    return {each.metadata.name: each.spec.node_name for each in store.view().list(Pod)}
+from tests.support.scheduler.cluster import node, pod
+from tests.support.scheduler.loop import get, nodes_of, scheduled, scheduler
 
 
 async def test_a_pod_is_bound_with_its_condition_and_event_in_one_transaction(

@@ -21,8 +21,8 @@ from orchestr8.master.policy.disruption import EvictionAllowance
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.explain import explain, format_table
 from orchestr8.master.scheduler.preemption import Nomination
-from tests.unit.master.scheduler.cluster import NOON, cluster, node, pod, waiting
-from tests.unit.master.scheduler.test_loop import get, nodes_of, scheduled, scheduler
+from tests.support.scheduler.cluster import NOON, cluster, node, pod, waiting
+from tests.support.scheduler.loop import get, nodes_of, scheduled, scheduler
 
 
 def nominated(

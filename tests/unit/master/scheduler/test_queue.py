@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.queue import SchedulingQueue
-from tests.unit.master.scheduler.cluster import cluster, pod, waiting
+from tests.support.scheduler.cluster import cluster, pod, waiting
 
 
 def facts(*pods: object) -> list:

@@ -15,8 +15,8 @@ from orchestr8.errors import Forbidden
 from orchestr8.master.access import service_accounts
 from orchestr8.master.nodes.tokens import NodeTokenService
 from orchestr8.rpc.service import NODES, RpcPeer
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS, pod
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS, pod
 
 FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"
 

@@ -13,7 +13,7 @@ from orchestr8.master.access import service_accounts
 from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.store.view import View
-from tests.unit.master.apiserver.fakes import AUTHORITY, state_with
+from tests.support.apiserver.fakes import AUTHORITY, state_with
 
 NOW = dt.datetime(2026, 3, 1, tzinfo=dt.UTC)
 ACCOUNT = ServiceAccount(metadata=ObjectMeta(name="web", namespace="prod", uid="uid-web"))

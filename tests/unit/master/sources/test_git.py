@@ -12,7 +12,7 @@ from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.master.sources import git
 from orchestr8.master.sources.record import SourceFailure, SourceSpec, checked
-from tests.git_server import git_server
+from tests.support.git_server import git_server
 
 
 @pytest.fixture

@@ -17,11 +17,11 @@ from orchestr8.master.sources import record, route
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.leader import run_sources
 from orchestr8.master.status.problems.listing import state_problems
-from tests.git_server import git_server
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.object_paths import collection_of, role_binding
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.object_paths import collection_of, role_binding
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
+from tests.support.cli.kubectl_comparison import both
+from tests.support.git_server import git_server
 
 SOURCES = "/orchestr8/v1/sources"
 SHOP = f"{SOURCES}/default/shop"

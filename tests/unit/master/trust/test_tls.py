@@ -17,7 +17,7 @@ from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
 from orchestr8.worker.identity import WorkerIdentity
-from tests.unit.pki.identities import identity, today
+from tests.support.pki.identities import identity, today
 
 BEFORE = Authorities(ca.create(today()))
 BEGUN = BEFORE.begun(ca.create(today(), is_successor=True), 1)

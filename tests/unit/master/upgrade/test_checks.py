@@ -9,7 +9,7 @@ from orchestr8.master.upgrade import checks
 from orchestr8.master.upgrade.decide import Observation
 from orchestr8.master.upgrade.record import Target
 from tests.fakes.upgrade_host import manifest_of
-from tests.unit.master.upgrade.model import NEW, OLD, Model
+from tests.support.upgrade.model import NEW, OLD, Model
 
 
 def reporting(model: Model, *names: str, **fields: object) -> Observation:

@@ -11,7 +11,7 @@ from orchestr8.master.upgrade import record
 from orchestr8.master.upgrade.decide import Observation, after_restore
 from orchestr8.master.upgrade.record import AWAY, DONE, PAUSED, RUNNING, STOPPED
 from tests.fakes.upgrade_host import FakeUpgradeHost
-from tests.unit.master.upgrade.model import NEW, OLD, Model
+from tests.support.upgrade.model import NEW, OLD, Model
 
 
 def on(model: Model, version: str) -> list[str]:

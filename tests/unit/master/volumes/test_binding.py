@@ -16,10 +16,9 @@ from orchestr8.master.controllers.cluster.cluster_defaults import LocalStorageCl
 from orchestr8.master.controllers.storage import volume_binding
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
-
-ALL = Key("PersistentVolumeClaim", "", "")
+from tests.support.controllers.cluster import World
+from tests.support.volumes.binding import ALL, bind
+from tests.support.volumes.objects import claim, local_class, node, pod, volume
 
 
 def world(*objects: Any) -> World:
@@ -28,10 +27,6 @@ def world(*objects: Any) -> World:
         made.put(each)
         made.seconds += 1
     return made
-
-
-def bind(made: World) -> None:
-    made.settle(volume_binding.decide, ALL)
 
 
 def bound_to(made: World, name: str = "data") -> str:

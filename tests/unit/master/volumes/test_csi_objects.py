@@ -11,15 +11,15 @@ from orchestr8.api.storage.csi import CSINode
 from orchestr8.master.controllers.storage import csi_nodes, volume_attributes
 from orchestr8.master.scheduler import volume_matching
 from tests.kubernetes.scheduler import of_case
-from tests.kubernetes.test_storage_scheduling import DRIVER, SPACE, bound, objects, pod, room, storage
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.controllers.test_published_objects import follow
-from tests.unit.master.scheduler.cluster import node as labelled_node
-from tests.unit.master.scheduler.devices import stored
-from tests.unit.master.scheduler.test_loop import nodes_of, scheduler
-from tests.unit.master.volumes.objects import claim, node, volume
-from tests.unit.master.volumes.test_binding import bind
-from tests.unit.master.volumes.test_lifecycle import world
+from tests.support.controllers.cluster import World
+from tests.support.controllers.published_objects import follow
+from tests.support.kubernetes.storage_scheduling import DRIVER, SPACE, bound, objects, pod, room, storage
+from tests.support.scheduler.cluster import node as labelled_node
+from tests.support.scheduler.devices import stored
+from tests.support.scheduler.loop import nodes_of, scheduler
+from tests.support.volumes.binding import bind
+from tests.support.volumes.lifecycle import world
+from tests.support.volumes.objects import claim, node, volume
 
 
 async def test_a_pod_waits_for_its_driver_and_then_for_a_place_among_its_volumes(

@@ -10,9 +10,9 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.master.scheduler.volume_matching import claim_reference
-from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
-from tests.unit.master.volumes.test_binding import bind
-from tests.unit.master.volumes.test_lifecycle import delete, settle, volumes, world
+from tests.support.volumes.binding import bind
+from tests.support.volumes.lifecycle import delete, settle, volumes, world
+from tests.support.volumes.objects import claim, local_class, node, pod, volume
 
 PROVISIONER = "example.com/nfs"
 ASKED = {

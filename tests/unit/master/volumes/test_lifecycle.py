@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime as dt
-from typing import Any
 
 import pytest
 
@@ -11,44 +10,13 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.controllers.storage import volume_binding, volume_lifecycle
 from orchestr8.master.nodes import reports as node_volumes
 from orchestr8.master.nodes.reports import VolumeDirectoryReport
 from orchestr8.store.command import Key, Txn
-from orchestr8.store.plan import Remove
-from tests.unit.master.controllers.cluster import World, key
-from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
-
-
-def world(*objects: Any) -> World:
-    made = World()
-    for each in objects:
-        made.put(each)
-        made.seconds += 1
-    made.settle(volume_binding.decide, Key("PersistentVolumeClaim", "", ""))
-    return made
-
-
-def settle(made: World) -> None:
-    for _ in range(10):
-        before = made.state.revision
-        for each in volume_lifecycle.all_keys(made.view):
-            made.settle(volume_lifecycle.decide, each)
-        if made.state.revision == before:
-            return
-
-
-def delete(made: World, obj: Any) -> None:
-    from orchestr8.master.controllers.transactions import transactions
-    from orchestr8.store.plan import Plan
-
-    for txn in transactions(made.view, key(obj), Plan((Remove(obj),)), made.now.wall, made.names):
-        made.apply(txn)
-
-
-def volumes(made: World) -> dict[str, PersistentVolume]:
-    return {each.metadata.name: each for each in made.list(PersistentVolume)}
+from tests.support.controllers.cluster import World, key
+from tests.support.volumes.lifecycle import delete, settle, volumes, world
+from tests.support.volumes.objects import claim, local_class, node, pod, volume
 
 
 def test_a_volume_is_available_then_bound_then_released() -> None:

@@ -20,9 +20,9 @@ from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.store.command import Key, Result, Txn
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.nodes.fakes import EPOCH_SECONDS, FakeStore
-from tests.unit.master.volumes.objects import claim, local_class, node, pod
+from tests.support.controllers.cluster import World
+from tests.support.nodes.fakes import EPOCH_SECONDS, FakeStore
+from tests.support.volumes.objects import claim, local_class, node, pod
 
 
 class Nodes:

@@ -21,8 +21,8 @@ from orchestr8.master.scheduler.explain import explain
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator
-from tests.unit.master.nodes.fakes import EPOCH_SECONDS, FakeStore
-from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
+from tests.support.nodes.fakes import EPOCH_SECONDS, FakeStore
+from tests.support.volumes.objects import claim, local_class, node, pod, volume
 
 
 async def placed(*objects: Any) -> FakeStore:

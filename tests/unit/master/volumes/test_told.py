@@ -11,15 +11,9 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.volumes.objects import claim, node, pinned_to, pod, volume
-
-
-def world(*objects: Any) -> World:
-    made = World()
-    for each in objects:
-        made.put(each)
-    return made
+from tests.support.controllers.cluster import World
+from tests.support.volumes.objects import claim, node, pinned_to, pod, volume
+from tests.support.volumes.told import world
 
 
 def kinds_in(messages: list[dict[str, Any]]) -> set[str]:

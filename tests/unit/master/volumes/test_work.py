@@ -17,8 +17,8 @@ from orchestr8.master.controllers.storage import volume_binding
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volumes import listing
 from orchestr8.store.command import Key, Txn
-from tests.unit.master.controllers.cluster import World
-from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
+from tests.support.controllers.cluster import World
+from tests.support.volumes.objects import claim, local_class, node, pod, volume
 
 NOON = dt.datetime(2026, 1, 1, 12, tzinfo=dt.UTC)
 

@@ -2,10 +2,10 @@
 
 from orchestr8.manifests import yaml_values
 from orchestr8.master.whatif.route import WhatIf
-from tests.unit.cli.kubectl_comparison import both
-from tests.unit.master.apiserver import samples
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
-from tests.unit.master.scheduler.cluster import node
+from tests.support.apiserver import samples
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
+from tests.support.cli.kubectl_comparison import both
+from tests.support.scheduler.cluster import node
 
 
 async def test_a_webhook_changes_the_pods_of_a_file_in_dry_runs(tmp_path):

@@ -9,9 +9,9 @@ from orchestr8 import limits
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.manifests import yaml_values
 from orchestr8.master.whatif.simulation import Trial
-from tests.unit.master.apiserver import samples
-from tests.unit.master.apiserver.object_paths import role_binding
-from tests.unit.master.whatif.conftest import ANN, VIEWER, WHATIF
+from tests.support.apiserver import samples
+from tests.support.apiserver.object_paths import role_binding
+from tests.support.whatif.fixtures import ANN, VIEWER, WHATIF
 
 MERGE = "application/merge-patch+json"
 

@@ -30,7 +30,8 @@ from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
 from orchestr8.worker.agent.node.services import RESYNC_SECONDS
 from orchestr8.worker.network.base import ProxyPort
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, RuntimeEvent, RuntimeFailed, SandboxSpec
-from tests.unit.worker.agent.world import IMAGE, Master, container, pod, world
+from tests.support.agent.agent import read_logs
+from tests.support.agent.world import IMAGE, Master, container, pod, world
 
 
 @pytest.mark.conformance("Pods, assigned hostip")
@@ -598,11 +599,6 @@ async def test_an_ephemeral_container_is_started_beside_the_others_and_never_aga
             container_status.ready,
         ) == (7, 0, False)
         assert status.phase == "Running" and w.cluster.ready("uid-web")
-
-
-async def read_logs(connection: object, **params: object) -> bytes:
-    async with connection.stream("pod.logs", params) as stream:  # type: ignore[attr-defined]
-        return b"".join([piece async for piece in stream])
 
 
 async def test_rules_that_somebody_flushed_are_asked_for_again(autojump_clock: MockClock) -> None:

@@ -21,7 +21,7 @@ from orchestr8.api.pods.pod import (
     Sysctl,
 )
 from orchestr8.worker.agent.pods.allocation import refusal
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.world import container, pod, world
 
 OFFERED = {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "10Gi", "pods": "3", "lab/card": "1"}
 NODE = Node(metadata=ObjectMeta(name="w1", labels={"kubernetes.io/hostname": "w1", "disk": "ssd"}))

@@ -14,7 +14,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import BadRequest, CorruptState
 from orchestr8.worker.agent.assignments import Assignments, load
-from tests.unit.worker.agent.world import pod
+from tests.support.agent.world import pod
 
 
 def conf(name: str, value: str = "") -> ConfigMap:

@@ -15,7 +15,7 @@ from orchestr8.worker.agent.node.capacity import all_pods_limits, allocatable, c
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from tests.fakes.host import FakeHost
-from tests.unit.worker.agent.world import pod, world
+from tests.support.agent.world import pod, world
 
 MIB, GIB = 1024**2, 1024**3
 SETTINGS = AgentSettings(node_name="w1", node_ip="10.0.0.9", masters=("m1:7443",))

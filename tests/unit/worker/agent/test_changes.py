@@ -27,7 +27,7 @@ from orchestr8.worker.network.base import DIRECT, NetworkFailed, NodeRoute, Over
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, RuntimeFailed
 from tests.fakes.host import FakeHost
 from tests.fakes.network import FakeNetwork
-from tests.unit.worker.agent.world import IMAGE, container, pod, world
+from tests.support.agent.world import IMAGE, container, pod, world
 
 CONFIG = ConfigMap(metadata=ObjectMeta(name="conf", namespace="default"), data={"a": "0"})
 SECRET = Secret(metadata=ObjectMeta(name="conf", namespace="default"), data={"b": b"0"})

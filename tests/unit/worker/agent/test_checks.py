@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from orchestr8.api.pods.container import GRPCAction, TCPSocketAction
 from orchestr8.api.pods.pod import HTTPGetAction, Lifecycle, LifecycleHandler, Probe
 from orchestr8.worker.agent.host.base import HttpRequest
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.world import container, pod, world
 
 conformance, param = pytest.mark.conformance, pytest.param
 HTTP = {"http_get": HTTPGetAction(port=80, path="/healthz")}

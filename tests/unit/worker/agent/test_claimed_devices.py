@@ -15,9 +15,9 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.pods.claimed_devices import allocated_device_names, claimed_devices
 from orchestr8.worker.agent.pods.devices import ClaimedDevice
-from tests.unit.master.scheduler.devices import claim, stored
-from tests.unit.worker.agent.test_devices import devices
-from tests.unit.worker.agent.world import container, pod
+from tests.support.agent.devices import devices
+from tests.support.agent.world import container, pod
+from tests.support.scheduler.devices import claim, stored
 
 TTY = "a.b/tty"
 A, B = (device_name(TTY, path) for path in ("/dev/ttyA", "/dev/ttyB"))

@@ -15,8 +15,8 @@ from orchestr8.worker.agent.pods.decision import CreateContainer, DesiredPod, Fr
 from orchestr8.worker.agent.pods.observed import ObservedPod, PodEnding, ProbeState
 from orchestr8.worker.agent.pods.sync import decide
 from orchestr8.worker.runtime.base import RuntimeContainer
-from tests.unit.worker.agent.test_sync import observed, state, steps
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.sync import observed, state, steps
+from tests.support.agent.world import container, pod, world
 
 FIRST = container("first", restart_policy="Always")
 LAST = container("last", restart_policy="Always")

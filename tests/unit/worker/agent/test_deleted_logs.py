@@ -13,7 +13,7 @@ from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog
 from orchestr8.worker.agent.host.file_store import DiskFileStore
 from orchestr8.worker.runtime.base import ContainerPhase, LogOptions, RuntimeContainer
 from orchestr8.worker.runtime.logs import read_log
-from tests.unit.worker.agent.world import pod
+from tests.support.agent.world import pod
 
 STAMP = "2026-01-01T00:00:00.000000001+00:00"
 

@@ -9,25 +9,9 @@ from orchestr8.api.pods.pod import ResourceRequirements
 from orchestr8.errors import ConfigError
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.host.devices import Gpu, HostDevices
-from orchestr8.worker.agent.pods.devices import (
-    LABEL_DEVICES,
-    DeviceManager,
-    DevicePattern,
-    DeviceUnit,
-    device_patterns,
-    inventory,
-)
-from tests.fakes.host import FakeHost
-from tests.unit.worker.agent.world import Cluster, container, pod, world
-
-GADGETS = b"""
-cdiVersion: 0.5.0
-kind: example.com/gadget
-devices: [{name: one}, {name: 2}, {name: all}]
-"""
-FOUND = HostDevices(
-    files={"/dev/tty*": ("/dev/ttyA", "/dev/ttyB"), "/dev/fuse": ("/dev/fuse",)}, cdi={"/etc/cdi/g.yaml": GADGETS}
-)
+from orchestr8.worker.agent.pods.devices import LABEL_DEVICES, DevicePattern, DeviceUnit, device_patterns, inventory
+from tests.support.agent.devices import FOUND, GADGETS, devices
+from tests.support.agent.world import Cluster, container, pod, world
 
 
 def test_settings_name_files_and_how_many_may_share_one() -> None:
@@ -83,14 +67,6 @@ def test_graphics_cards_are_found_unless_cdi_knows_them_better() -> None:
     }
     known, _ = inventory({}, HostDevices(gpus=cards[:1], cdi={"f": b"kind: amd.com/gpu\ndevices: [{name: '0'}]"}))
     assert known == {"amd.com/gpu": (DeviceUnit("0", ("amd.com/gpu=0",)),)}
-
-
-async def devices() -> DeviceManager:
-    host = FakeHost()
-    host.found = FOUND
-    made = DeviceManager(device_patterns({"a.b/tty": ["/dev/tty*"]}))
-    await made.refresh(host)
-    return made
 
 
 async def test_a_unit_belongs_to_one_container_and_stays_its_own_when_it_is_started_again() -> None:

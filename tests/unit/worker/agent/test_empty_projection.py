@@ -5,7 +5,7 @@ from __future__ import annotations
 from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import ProjectedVolumeSource, Volume, VolumeProjection
-from tests.unit.worker.agent.world import pod, world
+from tests.support.agent.world import pod, world
 
 
 async def test_the_pod_becomes_ready(autojump_clock: MockClock) -> None:

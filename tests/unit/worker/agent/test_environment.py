@@ -33,7 +33,7 @@ from orchestr8.worker.agent.pods.container_spec import container_spec
 from orchestr8.worker.agent.pods.security_context import NodeSecurity
 from orchestr8.worker.runtime.base import ContainerSpec
 from orchestr8.worker.runtime.isolation import ResourceLimits
-from tests.unit.worker.agent.world import container, pod
+from tests.support.agent.world import container, pod
 
 CONF = ConfigMap(metadata=ObjectMeta(name="conf", namespace="default"), data={"a": "1", "b": "2"})
 KEY = Secret(metadata=ObjectMeta(name="key", namespace="default"), data={"token": b"s3cret"})

@@ -17,8 +17,8 @@ from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import RpcPeer, RpcService
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, HeartbeatThread
-from tests.unit.pki.identities import identity, today
-from tests.unit.worker.agent.world import world
+from tests.support.agent.world import world
+from tests.support.pki.identities import identity, today
 
 PERIOD_SECONDS = 0.1  # a loop counts as stuck after thirty of them
 AUTHORITY = ca.create(today())

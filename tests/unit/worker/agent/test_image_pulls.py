@@ -14,17 +14,15 @@ from trio.testing import MockClock
 
 from orchestr8.api.cluster.image_settings import ImageSettings, RegistrySettings
 from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.core.configuration import Secret
-from orchestr8.api.meta import LocalObjectReference, ObjectMeta
+from orchestr8.api.meta import LocalObjectReference
 from orchestr8.api.pods.container import Container
-from orchestr8.api.well_known import DOCKER_CONFIG_JSON_SECRET
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.runtime.image_store import DiskUse, Image, OnPullProgress, PullCredentials, PullProgress
-from tests.unit.worker.agent.world import World, pod, world
+from tests.support.agent.image_pulls import ANN, message, pull_secret
+from tests.support.agent.world import pod, world
 
 WEB = "r.lab/web:1"
-ANN = PullCredentials(username="ann", password="secret")
 
 
 def web(name: str, *, policy: str = "IfNotPresent", image: str = WEB, secret: str = "") -> Any:
@@ -35,17 +33,6 @@ def web(name: str, *, policy: str = "IfNotPresent", image: str = WEB, secret: st
 
 def settings(**spec: Any) -> ClusterSettings:
     return msgspec.structs.replace(DEFAULTS, spec=ClusterSettingsSpec(**spec))
-
-
-def pull_secret(host: str = "r.lab") -> Secret:
-    auth = base64.b64encode(b"ann:secret").decode()
-    data = {".dockerconfigjson": json.dumps({"auths": {host: {"auth": auth}}}).encode()}
-    return Secret(metadata=ObjectMeta(name="login", namespace="default"), type=DOCKER_CONFIG_JSON_SECRET, data=data)
-
-
-def message(w: World, uid: str) -> str:
-    state = w.cluster.statuses[uid].container_statuses[0].state
-    return (state.waiting.message or "") if state is not None and state.waiting is not None else ""
 
 
 async def test_many_pods_of_one_image_cost_one_pull_and_all_tell_its_size(autojump_clock: MockClock) -> None:

@@ -10,9 +10,9 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import ConfigMapVolumeSource, PodCondition, PodReadinessGate, PodStatus, Volume
 from orchestr8.worker.agent.pods.observed import PodProblem
-from tests.unit.worker.agent.test_pod_status import ready, status
-from tests.unit.worker.agent.test_sync import observed, state
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.pod_status import ready, status
+from tests.support.agent.sync import observed, state
+from tests.support.agent.world import container, pod, world
 
 conformance, param = pytest.mark.conformance, pytest.param
 

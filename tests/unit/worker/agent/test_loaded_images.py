@@ -18,7 +18,7 @@ from orchestr8.api.pods.container import Container
 from orchestr8.errors import Unavailable
 from orchestr8.rpc.service import MessageStream, RpcPeer, RpcService
 from orchestr8.worker.runtime.image_store import DiskUse
-from tests.unit.worker.agent.world import World, pod, world
+from tests.support.agent.world import World, pod, world
 
 NAME = "localhost/by-hand:1"
 

@@ -15,7 +15,7 @@ from orchestr8.doctor.model import ProbedPath
 from orchestr8.errors import NotFound
 from orchestr8.worker.network.base import NodeRoute, PeerKey
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
-from tests.unit.worker.agent.world import pod, world
+from tests.support.agent.world import pod, world
 
 KEY = "A" * 43 + "="
 

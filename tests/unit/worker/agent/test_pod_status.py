@@ -8,25 +8,15 @@ import msgspec
 import pytest
 
 from orchestr8.api.encoding import codec
-from orchestr8.api.pods.pod import Pod, PodReadinessGate, PodStatus, ResourceRequirements
+from orchestr8.api.pods.pod import PodReadinessGate, PodStatus, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.worker.agent.pods import backoff
-from orchestr8.worker.agent.pods.observed import ObservedPod, ProbeState
-from orchestr8.worker.agent.pods.status import new_backoffs, pod_status
+from orchestr8.worker.agent.pods.observed import ObservedPod
+from orchestr8.worker.agent.pods.status import new_backoffs
 from orchestr8.worker.runtime.base import RuntimeContainer
-from tests.unit.worker.agent.test_sync import observed, state
-from tests.unit.worker.agent.world import container, pod
-
-NOW = dt.datetime(2026, 1, 1, 0, 5, 0, 123456, dt.UTC)
-
-
-def status(wanted: Pod, seen: ObservedPod, *, now: dt.datetime = NOW, seconds: float = 100.0) -> PodStatus:
-    return pod_status(wanted, seen, node_ips=("10.0.0.9",), now=now, now_seconds=seconds)
-
-
-def ready(seen: ObservedPod, *states: RuntimeContainer) -> ObservedPod:
-    verdicts = {known.name: ProbeState(container_id=known.id, started=True, ready=True) for known in states}
-    return msgspec.structs.replace(seen, probes=verdicts)
+from tests.support.agent.pod_status import NOW, ready, status
+from tests.support.agent.sync import observed, state
+from tests.support.agent.world import container, pod
 
 
 def conditions(reported: PodStatus) -> dict[str, str]:

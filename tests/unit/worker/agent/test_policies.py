@@ -12,7 +12,7 @@ from orchestr8.api.network.allowed_traffic import PodPolicies, PodPolicy
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicySpec
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.world import container, pod, world
 
 
 def labelled(name: str = "web", **labels: str) -> Pod:

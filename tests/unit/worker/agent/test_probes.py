@@ -23,7 +23,7 @@ from orchestr8.worker.agent.host.linux import LinuxHost
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.pods.observed import ProbeState
 from orchestr8.worker.agent.pods.probes import ProbeCounts, count_result, port_number, run_probes
-from tests.unit.worker.agent.world import container
+from tests.support.agent.world import container
 
 
 @given(st.lists(st.booleans(), max_size=30), st.integers(1, 4), st.integers(1, 4))

@@ -16,7 +16,7 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Container, PodStatus
 from orchestr8.worker.agent.host import builtin_images
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from tests.unit.worker.agent.world import pod, world
+from tests.support.agent.world import pod, world
 
 PROGRAM = "/bin/sh"  # any program with libraries
 

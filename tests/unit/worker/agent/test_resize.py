@@ -25,7 +25,7 @@ from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.container_spec import container_limits, oom_score
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
-from tests.unit.worker.agent.world import World, container, pod, world
+from tests.support.agent.world import World, container, pod, world
 
 GIB = 1 << 30
 NODE = {"cpu": "4", "memory": "8Gi"}

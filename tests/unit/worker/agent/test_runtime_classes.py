@@ -7,7 +7,7 @@ from trio.testing import MockClock
 
 from orchestr8.api.cluster.runtime_class import RuntimeClass
 from orchestr8.api.meta import ObjectMeta
-from tests.unit.worker.agent.world import pod, world
+from tests.support.agent.world import pod, world
 
 
 @pytest.mark.parametrize(

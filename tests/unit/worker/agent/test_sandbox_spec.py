@@ -32,7 +32,7 @@ from orchestr8.worker.agent.pods.sandbox_spec import (
     resolv_conf,
 )
 from orchestr8.worker.runtime.isolation import ContainerSecurity
-from tests.unit.worker.agent.world import container, pod
+from tests.support.agent.world import container, pod
 
 NODE = "nameserver 1.1.1.1\nsearch lan\n"
 CLUSTER = ClusterDns("10.96.0.10", "cluster.local")

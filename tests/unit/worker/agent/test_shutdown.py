@@ -12,7 +12,7 @@ from orchestr8.api.cluster.node_settings import NodeSettings, ShutdownGracePerio
 from orchestr8.api.cluster.settings import NAME, ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.worker.agent.node.shutdown import ShutdownClass, enabled, shutdown_classes, total_seconds
-from tests.unit.worker.agent.world import World, container, pod, world
+from tests.support.agent.world import World, container, pod, world
 
 OBEDIENT = "trap 'exit 0' TERM; serve"
 STUBBORN = "trap '' TERM; serve"

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 from orchestr8.api.pods.pod import ExecAction, Probe
 from orchestr8.worker.agent.node.runtime_health import STALLED_SECONDS
 from orchestr8.worker.runtime.base import RuntimeTooSlow
-from tests.unit.worker.agent.world import World, container, pod, world
+from tests.support.agent.world import World, container, pod, world
 
 
 async def observe(w: World, seconds: float) -> set[tuple[str, str]]:

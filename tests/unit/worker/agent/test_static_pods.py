@@ -13,7 +13,7 @@ import trio
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.node import static_pods
 from orchestr8.worker.agent.node.static_pods import parse_static_pods
-from tests.unit.worker.agent import world
+from tests.support.agent import world
 
 
 def manifest(name: str = "web", container: Any = None, **spec: Any) -> bytes:

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import datetime as dt
-
 import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.util.workqueue import Generation
 from orchestr8.worker.agent.pods import backoff
 from orchestr8.worker.agent.pods.decision import (
     AttachNetwork,
@@ -28,41 +25,11 @@ from orchestr8.worker.agent.pods.decision import (
 )
 from orchestr8.worker.agent.pods.observed import ObservedPod, ProbeState
 from orchestr8.worker.agent.pods.sync import decide
-from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, Sandbox
-from tests.unit.worker.agent.world import container, pod
+from orchestr8.worker.runtime.base import RuntimeContainer
+from tests.support.agent.sync import observed, state, steps
+from tests.support.agent.world import container, pod
 
-WALL = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 TWO = pod(containers=(container("a"), container("b")))
-
-
-def state(
-    name: str = "main", attempt: int = 0, phase: str = "running", code: int | None = None, ran_seconds: float = 1
-) -> RuntimeContainer:
-    ended = phase == "exited"
-    return RuntimeContainer(
-        id=f"{name}-{attempt}",
-        name=name,
-        attempt=attempt,
-        phase=ContainerPhase(phase),
-        image="i",
-        started_at=WALL if phase != "created" else None,
-        finished_at=WALL + dt.timedelta(seconds=ran_seconds) if ended else None,
-        exit_code=code if ended else None,
-    )
-
-
-def observed(*states: RuntimeContainer, pid: int = 7, attached: int = 7, exited_at: float = 100.0) -> ObservedPod:
-    sandbox = Sandbox(id="s", pod_uid="u", labels={}, network_pid=pid, created_at=WALL, containers=states)
-    observed_pod = ObservedPod(ips=("10.0.0.1",), attached_pid=attached, files=Generation(1, 1)).with_sandbox(
-        sandbox, exited_at
-    )
-    messages = {each.id: "" for each in states if each.phase is ContainerPhase.EXITED}
-    observed_pod = msgspec.structs.replace(observed_pod, messages=messages)
-    return msgspec.structs.replace(observed_pod, images=frozenset(("a", "b", "main", "init", "second")))
-
-
-def steps(wanted: Pod, seen: ObservedPod, now: float = 100.0) -> list[PodStep]:
-    return list(decide(DesiredPod(pod=wanted), seen, {}, now).steps)
 
 
 def kinds(wanted: Pod, seen: ObservedPod, now: float = 100.0) -> list[type[PodStep]]:

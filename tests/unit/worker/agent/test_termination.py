@@ -9,7 +9,7 @@ from trio.testing import MockClock
 from orchestr8.api.meta import ObjectMeta, ObjectReference
 from orchestr8.api.network.service import Endpoint, EndpointConditions, EndpointSlice
 from orchestr8.worker.agent.pods import termination
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.world import container, pod, world
 
 READY = EndpointConditions(ready=True, serving=True, terminating=False)
 ENDING = EndpointConditions(ready=False, serving=True, terminating=True)

@@ -6,7 +6,7 @@ import pytest
 from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import EmptyDirVolumeSource, Pod, PodSecurityContext, Volume
-from tests.unit.worker.agent.world import pod, world
+from tests.support.agent.world import pod, world
 
 HUGE = Volume(name="v", empty_dir=EmptyDirVolumeSource(medium="HugePages"))
 STRICT = PodSecurityContext(supplemental_groups_policy="Strict")

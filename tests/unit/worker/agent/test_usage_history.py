@@ -11,7 +11,7 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.node.usage_history import FILE, Ring, UsageHistory
 from tests.bench.node.records import POD_BYTES, pod_bytes
 from tests.fakes.host import GIB, FakeHost
-from tests.unit.worker.agent.world import pod
+from tests.support.agent.world import pod
 
 NOW = 30_000_000  # a minute since the epoch
 

@@ -28,8 +28,8 @@ from orchestr8.worker.dns.resolver import PendingQuery, Resolver
 from orchestr8.worker.dns.server import DnsServer
 from orchestr8.worker.dns.upstreams import Upstreams, upstreams
 from orchestr8.worker.dns.zone import Zone
-from tests.ports import free_port
-from tests.unit.worker.dns.objects import endpoint, external, known, service, slice_of
+from tests.support.dns.objects import endpoint, external, known, service, slice_of
+from tests.support.ports import free_port
 
 OBJECTS = known(
     service("api", "10.96.0.5"),

@@ -7,7 +7,7 @@ import pytest
 
 from orchestr8.api.network.service import Service, ServicePort, SliceEndpointPort
 from orchestr8.worker.dns.zone import Records, SrvTarget, Zone
-from tests.unit.worker.dns.objects import endpoint, external, known, service, slice_of
+from tests.support.dns.objects import endpoint, external, known, service, slice_of
 
 HTTP = ServicePort(name="http", port=80)
 WEB_PORT = SliceEndpointPort(name="http", port=8080, protocol="TCP")

@@ -23,8 +23,8 @@ from orchestr8.api.network.policy import (
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, ServicePort, SliceEndpointPort
 from orchestr8.api.pods.pod import Pod, PodStatus
 from orchestr8.worker.network.policy import ruleset as policy_rules
-from tests.unit.worker.network.services.test_ports import endpoint, part, service, translated
-from tests.unit.worker.network.services.test_ruleset import made
+from tests.support.network.services.ports import endpoint, part, service, translated
+from tests.support.network.services.ruleset import made
 
 TIMES_LONGER = 10
 TIMES_DEARER = 35  # work that grows with the square would cost a hundred times as much

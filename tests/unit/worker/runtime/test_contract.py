@@ -25,7 +25,7 @@ from orchestr8.worker.runtime.base import (
 )
 from orchestr8.worker.runtime.image_store import ImagePullFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
-from tests.unit.worker.runtime.conftest import IMAGE, OpenRuntime
+from tests.support.runtime.fixtures import IMAGE, OpenRuntime
 
 ANSWER_SECONDS = 30.0
 VirtualClock = trio.abc.Clock | None

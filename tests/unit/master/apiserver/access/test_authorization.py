@@ -14,8 +14,8 @@ from orchestr8 import limits
 from orchestr8.client import access
 from orchestr8.master.apiserver.messages import ClientCertificate
 from tests.cluster.api import until
-from tests.unit.master.apiserver.local_api import ADMIN, Api
-from tests.unit.master.apiserver.samples import DEPLOYMENTS, PODS, deployment, pod
+from tests.support.apiserver.local_api import ADMIN, Api
+from tests.support.apiserver.samples import DEPLOYMENTS, PODS, deployment, pod
 
 VIEWER = ClientCertificate("vera", ("orchestr8:viewers",))
 STRANGER = ClientCertificate("sam", ("friends",))

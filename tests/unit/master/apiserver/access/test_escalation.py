@@ -6,26 +6,15 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.local_api import Api, ClientCertificate
+from tests.support.apiserver.access.escalation import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, ROLES, binding, role
+from tests.support.apiserver.local_api import Api, ClientCertificate
 
-RBAC = "/apis/rbac.authorization.k8s.io/v1"
-ROLES, BINDINGS = f"{RBAC}/namespaces/default/roles", f"{RBAC}/namespaces/default/rolebindings"
-CLUSTER_ROLES, CLUSTER_BINDINGS = f"{RBAC}/clusterroles", f"{RBAC}/clusterrolebindings"
 VERA = ClientCertificate("vera", ("people",))
 MERGE = "application/merge-patch+json"
 
 
 def rule(verbs: str, resources: str, group: str = "", **more: Any) -> dict[str, Any]:
     return {"verbs": verbs.split(), "apiGroups": [group], "resources": resources.split(), **more}
-
-
-def role(name: str, *rules: dict[str, Any], **more: Any) -> dict[str, Any]:
-    return {"metadata": {"name": name, "labels": more.pop("labels", {})}, "rules": list(rules), **more}
-
-
-def binding(name: str, role: str, *users: str, kind: str = "ClusterRole") -> dict[str, Any]:
-    subjects = [{"kind": "User", "name": user} for user in users]
-    return {"metadata": {"name": name}, "roleRef": {"kind": kind, "name": role}, "subjects": subjects}
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authorization import denial_message, is_admin, is_allowed
 from orchestr8.store.command import Delete, Key, Put, Txn, encode_batch
-from tests.unit.master.apiserver.fakes import state_with
+from tests.support.apiserver.fakes import state_with
 
 KINDS = ("Role", "ClusterRole")
 SPACES, PEOPLE, GROUPS = ("x", "y"), ("vera", "tom"), ("dev", "ops")

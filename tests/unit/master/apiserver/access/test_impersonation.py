@@ -10,10 +10,10 @@ import pytest
 from orchestr8.errors import BadRequest, Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authentication import impersonate
-from tests.unit.master.apiserver.access.test_escalation import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, binding, role
-from tests.unit.master.apiserver.fakes import state_with
-from tests.unit.master.apiserver.local_api import Api, ClientCertificate
-from tests.unit.master.apiserver.samples import PODS
+from tests.support.apiserver.access.escalation import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, binding, role
+from tests.support.apiserver.fakes import state_with
+from tests.support.apiserver.local_api import Api, ClientCertificate
+from tests.support.apiserver.samples import PODS
 
 ROOT = Identity("root", ("system:masters",))
 HEADERS = {

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from orchestr8.pki import certificates
-from tests.unit.master.apiserver.kubectl import Kubectl, kubectl_for
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.kubectl import Kubectl, kubectl_for
+from tests.support.apiserver.local_api import Api
 
 VERA = certificates.person("vera", ("people", "crew"))
 

@@ -11,8 +11,8 @@ import pytest
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
-from tests.unit.master.apiserver.local_api import Api, ClientCertificate
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, pod
+from tests.support.apiserver.local_api import Api, ClientCertificate
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, pod
 
 NODE = ClientCertificate("system:node:w1", ("system:nodes",))
 NODES = "/api/v1/nodes"

@@ -21,11 +21,11 @@ from orchestr8.master.apiserver.fairness import streams
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Response
 from orchestr8.pki import bearer_tokens, certificates
-from tests.unit.master.apiserver.access.test_escalation import BINDINGS, binding
-from tests.unit.master.apiserver.fakes import AUTHORITY, FakeSocket, FakeWorker
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS
+from tests.support.apiserver.access.escalation import BINDINGS, binding
+from tests.support.apiserver.fakes import AUTHORITY, FakeSocket, FakeWorker
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS
 
 WATCH = ("GET", f"{PODS}?watch=true", {})
 EXEC = ("GET", f"{PODS}/p/exec?command=sh&stdin=true&stdout=true", {"upgrade": "websocket"})

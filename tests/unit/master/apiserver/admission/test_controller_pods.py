@@ -13,16 +13,10 @@ from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.controller_registry import run_controllers
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import DEPLOYMENTS, deployment
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
-
-PODS = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
-
-
-class Beating:
-    def last_seen(self, node: str) -> float:
-        return trio.current_time()
+from tests.support.apiserver.admission.controller_pods import PODS, Beating
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import DEPLOYMENTS, deployment
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
 
 
 async def _controlled(api: Api, replicas: int) -> None:

@@ -7,7 +7,7 @@ import pytest
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.sources.record import key_of
 from orchestr8.master.state.record_keys import UPGRADE_KEY
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 PATH = f"/api/v1/namespaces/{UPGRADE_KEY.namespace}/configmaps"

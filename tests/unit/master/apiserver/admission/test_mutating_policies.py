@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, patch, webhook
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, patch, webhook
 
 POLICIES = f"{CONFIGURATIONS}/mutatingadmissionpolicies"
 BINDINGS = f"{CONFIGURATIONS}/mutatingadmissionpolicybindings"

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS
 
 POLICIES = f"{CONFIGURATIONS}/validatingadmissionpolicies"
 BINDINGS = f"{CONFIGURATIONS}/validatingadmissionpolicybindings"

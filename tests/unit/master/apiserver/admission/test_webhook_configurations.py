@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 import trio
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS, config_map, pod
-from tests.unit.master.apiserver.test_every_kind import example
-from tests.unit.master.apiserver.versions.crontabs import (
+from tests.support.apiserver.every_kind import example
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, PODS, config_map, pod
+from tests.support.apiserver.versions.crontabs import (
     CRONTABS,
     DEFINITIONS,
     GROUP,
@@ -21,7 +21,7 @@ from tests.unit.master.apiserver.versions.crontabs import (
     definition,
     version,
 )
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
 
 MERGE = "application/merge-patch+json"
 conformance, param = pytest.mark.conformance, pytest.param

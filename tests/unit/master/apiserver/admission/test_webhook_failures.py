@@ -18,9 +18,9 @@ from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
 from tests.cluster.api import Refused, until
 from tests.kubernetes.server import Server
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, HOST, configuration, patch
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, HOST, configuration, patch
 
 MUTATING = f"{CONFIGURATIONS}/mutatingwebhookconfigurations"
 DRY_RUN = f"{CONFIG_MAPS}?dryRun=All"

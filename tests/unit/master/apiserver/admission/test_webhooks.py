@@ -11,10 +11,10 @@ import trio
 
 from orchestr8.api.meta import ObjectMeta, ObjectReference
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service, ServicePort, ServiceSpec, SliceEndpointPort
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, config_map
-from tests.unit.master.apiserver.versions.crontabs import CRONTABS, crontab, define, definition, version
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, HOST, configuration, patch, webhook
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, config_map
+from tests.support.apiserver.versions.crontabs import CRONTABS, crontab, define, definition, version
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, HOST, configuration, patch, webhook
 
 VALIDATING = f"{CONFIGURATIONS}/validatingwebhookconfigurations"
 MUTATING = f"{CONFIGURATIONS}/mutatingwebhookconfigurations"

@@ -9,22 +9,12 @@ import pytest
 from orchestr8.master.controllers.cluster import api_services, custom_resource_definitions
 from tests.cluster.api import Refused
 from tests.kubernetes.server import Server
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, control, define
+from tests.support.apiserver.aggregation.api_services import SERVICES, api_service
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import DEFINITIONS, GROUP, control, define
 
-SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 MERGE = "application/merge-patch+json"
-
-
-def api_service(group: str = "a.example", version: str = "v1", name: str = "", **spec: Any) -> dict[str, Any]:
-    usual = {"service": {"name": "web", "namespace": "default"}, "groupPriorityMinimum": 100, "versionPriority": 10}
-    return {
-        "apiVersion": "apiregistration.k8s.io/v1",
-        "kind": "APIService",
-        "metadata": {"name": name or f"{version}.{group}"},
-        "spec": {"group": group, "version": version, **usual, **spec},
-    }
 
 
 async def names(api: Api) -> set[str]:

@@ -40,13 +40,13 @@ from orchestr8.pki import ca, certificates, files, front_proxy
 from orchestr8.store.command import Key
 from tests.cluster.api import until
 from tests.kubernetes.server import PROGRAM, Server
-from tests.ports import free_port
-from tests.unit.master.apiserver.aggregation.test_api_services import SERVICES, api_service
-from tests.unit.master.apiserver.aggregation.test_handler import leading, until_reason
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, crontab, definition
+from tests.support.apiserver.aggregation.api_services import SERVICES, api_service
+from tests.support.apiserver.aggregation.handler import leading, until_reason
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import DEFINITIONS, GROUP, crontab, definition
+from tests.support.ports import free_port
 
 
 def published(api: Api) -> dict[str, str]:

@@ -12,12 +12,9 @@ import pytest
 import trio
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.cluster.api_services import AVAILABLE, APIService
-from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.apiserver.aggregation.availability import check_availability
-from orchestr8.master.apiserver.aggregation.client import MAX_CONCURRENT_WATCHES, ExtensionClient
+from orchestr8.master.apiserver.aggregation.client import MAX_CONCURRENT_WATCHES
 from orchestr8.master.apiserver.aggregation.requests import attributes
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
@@ -32,33 +29,14 @@ from orchestr8.master.apiserver.messages import (
 )
 from orchestr8.master.apiserver.statuses import error_response
 from orchestr8.pki import front_proxy
-from tests.unit.master.apiserver.aggregation.test_api_services import SERVICES, api_service
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.apiserver.local_api import Answered, Api
-from tests.unit.master.apiserver.proxy.pods import Pods, repeats, service, serving
+from tests.support.apiserver.aggregation.api_services import SERVICES, api_service
+from tests.support.apiserver.aggregation.handler import THINGS, leading, until_reason
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.apiserver.local_api import Answered, Api
+from tests.support.apiserver.proxy.pods import Pods, repeats, service, serving
 
-THINGS = "/apis/a.example/v1/namespaces/default/things"
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 ALICE = ClientCertificate("alice", ("cooks",))
-
-
-@asynccontextmanager
-async def leading(api: Api) -> AsyncIterator[None]:
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(check_availability, api.store, api.deps, ExtensionClient(api.deps))
-        yield
-        nursery.cancel_scope.cancel()
-
-
-async def until_reason(api: Api, reason: str, name: str = "v1.a.example") -> str:
-    """Wait until the condition Available has this reason, and return its message."""
-    condition = None
-    with trio.move_on_after(90):
-        while condition is None or condition.reason != reason:
-            await trio.sleep(0.1)
-            condition = find_condition(api.store.view().get(APIService, "", name), AVAILABLE)
-        return str(condition.message)
-    raise AssertionError(f"{name} is not {reason}: {condition}")
 
 
 @asynccontextmanager

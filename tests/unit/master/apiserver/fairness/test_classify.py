@@ -14,12 +14,10 @@ from orchestr8.master.apiserver.fairness.classify import classify
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
 from orchestr8.master.apiserver.routes import resource_target
-from tests.unit.master.apiserver.fakes import state_with
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import PODS
-
-CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-ROBOT = Identity("system:serviceaccount:default:robot", ("system:serviceaccounts",))
+from tests.support.apiserver.fairness.classify import CONFIG_MAPS, ROBOT
+from tests.support.apiserver.fakes import state_with
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import PODS
 
 
 @pytest.mark.parametrize(

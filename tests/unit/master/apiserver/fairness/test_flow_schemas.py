@@ -12,10 +12,10 @@ from orchestr8.master.apiserver.fairness.classify import classify
 from orchestr8.master.apiserver.fairness.queues import FairQueues, PriorityLevel, QueuedRequest, RequestFlow
 from orchestr8.master.apiserver.messages import Query, Request
 from orchestr8.master.apiserver.routes import resource_target
-from tests.unit.master.apiserver.fairness.test_classify import CONFIG_MAPS, ROBOT
-from tests.unit.master.apiserver.fairness.test_queues import ALICE, served
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.test_every_kind import path_of
+from tests.support.apiserver.every_kind import path_of
+from tests.support.apiserver.fairness.classify import CONFIG_MAPS, ROBOT
+from tests.support.apiserver.fairness.queues import ALICE, served
+from tests.support.apiserver.local_api import Api
 
 VERA = Identity("vera", ("dev",))
 OF_DEV = {"kind": "Group", "group": {"name": "dev"}}

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from orchestr8 import limits
 from orchestr8.errors import TooManyRequests
 from orchestr8.master.apiserver.fairness.queues import FairQueues, PriorityLevel, QueuedRequest, RequestFlow
+from tests.support.apiserver.fairness.queues import ALICE, BOB, served
 
-ALICE, BOB = RequestFlow(PriorityLevel.USERS, "alice"), RequestFlow(PriorityLevel.USERS, "bob")
 PLACES = [
     ALICE,
     BOB,
@@ -26,30 +26,6 @@ COSTS = st.floats(0.0, 0.05)
 def busy(lanes: FairQueues) -> None:
     """Use up the time of this round."""
     lanes.finish_step(QueuedRequest(ALICE), limits.HTTP_ROUND_SECONDS)
-
-
-def served(
-    lanes: FairQueues, costs: dict[RequestFlow, float], rounds: int, until: QueuedRequest | None = None
-) -> dict[RequestFlow, float]:
-    """Return the seconds that each flow got in so many rounds; each request wants more as soon as it has computed.
-
-    At the end, no dispatched request is left.
-    """
-    had: dict[RequestFlow, float] = defaultdict(float)
-    due = lanes.dispatch()
-    while due:
-        called: list[QueuedRequest] = []
-        rounds -= 1
-        for turn in due:
-            lanes.finish_step(turn, costs[turn.flow])
-            had[turn.flow] += costs[turn.flow]
-            lanes.enqueue(turn, new=False)
-            if turn is until:
-                rounds = 0
-            if rounds > 0:
-                called += lanes.dispatch()
-        due = called
-    return had
 
 
 def test_who_comes_while_there_is_time_need_not_wait() -> None:

@@ -18,8 +18,8 @@ from orchestr8.master.apiserver.messages import AnyResponse, Request, Response
 from orchestr8.master.apiserver.server import serve_http
 from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
-from tests.unit.master.apiserver.formats.packing import packed
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.formats.packing import packed
+from tests.support.apiserver.local_api import Api
 
 CREATED = [
     "namespace n",

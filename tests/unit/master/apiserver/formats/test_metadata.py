@@ -14,7 +14,7 @@ from orchestr8.client import access
 from orchestr8.master.apiserver.formats import protobuf
 from orchestr8.master.apiserver.messages import JSON
 from orchestr8.store.command import Key, Put, Txn
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.local_api import Api
 
 PROTOBUF = protobuf.CONTENT_TYPE
 MAPS = "/api/v1/namespaces/default/configmaps"

@@ -13,7 +13,7 @@ from orchestr8.errors import BadRequest
 from orchestr8.limits import JSON_DEPTH
 from orchestr8.master.apiserver.formats import protobuf, protobuf_schema
 from orchestr8.master.apiserver.messages import HttpError
-from tests.unit.master.apiserver.formats.packing import enveloped, field, packed, varint
+from tests.support.apiserver.formats.packing import enveloped, field, packed, varint
 
 KINDS = [
     (version, name)

@@ -12,7 +12,7 @@ from orchestr8.api.machinery.shape import Shape
 from orchestr8.api.machinery.shape import fields_of as model_fields
 from orchestr8.master.apiserver.formats import protobuf_schema
 from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
-from tests.unit.master.apiserver.formats.go_types import GoProgram
+from tests.support.apiserver.formats.go_types import GoProgram
 
 PACKAGES = {"v1": "k8s.io/api/core/v1", protobuf_schema.META: "k8s.io/apimachinery/pkg/apis/meta/v1"}
 NOT_IN_KUBECTL = {"apiextensions.k8s.io/v1", "apiregistration.k8s.io/v1"}

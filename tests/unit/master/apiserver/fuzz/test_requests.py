@@ -17,9 +17,9 @@ from trio.testing import wait_all_tasks_blocked
 from orchestr8.api.machinery import selectors
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.messages import ClientGone, Headers, Relay, RelayedResponse, Response, StreamResponse
-from tests.unit.master.apiserver.fakes import FakeSocket
-from tests.unit.master.apiserver.fuzz.requests import Requests, Sent
-from tests.unit.master.apiserver.local_api import Api
+from tests.support.apiserver.fakes import FakeSocket
+from tests.support.apiserver.fuzz.requests import Requests, Sent
+from tests.support.apiserver.local_api import Api
 
 A_SEED = 500
 SEEDS = int(os.environ.get("O8_REQUESTS", "3000")) // A_SEED

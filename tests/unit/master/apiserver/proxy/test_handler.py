@@ -21,9 +21,9 @@ from orchestr8.master.apiserver.messages import (
     Send,
     StreamResponse,
 )
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.proxy.pods import ADDRESS, NAMESPACE, pod, service, serving
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.proxy.pods import ADDRESS, NAMESPACE, pod, service, serving
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 HTML = "text/html; charset=utf-8"

@@ -12,12 +12,12 @@ from wsproto import events
 
 from orchestr8.master.apiserver.messages import AnyResponse, ClientSocket, Request, Response, SocketResponse
 from orchestr8.pki import front_proxy
-from tests.unit.master.apiserver.aggregation.test_api_services import SERVICES, api_service
-from tests.unit.master.apiserver.aggregation.test_handler import THINGS, leading, until_reason
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.proxy.pods import NAMESPACE, Front, repeats, serving
-from tests.unit.master.apiserver.test_websocket import Client
+from tests.support.apiserver.aggregation.api_services import SERVICES, api_service
+from tests.support.apiserver.aggregation.handler import THINGS, leading, until_reason
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.proxy.pods import NAMESPACE, Front, repeats, serving
+from tests.support.apiserver.websocket import Client
 
 pytestmark = pytest.mark.parametrize("path", [f"{THINGS}/a/console", f"{NAMESPACE}/pods/web:80/proxy/console"])
 

@@ -10,45 +10,18 @@ import pytest
 
 from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
-from orchestr8.api.meta import ObjectMeta, Status
-from orchestr8.api.pods.container import Container
-from orchestr8.api.pods.pod import (
-    ContainerState,
-    ContainerStateRunning,
-    ContainerStateWaiting,
-    ContainerStatus,
-    Pod,
-    PodSpec,
-    PodStatus,
-)
+from orchestr8.api.meta import Status
+from orchestr8.api.pods.pod import ContainerState, ContainerStateWaiting, ContainerStatus, Pod
 from orchestr8.errors import BadRequest, NotFound, Unavailable
 from orchestr8.master.apiserver.messages import HttpError, Query, Request, SocketResponse
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.streams.commands import execute as execute_
 from orchestr8.master.apiserver.verbs.streams.logs import logs
 from orchestr8.worker.agent.pods.streaming import ExecParams, LogParams
-from tests.unit.master.apiserver.fakes import FakeSocket, FakeWorker, deps, state_with
+from tests.support.apiserver.fakes import FakeSocket, FakeWorker, deps, state_with
+from tests.support.apiserver.streams.commands import pod
 
 V5, V4 = "v5.channel.k8s.io", "v4.channel.k8s.io"
-
-
-def running(name: str) -> ContainerStatus:
-    return ContainerStatus(name=name, container_id="podman://1", state=ContainerState(running=ContainerStateRunning()))
-
-
-def pod(
-    *names: str,
-    node: str | None = "w1",
-    phase: str = "Running",
-    statuses: tuple[ContainerStatus, ...] | None = None,
-    annotations: dict[str, str] | None = None,
-) -> Pod:
-    names = names or ("main",)
-    return Pod(
-        metadata=ObjectMeta(name="p", namespace="x", uid="u-1", annotations=annotations or {}),
-        spec=PodSpec(containers=tuple(Container(name=name) for name in names), node_name=node),
-        status=PodStatus(phase=phase, container_statuses=tuple(map(running, names)) if statuses is None else statuses),
-    )
 
 
 def target(subresource: str, name: str = "p") -> ResourceTarget:

@@ -16,9 +16,9 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.server import HttpServer
 from orchestr8.master.apiserver.verbs.streams.commands import execute
 from orchestr8.master.apiserver.verbs.streams.forward import forward
-from tests.unit.master.apiserver.fakes import FakeWorker, deps, state_with
-from tests.unit.master.apiserver.streams.test_commands import pod
-from tests.unit.master.apiserver.streams.test_forward import Echo, Kubectl
+from tests.support.apiserver.fakes import FakeWorker, deps, state_with
+from tests.support.apiserver.streams.commands import pod
+from tests.support.apiserver.streams.forward import Echo, Kubectl
 
 STREAMS = {"error": 1, "stdin": 3, "stdout": 5, "stderr": 7}
 

@@ -4,19 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.unit.master.apiserver.local_api import Answered, Api
-from tests.unit.master.apiserver.versions.crontabs import CRONTABS, SPEC, crontab, define, definition, version
-
-STEPS = {
-    "type": "array",
-    "x-kubernetes-list-type": "map",
-    "x-kubernetes-list-map-keys": ["name"],
-    "items": {
-        "type": "object",
-        "required": ["name"],
-        "properties": {"name": {"type": "string"}, "run": {"type": "string"}, "quiet": {"type": "boolean"}},
-    },
-}
+from tests.support.apiserver.local_api import Answered, Api
+from tests.support.apiserver.versions.apply import defined
+from tests.support.apiserver.versions.crontabs import CRONTABS, crontab
 
 
 async def apply(api: Api, body: Any, manager: str, path: str = "", **query: str) -> Answered:
@@ -26,12 +16,6 @@ async def apply(api: Api, body: Any, manager: str, path: str = "", **query: str)
 
 def managed(obj: Any) -> dict[str, Any]:
     return {each["manager"]: each["fieldsV1"] for each in obj["metadata"]["managedFields"]}
-
-
-async def defined(api: Api) -> None:
-    spec = {**SPEC, "properties": {**SPEC["properties"], "steps": STEPS}}
-    paths = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
-    await define(api, definition(version(spec=spec, subresources={"status": {}, "scale": paths})))
 
 
 async def test_lists_merge_as_the_schema_says(api: Api) -> None:

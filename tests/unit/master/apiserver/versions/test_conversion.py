@@ -12,12 +12,12 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.master.apiserver.versions.conversion import NotConverted, converted_objects
-from tests.unit.master.apiserver.local_api import Answered, Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, config_map
-from tests.unit.master.apiserver.test_watch import MERGE, TABLE, watching
-from tests.unit.master.apiserver.versions.converter import V1, V2, converted, converting, define_converted, new, old
-from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, control, define
-from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, HOST, configuration, patch, webhook
+from tests.support.apiserver.local_api import Answered, Api
+from tests.support.apiserver.samples import CONFIG_MAPS, config_map
+from tests.support.apiserver.versions.converter import V1, V2, converted, converting, define_converted, new, old
+from tests.support.apiserver.versions.crontabs import DEFINITIONS, GROUP, control, define
+from tests.support.apiserver.versions.webhook import CONFIGURATIONS, HOST, configuration, patch, webhook
+from tests.support.apiserver.watch import MERGE, TABLE, watching
 
 APPLY = "application/apply-patch+yaml"
 NOWHERE = {"url": f"https://{HOST}:1/"}

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import CRONTABS, GROUP, SPEC, crontab, define, definition, version
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import CRONTABS, GROUP, SPEC, crontab, define, definition, version
 
 conformance, param = pytest.mark.conformance, pytest.param
 STRICT = f"{CRONTABS}?fieldValidation=Strict"

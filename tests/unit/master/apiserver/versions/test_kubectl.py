@@ -14,8 +14,8 @@ import trio
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.pki import ca, certificates, kubeconfig, tls_contexts
 from orchestr8.pki.files import TlsIdentity
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import GROUP, control, crontab, definition, version
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import GROUP, control, crontab, definition, version
 
 HOST = "127.0.0.1"
 KUBECTL = Path(sys.executable).parent / "kubectl"

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.samples import CONFIG_MAPS, config_map
-from tests.unit.master.apiserver.versions.crontabs import (
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import CONFIG_MAPS, config_map
+from tests.support.apiserver.versions.crontabs import (
     CRONTABS,
     DEFINITIONS,
     GROUP,

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import (
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import (
     DEFINITIONS,
     GROUP,
     SPEC,

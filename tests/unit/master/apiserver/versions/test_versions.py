@@ -7,9 +7,8 @@ from typing import Any
 import pytest
 import trio.testing
 
-from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.test_watch import watching
-from tests.unit.master.apiserver.versions.crontabs import (
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import (
     CRONTABS,
     DEFINITIONS,
     GROUP,
@@ -20,6 +19,7 @@ from tests.unit.master.apiserver.versions.crontabs import (
     definition,
     version,
 )
+from tests.support.apiserver.watch import watching
 
 CRONTABS_V2 = CRONTABS.replace("/v1/", "/v2/")
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"

@@ -7,7 +7,7 @@ import pytest
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.acme.certificate_orders import due_orders
-from tests.unit.master.controllers.gateway.manifests import (
+from tests.support.ingress.gateway.manifests import (
     ALL,
     core,
     filter_of,

@@ -10,10 +10,10 @@ import pytest
 from orchestr8.master.ingress.gateway.status import SUPPORTED_FEATURES
 from orchestr8.master.ingress.proxy import secret
 from orchestr8.master.status.problems.listing import state_problems
-from tests.unit.master.controllers.cluster import node
-from tests.unit.master.controllers.gateway.conftest import SITE
-from tests.unit.master.controllers.gateway.lab import POOL
-from tests.unit.master.controllers.gateway.manifests import (
+from tests.support.controllers.cluster import node
+from tests.support.ingress.gateway.fixtures import SITE
+from tests.support.ingress.gateway.lab import POOL
+from tests.support.ingress.gateway.manifests import (
     GROUP,
     core,
     custom,
@@ -30,7 +30,7 @@ from tests.unit.master.controllers.gateway.manifests import (
     rule,
     tls_secret,
 )
-from tests.unit.master.controllers.proxy.routes import TRUST, certificate, shown
+from tests.support.ingress.proxy.routes import TRUST, certificate, shown
 
 conformance = pytest.mark.conformance
 HTTP_KINDS = ["HTTPRoute", "GRPCRoute"]

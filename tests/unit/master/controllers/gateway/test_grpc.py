@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.master.controllers.gateway.conftest import own_address, service
-from tests.unit.master.controllers.gateway.manifests import backend, gateway, https, listener, route, rule, values
-from tests.unit.master.controllers.proxy.routes import TRUST
+from tests.support.ingress.gateway.fixtures import own_address, service
+from tests.support.ingress.gateway.manifests import backend, gateway, https, listener, route, rule, values
+from tests.support.ingress.proxy.routes import TRUST
 
 conformance = pytest.mark.conformance
 NOTHING = "UNIMPLEMENTED"

@@ -8,17 +8,8 @@ from contextlib import closing
 import pytest
 import websocket
 
-from tests.unit.master.controllers.gateway.manifests import (
-    backend,
-    filter_of,
-    gateway,
-    https,
-    listener,
-    route,
-    rule,
-    values,
-)
-from tests.unit.master.controllers.proxy.routes import TRUST
+from tests.support.ingress.gateway.manifests import backend, filter_of, gateway, https, listener, route, rule, values
+from tests.support.ingress.proxy.routes import TRUST
 
 conformance = pytest.mark.conformance
 CHANGES = {"set": values(Set="new"), "add": values(Add="more"), "remove": ["Gone"]}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.master.controllers.gateway.manifests import (
+from tests.support.ingress.gateway.manifests import (
     exact,
     gateway,
     https,
@@ -16,7 +16,7 @@ from tests.unit.master.controllers.gateway.manifests import (
     tls_secret,
     values,
 )
-from tests.unit.master.controllers.proxy.routes import TRUST, certificate, shown
+from tests.support.ingress.proxy.routes import TRUST, certificate, shown
 
 conformance = pytest.mark.conformance
 

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from orchestr8 import limits
-from tests.unit.master.controllers.gateway.manifests import (
+from tests.support.ingress.gateway.manifests import (
     ALL,
     GROUP,
     backend,

@@ -12,17 +12,9 @@ import yaml
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.ingress.gateway import installation
-from tests.unit.master.controllers.gateway.conftest import SITE, own_address, service
-from tests.unit.master.controllers.gateway.lab import path, running_lab
-from tests.unit.master.controllers.gateway.manifests import (
-    ALL,
-    GROUP,
-    gateway,
-    listener,
-    listener_set,
-    route,
-    tls_secret,
-)
+from tests.support.ingress.gateway.fixtures import SITE, own_address, service
+from tests.support.ingress.gateway.lab import path, running_lab
+from tests.support.ingress.gateway.manifests import ALL, GROUP, gateway, listener, listener_set, route, tls_secret
 
 KIND = "CustomResourceDefinition"
 ROUTES, GRANTS = f"httproutes.{GROUP}", f"referencegrants.{GROUP}"

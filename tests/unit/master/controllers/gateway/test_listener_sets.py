@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.master.controllers.gateway.manifests import (
+from tests.support.ingress.gateway.manifests import (
     ALL,
     gateway,
     grant,
@@ -16,7 +16,7 @@ from tests.unit.master.controllers.gateway.manifests import (
     route,
     rule,
 )
-from tests.unit.master.controllers.proxy.routes import TRUST
+from tests.support.ingress.proxy.routes import TRUST
 
 conformance = pytest.mark.conformance
 WELL = {"Accepted": "Accepted", "Programmed": "Programmed"}

@@ -9,8 +9,8 @@ import pytest
 from orchestr8.master.ingress.proxy import secret
 from orchestr8.master.ingress.proxy.pods import SUPERVISOR
 from orchestr8.master.status.problems.proxies import ingress_problems
-from tests.unit.master.controllers.gateway.lab import POOL
-from tests.unit.master.controllers.gateway.manifests import ALL, gateway, ingress, listener, route, rule
+from tests.support.ingress.gateway.lab import POOL
+from tests.support.ingress.gateway.manifests import ALL, gateway, ingress, listener, route, rule
 
 ROOM_BYTES = 36_100 + len(SUPERVISOR)  # of which some 12,000 are left for routes
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.master.status.problems.listing import state_problems
-from tests.unit.master.controllers.gateway.lab import NODE_ADDRESS, POOL
-from tests.unit.master.controllers.gateway.manifests import (
+from tests.support.ingress.gateway.lab import NODE_ADDRESS, POOL
+from tests.support.ingress.gateway.manifests import (
     ALL,
     gateway,
     https,
@@ -18,7 +18,7 @@ from tests.unit.master.controllers.gateway.manifests import (
     tls_route,
     tls_secret,
 )
-from tests.unit.master.controllers.proxy.routes import TRUST, certificate, shown
+from tests.support.ingress.proxy.routes import TRUST, certificate, shown
 
 PLAIN = listener(port=8080, allowedRoutes=ALL)
 

@@ -8,8 +8,8 @@ import pytest
 
 from orchestr8.master.ingress.routes.model import Certificate
 from orchestr8.pki import ca, certificates
-from tests.unit.master.controllers.gateway.conftest import BACKEND, own_address, service
-from tests.unit.master.controllers.gateway.manifests import (
+from tests.support.ingress.gateway.fixtures import BACKEND, own_address, service
+from tests.support.ingress.gateway.manifests import (
     authorities,
     backend,
     core,
@@ -25,7 +25,7 @@ from tests.unit.master.controllers.gateway.manifests import (
     tls_route,
     tls_secret,
 )
-from tests.unit.master.controllers.proxy.routes import AUTHORITY, TRUST, shown
+from tests.support.ingress.proxy.routes import AUTHORITY, TRUST, shown
 
 conformance = pytest.mark.conformance
 WELL = {"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"}

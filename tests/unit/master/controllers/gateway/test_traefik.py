@@ -10,9 +10,9 @@ import pytest
 
 from orchestr8.master.ingress.gateway import CONTROLLER
 from tests.cluster.api import until
-from tests.unit.master.apiserver.kubectl import kubectl_for
-from tests.unit.master.controllers.gateway.conftest import own_address
-from tests.unit.master.controllers.gateway.manifests import custom, gateway, listener, route, rule
+from tests.support.apiserver.kubectl import kubectl_for
+from tests.support.ingress.gateway.fixtures import own_address
+from tests.support.ingress.gateway.manifests import custom, gateway, listener, route, rule
 
 TRAEFIK = Path(__file__).resolve().parents[5] / ".tmp" / "traefik" / "bin" / "traefik"
 THEIRS = "traefik.io/gateway-controller"

@@ -21,7 +21,7 @@ from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change
-from tests.unit.master.controllers.ingress.objects import NOW, ingress, node, service, settings, view_of
+from tests.support.ingress.classic.objects import NOW, ingress, node, service, settings, view_of
 
 WEB = ingress("web", ("h.com", "Prefix", "/", "a:80"))
 A = service("a", "10.96.0.1")

@@ -8,11 +8,11 @@ import random
 import pytest
 
 from orchestr8.master.ingress.classic import nginx, routing
-from tests.unit.master.controllers.ingress.objects import ingress, service, tls, view_of
-from tests.unit.master.controllers.ingress.test_other_namespaces import of, plain_host
-from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, shown
-from tests.unit.master.controllers.proxy.test_filters import SECRET_HASH
-from tests.unit.master.controllers.proxy.test_hostile_text import hostile
+from tests.support.ingress.classic.objects import ingress, service, tls, view_of
+from tests.support.ingress.classic.other_namespaces import of, plain_host
+from tests.support.ingress.proxy.filters import SECRET_HASH
+from tests.support.ingress.proxy.hostile_text import hostile
+from tests.support.ingress.proxy.routes import HTTP, HTTPS, TRUST, certificate, shown
 
 A, B = service("a", "10.96.0.1"), service("b", "10.96.0.2")
 CLASS = {"kind": "IngressClass", "metadata": {"name": "nginx"}, "spec": {"controller": "orchestr8.io/ingress"}}

@@ -27,32 +27,15 @@ from orchestr8.master.status.problems.cluster import cluster_problems
 from orchestr8.pki import certificates
 from orchestr8.store.view import View
 from tests.cluster.api import until
-from tests.ports import free_port
-from tests.unit.master.controllers.ingress.objects import (
-    AUTHORITY,
-    NOW,
-    backend,
-    ingress,
-    node,
-    service,
-    settings,
-    view_of,
-)
-from tests.unit.master.controllers.proxy import routes
-
-
-def of(namespace: str, made: dict[str, Any]) -> dict[str, Any]:
-    return {**made, "metadata": {**made["metadata"], "namespace": namespace}}
+from tests.support.ingress.classic.objects import AUTHORITY, NOW, backend, ingress, node, service, settings, view_of
+from tests.support.ingress.classic.other_namespaces import of, plain_host
+from tests.support.ingress.proxy import routes
+from tests.support.ports import free_port
 
 
 def site(namespace: str, host: str, secret: str = "", *, minute: int = 0, tls_host: str = "") -> dict[str, Any]:
     tls = {"tls": [{"hosts": [tls_host or host], "secretName": secret}]} if secret else {}
     return of(namespace, ingress(f"web-{minute}", (host, "Prefix", "/", "a:80"), minute=minute, **tls))
-
-
-def plain_host(view: View, host: str) -> Any:
-    listeners = routing.ingress_routes(view).listeners
-    return next(each for each in listeners if (each.protocol, each.host.name) == ("HTTP", host)).virtual_hosts[0]
 
 
 def pair(namespace: str, name: str, *hosts: str, key: Any = None) -> dict[str, Any]:

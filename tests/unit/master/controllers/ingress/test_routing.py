@@ -11,8 +11,8 @@ import pytest
 from orchestr8.master.ingress.classic import caddy, routing
 from orchestr8.pki import ca
 from orchestr8.store.view import View
-from tests.unit.master.controllers.ingress.objects import ingress, service, settings, tls, view_of
-from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS
+from tests.support.ingress.classic.objects import ingress, service, settings, tls, view_of
+from tests.support.ingress.proxy.routes import HTTP, HTTPS
 
 A = service("a", "10.96.0.1")
 B = service("b", "10.96.0.2", ("web", 8080), ("admin", 9000))

@@ -13,8 +13,8 @@ from orchestr8.api.pods.pod import ContainerStatus, Pod
 from orchestr8.master.controllers.workloads.job import affected, all_keys, decide
 from orchestr8.master.controllers.workloads.job_pods import TRACKING
 from orchestr8.store.command import Key
-from tests.unit.master.controllers.cluster import key, pod
-from tests.unit.master.controllers.job.cluster import ON_FAILURE, SUM, Cluster, is_there
+from tests.support.controllers.cluster import key, pod
+from tests.support.controllers.job.cluster import ON_FAILURE, SUM, Cluster, is_there
 
 INDEXED = {"completionMode": "Indexed"}
 

@@ -16,7 +16,7 @@ from orchestr8.master.controllers import transactions
 from orchestr8.master.controllers.workloads import job_status
 from orchestr8.master.controllers.workloads.job import decide
 from orchestr8.master.controllers.workloads.job_pods import counts_as_finished, is_tracked
-from tests.unit.master.controllers.job.cluster import SUM, Cluster, is_there
+from tests.support.controllers.job.cluster import SUM, Cluster, is_there
 
 
 class Life(Cluster):

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.pods.pod import Pod, PodCondition
-from tests.unit.master.controllers.job.cluster import Cluster, is_there
+from tests.support.controllers.job.cluster import Cluster, is_there
 
 INDEXED = {"completionMode": "Indexed"}
 DISRUPTED = (PodCondition(type="DisruptionTarget", status="True"),)

@@ -1,19 +1,5 @@
-"""One proxy and one set of backends for each file of tests."""
+"""Fixtures for the tests in this directory."""
 
-from __future__ import annotations
+from tests.support.ingress.proxy.fixtures import echoes, proxy
 
-import pytest
-
-from tests.haproxy import Echoes, running_proxy
-
-
-@pytest.fixture(scope="module")
-def proxy(tmp_path_factory):
-    with running_proxy(tmp_path_factory.mktemp("proxy")) as running:
-        yield running
-
-
-@pytest.fixture(scope="module")
-def echoes():
-    with Echoes() as started:
-        yield started
+__all__ = ["echoes", "proxy"]  # fixtures

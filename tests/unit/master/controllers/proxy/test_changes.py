@@ -18,9 +18,9 @@ from orchestr8.master.ingress.proxy import haproxy
 from orchestr8.master.ingress.routes.model import Match, Routes, Rule, RuleBackend
 from orchestr8.master.status.problems.proxies import denied_signals, last_verdict
 from tests.cluster.api import until
-from tests.haproxy import Http2Stream, running_proxy
-from tests.unit.master.controllers.cluster import pod
-from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, certificate, listener, shown, to
+from tests.support.controllers.cluster import pod
+from tests.support.haproxy import Http2Stream, running_proxy
+from tests.support.ingress.proxy.routes import HTTP, HTTPS, certificate, listener, shown, to
 
 
 def routes(address, *more, name: str = "") -> Routes:

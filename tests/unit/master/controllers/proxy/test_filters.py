@@ -29,10 +29,9 @@ from orchestr8.master.ingress.routes.model import (
     Timeouts,
 )
 from orchestr8.pki import ca
-from tests.unit.master.controllers.ingress.objects import NOW
-from tests.unit.master.controllers.proxy.routes import HTTP, TRUST, certificate, listener, to
-
-SECRET_HASH = "$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a"  # of "secret"
+from tests.support.ingress.classic.objects import NOW
+from tests.support.ingress.proxy.filters import SECRET_HASH
+from tests.support.ingress.proxy.routes import HTTP, TRUST, certificate, listener, to
 
 
 @pytest.fixture(scope="module")

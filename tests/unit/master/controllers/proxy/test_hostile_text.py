@@ -11,26 +11,15 @@ from msgspec.structs import replace
 
 from orchestr8.master.ingress.proxy.checks import rule_problem
 from orchestr8.master.ingress.routes import model as m
-from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, to
-from tests.unit.master.controllers.proxy.test_filters import SECRET_HASH
+from tests.support.ingress.proxy.filters import SECRET_HASH
+from tests.support.ingress.proxy.hostile_text import PIECES, WHOLE, hostile
+from tests.support.ingress.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, to
 
-PIECES = [
-    *"'\"\\#$%{}()[],;:&?*!|/ -.=aZ0é😀",
-    *("\n", "\r", "\t", "\0", "\x7f", "\u2028", "\ud800", "  ", "''", "\\'", "\\x0a", "\\1", "$1", "%%", "%0a", "%ci"),
-    *("${HOME}", '"$PATH"', "%[env(PATH)]", "{env.HOME}", " if TRUE", " }", "-f /etc/passwd", "\n  http-request deny"),
-]
-WHOLE = ["", "if", "unless", "-m", "--", "-i", "-f", "{", "}", "||", "!", "#", "'", ".if", "a" * 5000, "0.0.0.0"]
 EXPRESSION_PIECES = [
     *"()[]{}|*+?^$.\\-:=,a1 '#",
     *("(?", "(?:", "(?i)", "(?=", "(?<=", "(?P<a>", "(*", "[^", "[:", ":]", "[.", ".]", "[a-z]", "\\d", "\\w", "\\b"),
     *("\\Q", "\\K", "\\1", "\\]", "\\\\", "{2}", "{9,1}", "{999}", "{1,}", "(a)", "[:a:]"),
 ]
-
-
-def hostile(chance: random.Random) -> str:
-    if chance.random() < 0.15:
-        return chance.choice(WHOLE)
-    return chance.choice(["", "/"]) + "".join(chance.choices(PIECES, k=chance.randint(1, 4)))
 
 
 def full_rules(address) -> list[m.Rule]:

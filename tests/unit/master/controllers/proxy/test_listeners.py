@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8.master.ingress.routes.model import ClientCertificates, Routes
 from orchestr8.pki import ca
-from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, shown, to
+from tests.support.ingress.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, shown, to
 
 
 def secure(address, host, *certificates, **more):

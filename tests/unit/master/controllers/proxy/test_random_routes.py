@@ -18,7 +18,7 @@ from orchestr8.master.ingress.routes.model import (
     ValueMatch,
     VirtualHost,
 )
-from tests.unit.master.controllers.proxy.routes import HTTP
+from tests.support.ingress.proxy.routes import HTTP
 
 HOSTS = [
     HostPattern(),

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.pod import Affinity, Pod, PodAffinityTerm, TopologySpreadConstraint
 from orchestr8.master.scheduler.cycle import schedule
-from tests.unit.master.scheduler.affinity.pods import HOST, ZONE, asking, even, to
-from tests.unit.master.scheduler.cluster import cluster, node, waiting
+from tests.support.scheduler.affinity.pods import HOST, ZONE, asking, even, to
+from tests.support.scheduler.cluster import cluster, node, waiting
 
 Placed = list[tuple[Pod, Node]]
 

@@ -15,9 +15,9 @@ from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.explain import explain, format_table
 from orchestr8.master.scheduler.framework import ClusterEvent
-from tests.unit.master.nodes.fakes import FakeStore
-from tests.unit.master.scheduler.affinity.pods import HOST, ZONE, asking, even, labelled, to
-from tests.unit.master.scheduler.cluster import NOON, cluster, node, pod, waiting
+from tests.support.nodes.fakes import FakeStore
+from tests.support.scheduler.affinity.pods import HOST, ZONE, asking, even, labelled, to
+from tests.support.scheduler.cluster import NOON, cluster, node, pod, waiting
 
 
 def host(name: str, zone: str = "", **more: Any) -> Node:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import trio
 
-from tests.unit.master.scheduler.affinity.pods import HOST, asking, to
-from tests.unit.master.scheduler.cluster import node
-from tests.unit.master.scheduler.test_loop import get, nodes_of, scheduled, scheduler
+from tests.support.scheduler.affinity.pods import HOST, asking, to
+from tests.support.scheduler.cluster import node
+from tests.support.scheduler.loop import get, nodes_of, scheduled, scheduler
 
 
 async def test_a_pod_follows_the_one_that_it_must_be_near(autojump_clock: trio.abc.Clock) -> None:

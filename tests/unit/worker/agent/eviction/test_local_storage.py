@@ -7,7 +7,7 @@ from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import Container, EmptyDirVolumeSource, Pod, ResourceRequirements, Volume
 from orchestr8.worker.agent.eviction.local_storage import exceeded_limit, is_limited
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.world import container, pod, world
 
 MIB = 1 << 20
 

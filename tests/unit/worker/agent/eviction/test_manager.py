@@ -12,7 +12,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import ResourceRequirements
 from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollector
 from tests.fakes.host import GIB
-from tests.unit.worker.agent.world import World, container, pod, world
+from tests.support.agent.world import World, container, pod, world
 
 MIB = 1024**2
 

@@ -33,7 +33,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.worker.agent.volumes.persistent_volumes import volume_directory_tasks
 from tests.fakes.volumes import FakeVolumes
-from tests.unit.worker.agent.world import World, container, pod, world
+from tests.support.agent.world import World, container, pod, world
 
 USE = Volume(name="v", persistent_volume_claim=PersistentVolumeClaimVolumeSource(claim_name="data"))
 MOUNTED = container(volume_mounts=(VolumeMount(name="v", mount_path="/v"),))

@@ -21,10 +21,10 @@ from orchestr8.errors import Forbidden
 from orchestr8.master.nodes.pod_certificates import PodCertificateParams, PodCertificateService, wanted_request
 from orchestr8.rpc.service import NODES, RpcService
 from orchestr8.util.names import NameGenerator
-from tests import pod_signer
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.master.nodes.fakes import FakeStore, node_peer
-from tests.unit.worker.agent.world import World, pod, world
+from tests.support import pod_signer
+from tests.support.agent.world import World, pod, world
+from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.nodes.fakes import FakeStore, node_peer
 
 SOURCE = PodCertificateProjection(
     signer_name="example.com/mesh",

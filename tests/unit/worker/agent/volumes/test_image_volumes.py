@@ -11,8 +11,8 @@ from orchestr8.api.pods.pod import ImageVolumeSource, Volume, VolumeMount
 from orchestr8.worker.runtime.base import ContainerSpec
 from orchestr8.worker.runtime.image_store import DiskUse
 from tests.fakes.runtime import FakeRuntime
-from tests.unit.worker.agent.test_image_pulls import ANN, message, pull_secret
-from tests.unit.worker.agent.world import World, container, pod, world
+from tests.support.agent.image_pulls import ANN, message, pull_secret
+from tests.support.agent.world import World, container, pod, world
 
 DATA = "r.lab/data:1"
 MOUNT = VolumeMount(name="data", mount_path="/data")

@@ -43,7 +43,7 @@ from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.host.volumes.base import NfsShare, VolumeFailed
 from orchestr8.worker.agent.volumes import plan
 from orchestr8.worker.agent.volumes.pod_volumes import resolve_mounts
-from tests.unit.worker.agent.world import container, pod
+from tests.support.agent.world import container, pod
 
 CONF = ConfigMap(metadata=ObjectMeta(name="conf", namespace="default"), data={"a": "1", "b": "2"})
 KEY = Secret(metadata=ObjectMeta(name="key", namespace="default"), data={"token": b"s3cret"})

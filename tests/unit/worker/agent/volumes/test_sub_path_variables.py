@@ -8,7 +8,7 @@ from trio.testing import MockClock
 
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import EmptyDirVolumeSource, EnvVar, EnvVarSource, ObjectFieldSelector, Volume, VolumeMount
-from tests.unit.worker.agent.world import container, pod, world
+from tests.support.agent.world import container, pod, world
 
 
 @pytest.mark.parametrize(

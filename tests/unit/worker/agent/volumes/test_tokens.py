@@ -22,8 +22,8 @@ from orchestr8.pki import bearer_tokens
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.volumes import plan
-from tests.unit.master.apiserver.fakes import AUTHORITY
-from tests.unit.worker.agent.world import World, container, pod, world
+from tests.support.agent.world import World, container, pod, world
+from tests.support.apiserver.fakes import AUTHORITY
 
 SOURCE = ServiceAccountTokenProjection(path="token", audience="vault", expiration_seconds=1_000)
 VOLUME = Volume(name="t", projected=ProjectedVolumeSource(sources=(VolumeProjection(service_account_token=SOURCE),)))

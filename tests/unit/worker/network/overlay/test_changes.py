@@ -7,7 +7,7 @@ import msgspec
 from orchestr8.worker.network.base import OverlaySpec
 from orchestr8.worker.network.overlay.changes import OverlayPlan, plan, removal
 from orchestr8.worker.network.overlay.desired import desired_overlay
-from tests.unit.worker.network.overlay.simulated_nodes import LONG_AGO, after, me, own_key, peer, seen
+from tests.support.network.overlay.simulated_nodes import LONG_AGO, after, me, own_key, peer, seen
 
 VXLAN, WIREGUARD = OverlaySpec(mode="vxlan"), OverlaySpec(mode="wireguard")
 MINE, THEIRS = own_key(0, "o8wg0"), own_key(0, "o8wg0", "w2")

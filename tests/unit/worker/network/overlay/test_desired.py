@@ -15,7 +15,7 @@ from orchestr8.worker.network.overlay.desired import (
     node_routes,
 )
 from orchestr8.worker.network.overlay.model import DesiredOverlay, Route, WireGuardPeer, vxlan_mac
-from tests.unit.worker.network.overlay.simulated_nodes import LONG_AGO, after, me, own_key, peer, seen
+from tests.support.network.overlay.simulated_nodes import LONG_AGO, after, me, own_key, peer, seen
 
 DIRECT, VXLAN, ROUTES, WIREGUARD = (OverlaySpec(mode=mode) for mode in ("direct", "vxlan", "routes", "wireguard"))
 REQUIRED = OverlaySpec(mode="wireguard", required=True)

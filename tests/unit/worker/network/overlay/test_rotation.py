@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8.worker.network.base import NodeRoute, OverlaySpec
-from tests.unit.worker.network.overlay.simulated_nodes import Node, shake_hands
+from tests.support.network.overlay.simulated_nodes import Node, shake_hands
 
 NODES = 3
 

@@ -15,12 +15,11 @@ from hypothesis import strategies as st
 
 from orchestr8.worker.network import nft_table
 from orchestr8.worker.network.base import Backend, NodeRoute, ProxyPort
-from orchestr8.worker.network.nft_table import NftTable, parse_table
+from orchestr8.worker.network.nft_table import parse_table
 from orchestr8.worker.network.services.ruleset import LocalAddresses, port_rules, service_table
-from tests.unit.worker.network.services.nft_model import apply
+from tests.support.network.services.nft_model import apply
+from tests.support.network.services.ruleset import PLACE, ROUTES, made
 
-PLACE = LocalAddresses(node_ip="10.77.0.11", pod_cidr="10.70.1.0/24")
-ROUTES = (NodeRoute(node="w2", node_ips=("10.77.0.12",), pod_cidrs=("10.70.2.0/24",)),)
 BACKENDS = (Backend("10.70.1.5", 8080), Backend("10.70.2.5", 8080))
 WEB = ProxyPort(
     name="default/web/http",
@@ -36,12 +35,6 @@ PLACE6 = LocalAddresses(node_ip="fd77::11", pod_cidr="fd70:0:0:1::/64")
 backends = st.lists(
     st.sampled_from([Backend(f"10.70.{n % 3}.{n + 1}", 8080) for n in range(9)]), unique=True, max_size=4
 )
-
-
-def made(
-    ports: tuple[ProxyPort, ...], local: LocalAddresses = PLACE, routes: tuple[NodeRoute, ...] = ROUTES
-) -> NftTable:
-    return service_table(port_rules(ports, local, {}), local, routes)
 
 
 def of_ipv6(port: ProxyPort) -> ProxyPort:

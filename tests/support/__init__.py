@@ -1,0 +1,1 @@
+"""Helpers, sample objects and fixtures that several test modules share."""

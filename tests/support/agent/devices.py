@@ -1,0 +1,24 @@
+"""Helpers that test_devices.py shares with other tests."""
+
+from __future__ import annotations
+
+from orchestr8.worker.agent.host.devices import HostDevices
+from orchestr8.worker.agent.pods.devices import DeviceManager, device_patterns
+from tests.fakes.host import FakeHost
+
+GADGETS = b"""
+cdiVersion: 0.5.0
+kind: example.com/gadget
+devices: [{name: one}, {name: 2}, {name: all}]
+"""
+FOUND = HostDevices(
+    files={"/dev/tty*": ("/dev/ttyA", "/dev/ttyB"), "/dev/fuse": ("/dev/fuse",)}, cdi={"/etc/cdi/g.yaml": GADGETS}
+)
+
+
+async def devices() -> DeviceManager:
+    host = FakeHost()
+    host.found = FOUND
+    made = DeviceManager(device_patterns({"a.b/tty": ["/dev/tty*"]}))
+    await made.refresh(host)
+    return made

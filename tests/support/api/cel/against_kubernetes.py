@@ -1,0 +1,9 @@
+"""Helpers that test_against_kubernetes.py shares with other tests."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+EXPRESSIONS = [
+    line for line in Path(__file__).with_name("expressions.txt").read_text().splitlines() if not line.startswith("#")
+]

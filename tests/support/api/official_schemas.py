@@ -1,0 +1,17 @@
+"""Helpers that test_official_schemas.py shares with other tests."""
+
+from __future__ import annotations
+
+import json
+from functools import cache
+from importlib.resources import files
+from typing import Any
+
+OFFICIAL = "v1.37.0-local"
+
+
+@cache
+def official() -> dict[str, Any]:
+    folder = files("kubernetes_validate") / "kubernetes-json-schema" / OFFICIAL
+    definitions: dict[str, Any] = json.loads((folder / "_definitions.json").read_text())["$defs"]
+    return definitions

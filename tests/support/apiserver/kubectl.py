@@ -1,0 +1,94 @@
+"""Run the real kubectl against the handler and its local store, over HTTPS on a loopback address."""
+
+from __future__ import annotations
+
+import datetime as dt
+import os
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from orchestr8.master.apiserver.server import serve_api
+from orchestr8.pki import ca, certificates, kubeconfig, tls_contexts
+from orchestr8.pki.certificates import CertificateSubject
+from orchestr8.pki.files import TlsIdentity
+from tests.support.apiserver.local_api import Api
+from tests.support.go import QUICK_START
+
+_HOST = "127.0.0.1"
+_KUBECTL = str(Path(sys.executable).with_name("kubectl"))
+_SECONDS = 60
+
+
+class Kubectl:
+    def __init__(self, authority: ca.Authority, port: int, folder: Path) -> None:
+        self.authority = authority
+        self.port = port
+        self._server = f"https://{_HOST}:{port}"
+        self._folder = folder
+
+    async def __call__(
+        self,
+        *words: str,
+        who: CertificateSubject | None = None,
+        stdin: str = "",
+        code: int | None = 0,
+        editor: str = "",
+    ) -> subprocess.CompletedProcess[str]:
+        """``code``: how it must end; None: any way. ``editor``: the command that ``edit`` opens a file with."""
+        home = str(self._folder)
+        environment = {"HOME": home, "TMPDIR": home, "PATH": os.defpath, "KUBE_EDITOR": editor}
+        with trio.fail_after(_SECONDS):
+            done = await trio.run_process(
+                self._command(who or certificates.admin(), words),
+                stdin=stdin.encode(),
+                capture_stdout=True,
+                capture_stderr=True,
+                check=False,
+                env=environment | QUICK_START,
+            )
+        result = subprocess.CompletedProcess(words, done.returncode, done.stdout.decode(), done.stderr.decode())
+        assert code is None or result.returncode == code, result
+        return result
+
+    async def start(self, nursery: trio.Nursery, *words: str) -> trio.Process:
+        """A command that runs on; it is killed with the nursery. Its output can be read."""
+        command = self._command(certificates.admin(), words)
+        run = partial(trio.run_process, command, check=False, stdout=subprocess.PIPE, env={"HOME": str(self._folder)})
+        process: trio.Process = await nursery.start(run)
+        return process
+
+    def kubeconfig(self, who: CertificateSubject | None = None) -> Path:
+        subject = who or certificates.admin()
+        config = self._folder / f"{subject.name.replace('/', '_')}.kubeconfig"
+        if not config.exists():
+            config.write_text(kubeconfig.render(self.authority, subject, [self._server], dt.datetime.now(dt.UTC)))
+        return config
+
+    def _command(self, who: CertificateSubject, words: Sequence[str]) -> list[str]:
+        return [_KUBECTL, "--kubeconfig", str(self.kubeconfig(who)), "--cache-dir", str(self._folder), *words]
+
+
+@asynccontextmanager
+async def kubectl_for(api: Api, folder: Path) -> AsyncIterator[Kubectl]:
+    """Serve ``api`` to kubectl until the block ends."""
+    now = dt.datetime.now(dt.UTC)
+    authority, key = ca.create(now), ca.new_key()
+    certificate_pem = certificates.issue(authority, key.public_key(), certificates.master("m1", (_HOST,)), now)
+    tls = tls_contexts.api_server(TlsIdentity(authority.certificate_pem, certificate_pem, ca.key_to_pem(key)))
+    stopping = trio.Event()
+    async with trio.open_nursery() as nursery:
+
+        async def serve(task_status: trio.TaskStatus[tuple[str, int]]) -> None:
+            await serve_api(api.deps, tls, _HOST, 0, stopping=stopping, task_status=task_status)
+
+        _, port = await nursery.start(serve)
+        try:
+            yield Kubectl(authority, port, folder)
+        finally:
+            stopping.set()

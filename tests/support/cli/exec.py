@@ -1,0 +1,28 @@
+"""Helpers that test_exec.py shares with other tests."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+PODS = "/api/v1/namespaces/default/pods"
+
+
+@pytest.fixture(autouse=True)
+def web_1(api):
+    containers = [{"name": "side"}, {"name": "app"}]
+    metadata = {"name": "web-1", "namespace": "default", "labels": {"app": "web", "tier": "front"}}
+    metadata["annotations"] = {"kubectl.kubernetes.io/default-container": "app"}
+    status = {"phase": "Running"}
+    document = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata}
+    return api.put(f"{PODS}/web-1", {**document, "spec": {"containers": containers}, "status": status})
+
+
+def ended(code=0):
+    """The last message: how the command ended."""
+    said = {"status": "Success"}
+    if code:
+        causes = [{"reason": "ExitCode", "message": str(code)}]
+        said = {"status": "Failure", "reason": "NonZeroExitCode", "message": "failed", "details": {"causes": causes}}
+    return bytes([3]) + json.dumps(said).encode()

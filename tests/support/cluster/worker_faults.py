@@ -1,0 +1,18 @@
+"""Helpers that test_worker_faults.py shares with other tests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tests.cluster.lab import Host
+
+
+@contextmanager
+def broken_podman(host: Host) -> Iterator[None]:
+    """Replace podman, on this host alone, with a program that fails."""
+    host.run(["mount", "--bind", "/bin/false", "/usr/bin/podman"])
+    try:
+        yield
+    finally:
+        host.run(["umount", "/usr/bin/podman"])

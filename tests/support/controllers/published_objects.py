@@ -1,0 +1,15 @@
+"""Helpers that test_published_objects.py shares with other tests."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tests.support.controllers.cluster import World
+
+
+def follow(world: World, controller: Any, since: int, *arguments: Any) -> None:
+    """Run a controller for the keys that the changes since a revision wake, until nothing changes."""
+    while changes := list(world.state.since(since)):
+        since = world.state.revision
+        for woken in [each for change in changes for each in controller.affected(change, world.view)]:
+            world.step(controller.decide, woken, *arguments)

@@ -1,0 +1,276 @@
+"""Real HAProxy under the product's own supervisor, on an address of its own in 127.0.0.0/8, and a client for it."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import h2.connection
+import h2.events
+
+from orchestr8.master.ingress.proxy import haproxy, secret
+from orchestr8.master.ingress.proxy.pods import SUPERVISOR, SUPERVISOR_KEY
+from orchestr8.master.ingress.routes.model import Certificate, Routes
+from tests.cluster.api import until
+from tests.support import denied_signals
+from tests.support.echoes import Echoes, joined, load_certificate
+from tests.support.ports import free_port
+
+__all__ = ["Answer", "Echoes", "Proxy", "running_proxy"]
+_SECONDS = 20
+
+
+@dataclass
+class Answer:
+    status: int
+    headers: dict[str, str]
+    body: bytes
+    trailers: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def backend(self) -> str:
+        """The name of the echo that has answered; "" if the proxy has itself."""
+        return self.headers.get("x-echo-backend", "")
+
+    @property
+    def seen(self) -> dict[str, Any]:
+        return json.loads(self.body)
+
+
+class Proxy:
+    """``nameserver``: the only one that it asks, instead of this host's.
+
+    ``denied``: the signals that it may not send from its next start on, as ``denied_signals.py`` takes them.
+    """
+
+    def __init__(self, folder: Path, run: Path, environment: Mapping[str, str]) -> None:
+        number = free_port()  # no other test process has it
+        self.address = f"127.77.{number // 256}.{number % 256}"
+        self.nameserver = f"{self.address}:{number}"
+        self._config, self._data, self._run, self._log = folder / "config", folder / "data", run, folder / "proxy.log"
+        self._environment = {"LOOK_SECONDS": "0.01", "REST_SECONDS": "0.01", **environment}
+        self._supervisor: subprocess.Popen[bytes] | None = None
+        self._version, self._pids = "", set()
+        self.denied = ""
+        for each in (self._config, self._data):
+            each.mkdir(parents=True)
+        (self._config / SUPERVISOR_KEY).write_bytes(SUPERVISOR)
+        self._log.touch()
+
+    @property
+    def log(self) -> str:
+        return self._log.read_text(errors="replace")
+
+    @property
+    def pid(self) -> int:
+        """The process that has taken the last configuration."""
+        return int((self._run / "pid").read_text())
+
+    def serve(self, routes: Routes) -> None:
+        """Return when ``routes`` are served."""
+        said = self.offer(haproxy.configuration(routes))
+        assert said.startswith("proxy: serves"), f"{said}\n{(self._run / 'errors').read_text()}"
+
+    def hand_over(self, files: Mapping[str, str]) -> str:
+        """Put the files in place as a node does, and return their version."""
+        main = files[haproxy.MAIN_FILE].replace("parse-resolv-conf", f"nameserver test {self.nameserver}")
+        data = secret.packed({**files, haproxy.MAIN_FILE: main})
+        for name in (secret.ARCHIVE_KEY, secret.VERSION_KEY):
+            (self._config / "next").write_bytes(data[name])
+            (self._config / "next").rename(self._config / name)
+        return data[secret.VERSION_KEY].decode().strip()
+
+    def offer(self, files: Mapping[str, str]) -> str:
+        """Hand the files over, and return the supervisor's word about them."""
+        known, before = len(self.log), self.pid if self._supervisor and self._pids else None
+        version = self.hand_over(files)
+        start, self._version = 0 if version == self._version and self._supervisor else known, version
+        self._supervisor = self._supervisor or self._start()
+
+        def said() -> list[str]:
+            return [line for line in self.log[start:].splitlines() if line.startswith("proxy:") and version in line]
+
+        word = until("the supervisor has tried the configuration", said, holds=bool, step=0.005)[-1]
+        with contextlib.suppress(OSError, ValueError):
+            self._pids.add(self.pid)
+        if before is not None and before != self.pid and not self.denied:
+            until("the old process accepts no more", lambda: _listens(before), holds=lambda it: not it, step=0.005)
+        return word
+
+    def _start(self) -> subprocess.Popen[bytes]:
+        command = ["/bin/bash", self._config / SUPERVISOR_KEY, self._config, self._data, self._run]
+        if self.denied:
+            command = [sys.executable, denied_signals.__file__, self.denied, *command]
+        environment = {"PATH": f"{os.environ['PATH']}:/usr/sbin", "ADDRESS": self.address, **self._environment}
+        with self._log.open("ab") as log:
+            return subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def wait_for_exit(self) -> int:
+        assert self._supervisor is not None
+        return self._supervisor.wait(_SECONDS)
+
+    def kill(self) -> None:
+        """End all of it as the end of a container does; the next ``offer`` starts it again."""
+        if self._supervisor is not None:
+            self._supervisor.kill()
+            self._supervisor.wait()
+        with contextlib.suppress(OSError, ValueError):
+            self._pids.add(self.pid)
+        for pid in self._pids:
+            with contextlib.suppress(OSError):
+                if str(self._run).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
+                    os.kill(pid, signal.SIGKILL)
+                    until("the process has ended", lambda pid=pid: _has_ended(pid), holds=bool, step=0.005)
+        self._supervisor, self._pids = None, set()
+
+    def connect(
+        self,
+        port: int,
+        server_name: str | None = None,
+        *,
+        tls: bool = False,
+        trust: str = "",
+        client: Certificate | None = None,
+        http2: bool = False,
+    ) -> socket.socket:
+        """Open a connection. ``trust``: PEM by which the certificate is verified; it is not unless given."""
+        plain = socket.create_connection((self.address, port), _SECONDS)
+        if not (tls or trust):
+            return plain
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if trust:
+            context.load_verify_locations(cadata=trust)
+        else:
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        if client is not None:
+            load_certificate(context, client)
+        context.set_alpn_protocols(["h2" if http2 else "http/1.1"])
+        return context.wrap_socket(plain, server_hostname=server_name or None)
+
+    def ask(
+        self,
+        port: int,
+        host: str,
+        path: str = "/",
+        *,
+        method: str = "GET",
+        headers: Mapping[str, str] | None = None,
+        body: bytes | None = None,
+        server_name: str | None = None,
+        http2: bool = False,
+        **how: Any,
+    ) -> Answer:
+        """Send one request on a connection of its own. ``how``: as for ``connect``."""
+        name = host.partition(":")[0] if server_name is None else server_name
+        with self.connect(port, name, http2=http2, **how) as peer:
+            if http2:
+                stream = Http2Stream(peer, host, path, method, headers or {})
+                return stream.finish(body or b"")
+            connection = http.client.HTTPConnection(host)
+            connection.sock = peer
+            sent = {name: value.encode() for name, value in {"Host": host, **(headers or {})}.items()}
+            connection.request(method, path, body, sent)
+            with connection.getresponse() as answer:
+                received = [(name, value.encode("latin-1")) for name, value in answer.getheaders()]
+                return Answer(answer.status, joined(received), answer.read())
+
+
+class Http2Stream:
+    """One request over HTTP/2, which stays open until ``finish``."""
+
+    def __init__(self, peer: socket.socket, host: str, path: str, method: str, headers: Mapping[str, str]) -> None:
+        self._peer, self._http, self._answer, self._ended = (
+            peer,
+            h2.connection.H2Connection(),
+            Answer(0, {}, b""),
+            False,
+        )
+        scheme = "https" if isinstance(peer, ssl.SSLSocket) else "http"
+        first = {":method": method, ":scheme": scheme, ":authority": host, ":path": path}
+        self._http.initiate_connection()
+        self._http.send_headers(1, [*first.items(), *((name.lower(), value) for name, value in headers.items())])
+
+    def exchange(self, data: bytes) -> bytes:
+        """Send ``data`` and return as many bytes of the answer."""
+        self._http.send_data(1, data)
+        known = len(self._answer.body)
+        while len(self._answer.body) < known + len(data):
+            self._read()
+        return self._answer.body[known:]
+
+    def finish(self, data: bytes = b"") -> Answer:
+        self._http.send_data(1, data, end_stream=True)
+        while not self._ended:
+            self._read()
+        return self._answer
+
+    def _read(self) -> None:
+        self._peer.sendall(self._http.data_to_send())
+        head = self._exactly(9)
+        frame = head + self._exactly(int.from_bytes(head[:3]))
+        if head[3] == 7:  # GOAWAY lets open streams go on, which the library does not know
+            return
+        for event in self._http.receive_data(frame):
+            if isinstance(event, h2.events.ResponseReceived):
+                self._answer.headers = joined(event.headers)
+                self._answer.status = int(self._answer.headers.pop(":status"))
+            elif isinstance(event, h2.events.DataReceived):
+                self._answer.body += event.data
+            elif isinstance(event, h2.events.TrailersReceived):
+                self._answer.trailers = joined(event.headers)
+            elif isinstance(event, h2.events.StreamEnded):
+                self._ended = True
+            elif isinstance(event, h2.events.StreamReset):
+                raise ConnectionResetError("the stream was reset")
+
+    def _exactly(self, count: int) -> bytes:
+        data = b""
+        while len(data) < count:
+            if not (piece := self._peer.recv(count - len(data))):
+                raise ConnectionResetError("the connection was closed")
+            data += piece
+        return data
+
+
+def _has_ended(pid: int) -> bool:
+    """Tell whether all threads have: the first shows no sockets any more while another still holds them open."""
+    try:
+        return "\nState:\tZ" in (status := Path(f"/proc/{pid}/status").read_text()) and "\nThreads:\t1\n" in status
+    except OSError:
+        return True
+
+
+def _listens(pid: int) -> bool:
+    try:
+        rows = [line.split() for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]]
+        descriptors = list(Path(f"/proc/{pid}/fd").iterdir())
+    except OSError:
+        return False
+    held = set()
+    for each in descriptors:
+        with contextlib.suppress(OSError):
+            held.add(str(each.readlink()))
+    return any(row[3] == "0A" and f"socket:[{row[9]}]" in held for row in rows)
+
+
+@contextlib.contextmanager
+def running_proxy(folder: Path, **environment: str) -> Iterator[Proxy]:
+    """Yield a proxy that starts with its first routes. ``environment``: settings of the supervisor."""
+    with tempfile.TemporaryDirectory(prefix="o8-proxy-") as run:  # short enough for the names of sockets
+        proxy = Proxy(folder, Path(run), environment)
+        try:
+            yield proxy
+        finally:
+            proxy.kill()

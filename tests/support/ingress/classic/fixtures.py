@@ -1,0 +1,32 @@
+"""Real HAProxy that serves the Ingresses of a view, with an echo in the place of each address that it would dial."""
+
+from __future__ import annotations
+
+import functools
+import re
+
+import pytest
+from msgspec.structs import replace
+
+from orchestr8.master.ingress.classic import routing
+from orchestr8.master.ingress.proxy import haproxy
+from orchestr8.master.ingress.routes.model import Routes
+from tests.support.ingress.proxy.routes import HTTP, HTTPS
+
+
+@pytest.fixture(scope="module")
+def serve(proxy, echoes):
+    """Return a function that serves a view on HTTP and HTTPS. An echo is named like the address that it stands for;
+    addresses in 127.96.0.0/16 are dialled as they are."""
+    echo = functools.cache(lambda name: "ipv4@{}:{}".format(*echoes.start(name)))
+
+    def serving(view):
+        listeners = routing.ingress_routes(view).listeners
+        moved = tuple(replace(each, port=HTTP if each.protocol == "HTTP" else HTTPS) for each in listeners)
+        files = haproxy.configuration(Routes(listeners=moved))
+        main = re.sub(r"ipv[46]@(?!127\.96\.)(\S+)", lambda found: echo(found[1]), files[haproxy.MAIN_FILE])
+        said = proxy.offer({**files, haproxy.MAIN_FILE: main})
+        assert said.startswith("proxy: serves"), said
+        return proxy
+
+    return serving

@@ -1,0 +1,18 @@
+"""Helpers that test_hostile_text.py shares with other tests."""
+
+from __future__ import annotations
+
+import random
+
+PIECES = [
+    *"'\"\\#$%{}()[],;:&?*!|/ -.=aZ0é😀",
+    *("\n", "\r", "\t", "\0", "\x7f", "\u2028", "\ud800", "  ", "''", "\\'", "\\x0a", "\\1", "$1", "%%", "%0a", "%ci"),
+    *("${HOME}", '"$PATH"', "%[env(PATH)]", "{env.HOME}", " if TRUE", " }", "-f /etc/passwd", "\n  http-request deny"),
+]
+WHOLE = ["", "if", "unless", "-m", "--", "-i", "-f", "{", "}", "||", "!", "#", "'", ".if", "a" * 5000, "0.0.0.0"]
+
+
+def hostile(chance: random.Random) -> str:
+    if chance.random() < 0.15:
+        return chance.choice(WHOLE)
+    return chance.choice(["", "/"]) + "".join(chance.choices(PIECES, k=chance.randint(1, 4)))

@@ -1,0 +1,34 @@
+"""Helpers that test_sessions.py shares with other tests."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import trio
+
+from orchestr8.errors import NotFound
+from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from tests.support.nodes.fakes import Masters
+
+
+async def logs(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    """Three lines of a container that exists; what happens here happens on the worker."""
+    if params["uid"] != "u1":
+        raise NotFound(f"no pod {params['uid']} on this node")
+    for i in range(3):
+        await stream.send(f"line {i}\n".encode())
+
+
+async def echo(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async for message in stream:
+        await stream.send({"channel": "stdout", "data": message["data"].upper()})
+    await stream.send({"exit_code": 7})
+
+
+def worker_service(**streams: Any) -> RpcService:
+    return RpcService(streams={"pod.logs": logs, "pod.exec": echo, **streams}, roles=(MASTERS,))
+
+
+async def settled(made: Masters) -> None:
+    """Links are up and reports were exchanged."""
+    await trio.sleep(3)

@@ -1,0 +1,73 @@
+"""Build what pods ask of each other, in one line each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.meta import LabelSelector
+from orchestr8.api.pods.pod import (
+    Affinity,
+    Pod,
+    PodAffinity,
+    PodAffinityTerm,
+    PodAntiAffinity,
+    TopologySpreadConstraint,
+    WeightedPodAffinityTerm,
+)
+from tests.support.scheduler.cluster import pod
+
+HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+
+
+def labelled(**labels: str) -> LabelSelector:
+    return LabelSelector(match_labels=labels)
+
+
+def to(key: str, app: str = "web", **more: Any) -> PodAffinityTerm:
+    return PodAffinityTerm(topology_key=key, **{"label_selector": labelled(app=app), **more})
+
+
+def even(key: str, skew: int = 1, *, must: bool = True, app: str = "web", **more: Any) -> TopologySpreadConstraint:
+    when = "DoNotSchedule" if must else "ScheduleAnyway"
+    selector = {"label_selector": labelled(app=app), **more}
+    return TopologySpreadConstraint(topology_key=key, max_skew=skew, when_unsatisfiable=when, **selector)
+
+
+def asking(
+    name: str,
+    *,
+    near: Iterable[PodAffinityTerm] = (),
+    apart: Iterable[PodAffinityTerm] = (),
+    likes: Iterable[tuple[int, PodAffinityTerm]] = (),
+    dislikes: Iterable[tuple[int, PodAffinityTerm]] = (),
+    spread: Iterable[TopologySpreadConstraint] = (),
+    labels: dict[str, str] | None = None,
+    namespace: str = "default",
+    **more: Any,
+) -> Pod:
+    """A pod of the app "web" unless ``labels`` say otherwise; ``more``: see ``world.pod``."""
+    made = pod(name, **more)
+    affinity = Affinity(
+        node_affinity=made.spec.affinity.node_affinity if made.spec.affinity is not None else None,
+        pod_affinity=PodAffinity(
+            required_during_scheduling_ignored_during_execution=tuple(near),
+            preferred_during_scheduling_ignored_during_execution=_weighted(likes),
+        ),
+        pod_anti_affinity=PodAntiAffinity(
+            required_during_scheduling_ignored_during_execution=tuple(apart),
+            preferred_during_scheduling_ignored_during_execution=_weighted(dislikes),
+        ),
+    )
+    labels = labels if labels is not None else {"app": "web"}
+    return msgspec.structs.replace(
+        made,
+        metadata=msgspec.structs.replace(made.metadata, labels=labels, namespace=namespace),
+        spec=msgspec.structs.replace(made.spec, affinity=affinity, topology_spread_constraints=tuple(spread)),
+    )
+
+
+def _weighted(terms: Iterable[tuple[int, PodAffinityTerm]]) -> tuple[WeightedPodAffinityTerm, ...]:
+    return tuple(WeightedPodAffinityTerm(weight=weight, pod_affinity_term=term) for weight, term in terms)

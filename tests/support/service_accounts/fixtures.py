@@ -1,0 +1,12 @@
+"""Fixtures for the service accounts tests."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.apiserver.local_api import Api
+
+
+@pytest.fixture
+async def api() -> Api:
+    return Api()

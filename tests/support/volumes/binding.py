@@ -1,0 +1,13 @@
+"""Helpers that test_binding.py shares with other tests."""
+
+from __future__ import annotations
+
+from orchestr8.master.controllers.storage import volume_binding
+from orchestr8.store.command import Key
+from tests.support.controllers.cluster import World
+
+ALL = Key("PersistentVolumeClaim", "", "")
+
+
+def bind(made: World) -> None:
+    made.settle(volume_binding.decide, ALL)

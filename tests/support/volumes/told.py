@@ -1,0 +1,14 @@
+"""Helpers that test_told.py shares with other tests."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tests.support.controllers.cluster import World
+
+
+def world(*objects: Any) -> World:
+    made = World()
+    for each in objects:
+        made.put(each)
+    return made

@@ -1,0 +1,1 @@
+"""Programs that check the repository or generate parts of it."""

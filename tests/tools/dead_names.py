@@ -1,0 +1,142 @@
+"""Find names of files and modules in comments, docstrings and documents that do not exist (`make check` runs this).
+
+A file may be named by the end of its path, such as ``tests/unit/test_docs.py`` by ``test_docs.py``. Files of other
+projects are named without their ending, or by their address (https://...).
+"""
+
+from __future__ import annotations
+
+import ast
+import io
+import re
+import sys
+import tokenize
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parents[2]
+TOP_FOLDERS = ("orchestr8", "tests", "docs", "systemd", "distribution", ".ci")
+
+_FILE = re.compile(r"(?<![\w/.:*{}<>$=-])(?:[\w.-]+/)*[\w-]+\.(?:py|md)\b(?![/\w(-])")
+_FOLDER = re.compile(r"(?<![\w/.:*{}<>$=~-])(?:[a-z0-9_-]+/)+(?=[`\s),;:]|\.\s|$)")
+# orchestr8.io is our API group.
+_MODULE = re.compile(r"(?<![\w/.:@-])(?!orchestr8\.io\b)(?:orchestr8|tests)(?:\.[a-z_]\w*)+(?:\.\w+)*(?![\w/(-])")
+_TOP_MODULES = "|".join(sorted(path.stem for path in (ROOT / "orchestr8").iterdir() if path.stem[0] != "_"))
+# Of shorter names, such as ``store.view.View``, only classes and constants: ``store.view`` may also be a method.
+_CLASS = re.compile(rf"(?<![\w/.:@\"'-])(?:{_TOP_MODULES})(?:\.[a-z_]\w*)*\.[A-Z]\w*")
+_LINK = re.compile(r"\]\((?!https?:)([^)\s]+)\)")
+_HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
+_DEFINITIONS = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
+
+
+class DeadName(NamedTuple):
+    """A name that stands for nothing, and where it is written."""
+
+    path: Path
+    line: int
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.path.relative_to(ROOT)}:{self.line}: there is no {self.name}"
+
+
+def dead_names(path: Path) -> list[DeadName]:
+    """Return what the file names in vain: a Python file in its comments and docstrings, a document anywhere."""
+    text = path.read_text()
+    if path.suffix == ".md":
+        dead = [*_dead_links(path, text), *_dead_in(_LINK.sub("]", text))]
+    else:
+        dead = list(_dead_in(text))
+        if dead:  # only now is it worth knowing what is a comment or docstring
+            begins = _comments_and_docstrings(text)
+            dead = [each for each in dead if each[1] >= begins.get(each[0], sys.maxsize)]
+    return [DeadName(path, line, name) for line, _, name in sorted(dead)]
+
+
+def _dead_in(text: str) -> Iterator[tuple[int, int, str]]:
+    checks = ((_FILE, _is_path), (_FOLDER, _is_path), (_MODULE, _is_module), (_CLASS, _is_in_program))
+    for pattern, exists in checks:
+        yield from (_place(match, 0) for match in pattern.finditer(text) if not exists(match[0].rstrip("/")))
+
+
+def _dead_links(path: Path, text: str) -> Iterator[tuple[int, int, str]]:
+    for match in _LINK.finditer(text):
+        name, _, part = match[1].partition("#")
+        page = path.parent / name if name else path
+        if not page.exists() or (part and part not in _headings(page)):
+            yield _place(match, 1)
+
+
+@cache
+def _headings(page: Path) -> frozenset[str]:
+    """Return the names under which links reach the headings of a page, as GitHub makes them."""
+    text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
+    return frozenset(re.sub(r"[^\w\s-]", "", title.lower()).replace(" ", "-") for title in _HEADING.findall(text))
+
+
+def _place(match: re.Match[str], group: int) -> tuple[int, int, str]:
+    """The match's line, its column and the text of its group."""
+    before = match.string[: match.start()]
+    return before.count("\n") + 1, len(before) - before.rfind("\n") - 1, match[group]
+
+
+def _comments_and_docstrings(source: str) -> dict[int, int]:
+    """Return the lines that have a comment or docstring, each with the column at which that begins."""
+    tokens = tokenize.generate_tokens(io.StringIO(source).readline)
+    begins = {token.start[0]: token.start[1] for token in tokens if token.type == tokenize.COMMENT}
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, _DEFINITIONS) and ast.get_docstring(node, clean=False) is not None:
+            begins |= dict.fromkeys(range(node.body[0].lineno, (node.body[0].end_lineno or 0) + 1), 0)
+    return begins
+
+
+@cache
+def _path_ends() -> frozenset[str]:
+    """Every file and folder by each end of its path."""
+    within = [each.relative_to(ROOT) for top in TOP_FOLDERS for each in (ROOT / top).rglob("*")]
+    paths = [each.parts for each in within if "__pycache__" not in each.parts]
+    paths += [(each.name,) for each in ROOT.iterdir()]
+    return frozenset("/".join(parts[start:]) for parts in paths for start in range(len(parts)))
+
+
+def _is_path(name: str) -> bool:
+    return name in _path_ends()
+
+
+@cache
+def _is_module(name: str) -> bool:
+    """Tell whether the dotted name is a module, or something that the text of a module or package mentions."""
+    parts = name.split(".")
+    for count in range(len(parts), 0, -1):
+        module = ROOT.joinpath(*parts[:count])
+        source = module / "__init__.py" if module.is_dir() else module.with_suffix(".py")
+        if source.exists():
+            return count == len(parts) or re.search(rf"\b{parts[count]}\b", source.read_text()) is not None
+        if module.is_dir():
+            return count == len(parts)
+    return False
+
+
+def _is_in_program(name: str) -> bool:
+    return _is_module(f"orchestr8.{name}")
+
+
+def main() -> int:
+    """Print every dead name; return 1 if there is one."""
+    files = [path for top in TOP_FOLDERS for kind in ("*.py", "*.md") for path in (ROOT / top).rglob(kind)]
+    dead = [each for path in sorted([ROOT / "README.md", *files]) for each in dead_names(path)]
+    for each in dead:
+        print(each)
+    if dead:
+        print(
+            "A comment, docstring or document names a file or module that does not exist (any more).\n"
+            "Write its present name, or the end of its path (agent/pods/sync.py); better, say what it does instead.\n"
+            "docs/reference/conformance.md follows tests that moved: .venv/bin/python -m tests.conformance none"
+        )
+    return 1 if dead else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
