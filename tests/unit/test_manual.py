@@ -29,7 +29,7 @@ PARTS = [part.replace("\n", " ").strip() for line in QUOTED + IN_BLOCKS for part
 COMMANDS = sorted({part for part in PARTS if part.startswith("orchestr8 ")})
 ROW = re.compile(r"^\| `(\w+\.\w+)` \| ?(.*?) ?\|", flags=re.MULTILINE)
 _BLOCKS = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
-# Those of Gateway API need its definitions: master/controllers/gateway/test_installation.py applies them.
+# Those of Gateway API need its definitions: master/ingress/gateway/test_installation.py applies them.
 YAML = [text for text in _BLOCKS if not text.startswith("apiVersion: gateway.networking.k8s.io/")]
 CLUSTER_SETTINGS = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
 

@@ -1,7 +1,7 @@
 """Test that the simulation notices a missing protection or a broken promise within some seeds.
 
-G2 and G3 need schedules made by hand (tests/unit/raft/test_pysyncobj_defects.py), because random ones do not find them
-in thousands of histories.
+G2 and G3 need schedules made by hand (tests/unit/raft/core/test_pysyncobj_defects.py), because random ones do not find
+them in thousands of histories.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Helpers that test_pod_status.py shares with other tests."""
+"""Helpers that test_status.py shares with other tests."""
 
 from __future__ import annotations
 

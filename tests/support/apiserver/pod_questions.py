@@ -1,4 +1,4 @@
-"""Helpers that test_pod_questions.py shares with other tests."""
+"""Helpers that test_route.py shares with other tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_pages.py shares with other tests."""
+"""Helpers that test_dashboard_pages.py shares with other tests."""
 
 from __future__ import annotations
 

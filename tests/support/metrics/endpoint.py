@@ -1,4 +1,4 @@
-"""Helpers that test_endpoint.py shares with other tests."""
+"""Helpers that test_metrics_endpoint.py shares with other tests."""
 
 from __future__ import annotations
 

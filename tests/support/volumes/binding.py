@@ -1,4 +1,4 @@
-"""Helpers that test_binding.py shares with other tests."""
+"""Helpers that test_volume_binding.py shares with other tests."""
 
 from __future__ import annotations
 

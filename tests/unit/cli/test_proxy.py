@@ -24,8 +24,8 @@ from orchestr8.client.session import open_client
 from orchestr8.errors import ConfigError, Unavailable
 from tests.support.cli import api_server
 from tests.support.cli.exec import (
-    PODS,  # noqa: F401 - a fixture
-    ended,  # noqa: F401 - a fixture
+    PODS,
+    ended,
     web_1,  # noqa: F401 - a fixture
 )
 from tests.support.cli.fixtures import Cli

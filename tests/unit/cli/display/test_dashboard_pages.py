@@ -16,7 +16,7 @@ from tests.support.cli import api_server
 from tests.support.cli.pages import CATALOGUE, page_of
 from tests.support.cli.terminal import (
     hostile,  # noqa: F401 - a fixture
-    typed,  # noqa: F401 - a fixture
+    typed,
 )
 
 

@@ -6,7 +6,7 @@ from orchestr8.cli.display import redraw
 from tests.support.cli import api_server
 from tests.support.cli.terminal import (
     hostile,  # noqa: F401 - a fixture
-    typed,  # noqa: F401 - a fixture
+    typed,
 )
 
 STATUS = ("GET", "/orchestr8/v1/status")

@@ -6,13 +6,13 @@ import json
 import subprocess
 import sys
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
 from tests.support.ingress.gateway.fixtures import own_address, service
 from tests.support.ingress.gateway.manifests import backend, gateway, https, listener, route, rule, values
 from tests.support.ingress.proxy.routes import TRUST
+from tests.tools.dead_names import ROOT
 
 conformance = pytest.mark.conformance
 NOTHING = "UNIMPLEMENTED"
@@ -23,7 +23,7 @@ def peer():
     addresses = {name: own_address() for name in ("g1", "g2", "g3")}
     command = [
         sys.executable,
-        Path(__file__).with_name("grpc_peer.py"),
+        ROOT / "tests/support/ingress/gateway/grpc_peer.py",
         *(f"{n}={a}:8080" for n, a in addresses.items()),
     ]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
