@@ -52,12 +52,14 @@ test-vm: venv
 	@.ci/packages $(VM_PACKAGES)
 	$(BIN)/python -m tests.vm $(ONLY)
 
-check: venv .tmp/actionlint
+check: venv .tmp/actionlint .tmp/biome .tmp/typescript
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	.tmp/actionlint/bin/actionlint
+	cd orchestr8/dashboard && $(CURDIR)/.tmp/biome/biome ci --error-on-warnings .
+	.tmp/typescript/lib/tsc -p orchestr8/dashboard
 	$(BIN)/python -m tests.tools.dead_names
 
 dist: venv
@@ -138,6 +140,11 @@ test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp
 	@rm -rf $@.new && mkdir -p $@.new
 	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
 	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@
+
+# Native programs from npm, with pinned versions and checksums. They do not need Node.js.
+.tmp/biome .tmp/typescript: tests/tools/dashboard_tools.py | venv
+	@echo "fetching $(@F) from npm"
+	@$(BIN)/python -m tests.tools.dashboard_tools $(@F) $@
 
 .tmp/axe.min.js: | venv
 	@echo "fetching axe-core from npm"

@@ -23,15 +23,7 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api import kinds
-from orchestr8.errors import (
-    AlreadyExists,
-    BadRequest,
-    Conflict,
-    Invalid,
-    LimitExceeded,
-    NotFound,
-    Orchestr8Error,
-)
+from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Invalid, LimitExceeded, NotFound, Orchestr8Error
 from orchestr8.store import snapshot, staging
 from orchestr8.store.command import (
     ABSENT,

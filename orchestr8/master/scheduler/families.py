@@ -7,10 +7,7 @@ from weakref import WeakValueDictionary, ref
 import msgspec
 
 from orchestr8.api.images.names import normalize
-from orchestr8.api.pods.pod import (
-    Pod,
-    PodSpec,
-)
+from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, pod_constraints
 from orchestr8.master.scheduler.info import (
     NO_VOLUME_REQUIREMENTS,

@@ -11,16 +11,7 @@ from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import FOR_EVER, config_map, container, pod
 from tests.cluster.space import Space
-from tests.cluster.volumes.objects import (
-    ended,
-    event_when,
-    has_ended,
-    inside,
-    mount,
-    output,
-    runs,
-    secret,
-)
+from tests.cluster.volumes.objects import ended, event_when, has_ended, inside, mount, output, runs, secret
 
 
 @pytest.mark.conformance(

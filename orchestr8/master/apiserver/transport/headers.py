@@ -16,14 +16,7 @@ from typing import NamedTuple
 import h11
 
 from orchestr8.errors import BadRequest
-from orchestr8.master.apiserver.messages import (
-    VALUE_SEPARATOR,
-    ClientCertificate,
-    Headers,
-    Query,
-    Request,
-    Response,
-)
+from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, ClientCertificate, Headers, Query, Request, Response
 
 _LINE = re.compile(rb"(GET|POST|PUT|PATCH|DELETE) ([!-~]+) HTTP/1\.1\r\n")
 _LENGTH = re.compile(rb"\r\ncontent-length: ?([0-9]{1,7})(?=\r\n[^ \t])", re.IGNORECASE)

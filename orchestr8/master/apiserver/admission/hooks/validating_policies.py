@@ -11,11 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from orchestr8.api.admission.policies import (
-    ValidatingAdmissionPolicy,
-    ValidatingAdmissionPolicyBinding,
-    Validation,
-)
+from orchestr8.api.admission.policies import ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Validation
 from orchestr8.api.admission.webhooks import POLICY_VARIABLES
 from orchestr8.api.cel.engine import EvaluationFailed, compile_expression
 from orchestr8.logs import get_logger
