@@ -320,8 +320,8 @@ async def test_an_answer_of_a_server_that_is_not_to_be_asked_any_more_is_not_rem
 @pytest.mark.parametrize(
     ("wire", "rcode"),
     [
-        (dns.message.make_query("x.", "AXFR").to_wire(), dns.rcode.REFUSED),
-        (dns.message.make_query("version.bind.", "TXT", "CH").to_wire(), dns.rcode.REFUSED),
+        (dns.message.make_query("x.", "AXFR", id=1).to_wire(), dns.rcode.REFUSED),
+        (dns.message.make_query("version.bind.", "TXT", "CH", id=1).to_wire(), dns.rcode.REFUSED),
         (b"\x12\x34\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00", dns.rcode.FORMERR),
         (b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\xff", dns.rcode.FORMERR),
         (b"\x12\x34\x20\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01", dns.rcode.NOTIMP),
