@@ -17,7 +17,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import trio
 
-from orchestr8.backup import directory as folder
+from orchestr8.backup import directory as backup_directory
 from orchestr8.backup import schedule
 from orchestr8.backup.directory import BackupDirectory
 from orchestr8.backup.protocols import BackupLocation, CopyStatus, CopyTarget, TargetFailed
@@ -139,7 +139,7 @@ async def keep_copies(
 
 async def _reconcile(local_backups: BackupDirectory, target: CopyTarget, keep: int) -> None:
     in_thread = functools.partial(trio.to_thread.run_sync, abandon_on_cancel=True)
-    copied = [name for name in await in_thread(target.names) if folder.is_name(name)]
+    copied = [name for name in await in_thread(target.names) if backup_directory.is_name(name)]
     upload, delete = schedule.to_copy(await in_thread(local_backups.names), copied, keep)
     for name in upload:
         await in_thread(target.put, local_backups.path / name)

@@ -37,7 +37,7 @@ def create_backup(
     key: RecoveryKey,
     reason: str,
     now: dt.datetime,
-    chance: random.Random,
+    rng: random.Random,
     spare: str = "",
 ) -> Path:
     """Write the file, and prune the oldest backups beyond ``location.settings.keep``. Raise OSError.
@@ -53,7 +53,7 @@ def create_backup(
         version=__version__,
         reason=reason,
         key_id=key.id,
-        salt=chance.randbytes(encryption.SALT_BYTES).hex(),
+        salt=rng.randbytes(encryption.SALT_BYTES).hex(),
         build=program_build(),
     )
     existing = backups.names()
@@ -88,12 +88,12 @@ def create_backup_of_stopped_master(
     epoch: int,
     reason: str,
     now: dt.datetime,
-    chance: random.Random,
+    rng: random.Random,
 ) -> Path:
     """Back up the state on a stopped master's disk, before an operator changes it manually."""
     host_keys = keys.load(location.pki)
     if not host_keys:
-        host_keys = (keys.new(chance),)
+        host_keys = (keys.new(rng),)
         keys.save(location.pki, host_keys)
     dump = StateDump(state.revision, state.dump_for_backup())
     return create_backup(
@@ -106,7 +106,7 @@ def create_backup_of_stopped_master(
         key=host_keys[0],
         reason=reason,
         now=now,
-        chance=chance,
+        rng=rng,
     )
 
 

@@ -18,7 +18,7 @@ import msgspec
 import trio
 
 from orchestr8.backup import archive, create, schedule
-from orchestr8.backup import directory as folder
+from orchestr8.backup import directory as backup_directory
 from orchestr8.backup.archive import Verified
 from orchestr8.backup.copies import keep_copies
 from orchestr8.backup.create import create_backup
@@ -132,19 +132,19 @@ class BackupManager:
         *,
         clock: Clock,
         names: NameGenerator,
-        chance: random.Random,
+        rng: random.Random,
     ) -> None:
         self.me = me
         self.store = store
         self.folder = BackupDirectory(location.folder)
-        self.key_sync = RecoveryKeySync(store, location.pki, me, clock=clock, names=names, chance=chance)
+        self.key_sync = RecoveryKeySync(store, location.pki, me, clock=clock, names=names, rng=rng)
         self.status = BackupStatus(
             master=me, enabled=location.settings.enabled, folder=str(location.folder), since=clock.now()
         )
         self._location = location
         self._trust = trust
         self._clock = clock
-        self._random = chance
+        self._random = rng
         self._one_at_a_time = trio.Lock()
         self._updates = trio.Lock()
         self._backup_created = trio.Event()
@@ -182,7 +182,7 @@ class BackupManager:
 
     async def before_restore(self, spare: str) -> BackupEntry:
         """Back up the state that a restore is about to replace."""
-        return await self.create(folder.BEFORE_RESTORE, spare)
+        return await self.create(backup_directory.BEFORE_RESTORE, spare)
 
     async def verify(self, name: str) -> Verified:
         """Verify a backup by loading it into a separate state. Raise NotFound, CorruptState or BadRequest."""
@@ -211,7 +211,9 @@ class BackupManager:
         async with self._updates:  # otherwise an older listing could overwrite a newer one
             entries, now = await self.entries(), self._clock.now()
             backups = [
-                (each, each.header.made_at) for each in entries if each.header and not folder.is_before_restore(each)
+                (each, each.header.made_at)
+                for each in entries
+                if each.header and not backup_directory.is_before_restore(each)
             ]
             newest = next((each for each, made_at in backups if not schedule.is_future_dated(made_at, now)), None)
             verified = await trio.to_thread.run_sync(self.folder.last_verified)
@@ -259,7 +261,7 @@ class BackupManager:
         if reason:
             await self.create(reason)
         elif schedule.verify_due(now, report.newest_at, report.verified.at if report.verified is not None else None):
-            await self.verify(folder.LATEST)
+            await self.verify(backup_directory.LATEST)
 
     # -- internal -------------------------------------------------------------------------------------
 
@@ -276,7 +278,7 @@ class BackupManager:
             key=key,
             reason=reason,
             now=self._clock.now(),
-            chance=self._random,
+            rng=self._random,
             spare=spare,
         )
         return await trio.to_thread.run_sync(create_file)

@@ -62,7 +62,7 @@ async def restore_into_new_cluster(
     *,
     force: bool,
     now: dt.datetime,
-    chance: random.Random,
+    rng: random.Random,
 ) -> NewCluster:
     """Restore the backup in ``file`` as a new cluster whose only voter is ``name``.
 
@@ -77,10 +77,10 @@ async def restore_into_new_cluster(
     state.begin_new_history()
     new = directory / _NEW
     try:
-        encryption = await trio.to_thread.run_sync(_prepare, new, verified, keys, chance)
+        encryption = await trio.to_thread.run_sync(_prepare, new, verified, keys, rng)
         async with DirectoryDisk(new / _RAFT) as plain:
             disk = EncryptedDisk(plain, encryption)
-            await foundings.prepare(disk, _founding(verified, name, members, now, chance), state)
+            await foundings.prepare(disk, _founding(verified, name, members, now, rng), state)
             await foundings.complete(disk, name)
         aside = await trio.to_thread.run_sync(
             _swap_directories, directory, new, directory / f"aside-{now:%Y%m%dT%H%M%SZ}"
@@ -105,23 +105,21 @@ def addresses(verified: Verified, name: str, address: str | None) -> dict[str, s
     }
 
 
-def _founding(
-    verified: Verified, name: str, members: dict[str, str], now: dt.datetime, chance: random.Random
-) -> Founding:
+def _founding(verified: Verified, name: str, members: dict[str, str], now: dt.datetime, rng: random.Random) -> Founding:
     invited = {other: Member(INVITED, at, voter=False) for other, at in members.items() if other != name}
     # The backup cannot know about later epochs, but the Unix time is higher than all of them.
     epoch = max(verified.contents.epoch + 1, int(now.timestamp()))
-    return foundings.new_history(name, members[name], invited, epoch=epoch, index=_INDEX, term=_TERM, random=chance)
+    return foundings.new_history(name, members[name], invited, epoch=epoch, index=_INDEX, term=_TERM, random=rng)
 
 
-def _prepare(new: Path, verified: Verified, keys: Sequence[RecoveryKey], chance: random.Random) -> EncryptionKeys:
+def _prepare(new: Path, verified: Verified, keys: Sequence[RecoveryKey], rng: random.Random) -> EncryptionKeys:
     shutil.rmtree(new, ignore_errors=True)
     sealing = [each for each in keys if each.id == verified.header.key_id]
     files.save_authority(new / _PKI, ca.load(verified.contents.ca_pem, verified.contents.ca_key_pem))
     if verified.contents.authorities:
         authorities.save(new / _PKI, authorities.decode(verified.contents.authorities))
     recovery_keys.save(new / _PKI, [*sealing, *keys])
-    encryption = EncryptionKeys(new / _PKI, chance)
+    encryption = EncryptionKeys(new / _PKI, rng)
     encryption.ensure_generation(FIRST)
     return encryption
 

@@ -188,7 +188,7 @@ class RecoveryKeySync:
     """Synchronises this host's recovery ``keys`` with the cluster's. The first key encrypts, and all decrypt."""
 
     def __init__(
-        self, store: BackupStore, pki: Path, me: str, *, clock: Clock, names: NameGenerator, chance: random.Random
+        self, store: BackupStore, pki: Path, me: str, *, clock: Clock, names: NameGenerator, rng: random.Random
     ) -> None:
         self.keys: tuple[RecoveryKey, ...] = ()
         self._store = store
@@ -196,7 +196,7 @@ class RecoveryKeySync:
         self._me = me
         self._clock = clock
         self._names = names
-        self._random = chance
+        self._random = rng
         self._settled = trio.Event()
         self._started_at = clock.monotonic_seconds()
 

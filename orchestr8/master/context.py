@@ -35,7 +35,7 @@ class MasterContext:
     disk: Disk
     clock: Clock
     names: NameGenerator
-    chance: random.Random
+    rng: random.Random
     backups: BackupLocation | None = None  # None: backups are disabled
     written_at: dt.datetime | None = None
     web: WebClient | None = None  # None: no ACME certificates are requested
@@ -44,7 +44,7 @@ class MasterContext:
     ping: Ping | None = None  # None: the hosts of unresponsive nodes are not pinged
     knock: PortProbe | None = None  # None: the other masters' API ports are not probed
     instruments: Instruments | None = None  # None: no host checks for `orchestr8 doctor`
-    key_folder: TrustStorage | None = None  # None: new CAs and revocations are kept only in memory
+    trust_storage: TrustStorage | None = None  # None: new CAs and revocations are kept only in memory
     inbox: UpgradeHost | None = None  # None: this master does not take part in `orchestr8 upgrade`
     read_commit: ReadCommit | None = None  # None: git sources are not synced
     deliver: Deliver | None = None  # None: no notifications are sent

@@ -66,7 +66,7 @@ def leader_tasks(
             nursery.start_soon(maintain_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:
-                hosts = prober = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.chance)
+                hosts = prober = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.rng)
                 nursery.start_soon(prober.run)
             admit = functools.partial(admit_pods, deps)
             await run_controllers(

@@ -99,7 +99,7 @@ class ServeApi(Protocol):
 
 async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
     """Run a master on this host until ``lifetime`` stops it. Raises ConfigError if the host was never set up."""
-    clock, chance = Clock(), random.SystemRandom()
+    clock, rng = Clock(), random.SystemRandom()
     data_dir = Path(settings.master.data_dir)
     addresses = (settings.master.address, settings.master.name, *api_server_names(settings.network.service_cidr))
     tls = await trio.to_thread.run_sync(MasterTls, data_dir / "pki", settings.master.name, addresses, clock)
@@ -114,7 +114,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
 
     async def run_once() -> None:
         written_at = await trio.to_thread.run_sync(last_written, data_dir / "raft")
-        keys = await trio.to_thread.run_sync(EncryptionKeys, data_dir / "pki", chance)
+        keys = await trio.to_thread.run_sync(EncryptionKeys, data_dir / "pki", rng)
         if written_at is None:
             await trio.to_thread.run_sync(keys.ensure_generation, FIRST)
         async with DirectoryDisk(data_dir / "raft") as plain, DirectoryDisk(data_dir / "history") as history:
@@ -125,7 +125,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 disk,
                 clock,
                 system_name_generator(),
-                chance,
+                rng,
                 backup_location,
                 written_at,
                 web_request,
@@ -134,7 +134,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 is_reachable,
                 probe_port,
                 Instruments.of(settings.master.name, master=settings.master),
-                key_folder=tls,
+                trust_storage=tls,
                 inbox=Inbox(MASTER),
                 read_commit=read_commit,
                 deliver=deliver,
@@ -144,7 +144,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
 
     with exclusive_state(data_dir):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(tls.renew_when_due, chance)
+            nursery.start_soon(tls.renew_when_due, rng)
             await run_and_reopen(run_once)
             nursery.cancel_scope.cancel()
 
@@ -158,7 +158,7 @@ async def serve_master(
     rpc_service = RpcService()
     raft_settings = RaftSettings(node_id=me, members=members)
     async with open_store(
-        raft_settings, context.network, context.disk, context.chance, rpc_service, context.clock
+        raft_settings, context.network, context.disk, context.rng, rpc_service, context.clock
     ) as store:
         nodes = NodeService(
             store,
@@ -167,7 +167,7 @@ async def serve_master(
             dial=lambda address: connect(context.network, address, rpc_service),
             clock=context.clock,
             names=context.names,
-            chance=context.chance,
+            rng=context.rng,
             service_cidr=settings.network.service_cidr,
         )
         tokens = BootstrapTokens(Path(settings.master.data_dir) / "bootstrap-tokens")
@@ -188,7 +188,7 @@ async def serve_master(
         rpc_service.include(NodeTokenService(store, trust, context.clock, context.names).service)
         rpc_service.include(PodCertificateService(store, context.clock, context.names).service)
         rpc_service.include(mirror_pod_service(store, context.clock, context.names))
-        keeper = TrustKeeper(trust, store, nodes.workers, context.key_folder, context.clock, context.names)
+        keeper = TrustKeeper(trust, store, nodes.workers, context.trust_storage, context.clock, context.names)
         rpc_service.include(keeper.service())
         deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, backups, rpc_service)
         if context.instruments is not None:
@@ -197,7 +197,7 @@ async def serve_master(
             deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
         rpc_service.include(kubelet_access_service(deps))
         server = f"https://{host_port(settings.master.address, settings.master.api_port)}"
-        sessions = BrowserSessions(deps, server, context.chance, nodes.workers.ask_masters)
+        sessions = BrowserSessions(deps, server, context.rng, nodes.workers.ask_masters)
         rpc_service.include(sessions.service())
         deps = replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page)
         history = History(store, context.clock, context.history)
@@ -261,7 +261,7 @@ def _backups(
     if context.backups is None:
         return None
     manager = BackupManager(
-        store, context.backups, trust, me, clock=context.clock, names=context.names, chance=context.chance
+        store, context.backups, trust, me, clock=context.clock, names=context.names, rng=context.rng
     )
     peers = BackupPeers(manager, lambda address: connect(context.network, address, rpc_service))
     rpc_service.include(peers.service())

@@ -30,12 +30,12 @@ o8_unpack() {
   sync -f "$o8_new" 2>/dev/null
   # If two first runs race, one rename wins and both use its tree.
   mv -T "$o8_new" "$o8_tree" 2>/dev/null || o8_is_there ||
-    o8_fail "$o8_tree is damaged, or somebody else's" "remove it"
+    o8_fail "$o8_tree is damaged or belongs to another user" "remove it"
   touch "$o8_tree"
   cd "$o8_cache" && ls -t | grep '^[0-9].*-[0-9a-f]\{12\}$' | tail -n +4 | while read -r o8_old; do rm -rf "./$o8_old"; done
 }
 
-o8_elsewhere="set XDG_CACHE_HOME to another folder of your own"
+o8_elsewhere="set XDG_CACHE_HOME to another directory that you own"
 o8_cache=
 # Root owns /var/cache. Skip directories of other users, such as the home that `sudo -E` leaves set.
 for o8_base in "${XDG_CACHE_HOME-}" /var/cache "${HOME:+$HOME/.cache}"; do

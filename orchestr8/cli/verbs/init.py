@@ -327,11 +327,11 @@ def restore_cluster(
         raise Failure(f"{directory} already contains a master's data", "add --force to move it aside and continue", 4)
     keys = _recovery_keys(key_text, directory)
     at = host_port(address, 7443) if address is not None else None
-    now, chance = dt.datetime.now(dt.UTC), random.SystemRandom()
+    now, rng = dt.datetime.now(dt.UTC), random.SystemRandom()
 
     async def restore() -> NewCluster:
         return await new_cluster.restore_into_new_cluster(
-            file, keys, directory, name, at, force=force, now=now, chance=chance
+            file, keys, directory, name, at, force=force, now=now, rng=rng
         )
 
     with exclusive_state(directory):  # a running master would keep writing to the directories that are moved aside

@@ -188,7 +188,7 @@ def _back_up(settings: MasterSettings, own: Authorities, copy: SurvivingCopy) ->
             epoch=copy.members.epoch,
             reason="before recover",
             now=dt.datetime.now(dt.UTC),
-            chance=random.SystemRandom(),
+            rng=random.SystemRandom(),
         )
     except OSError as error:
         raise Failure(

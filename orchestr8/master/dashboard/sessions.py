@@ -57,12 +57,12 @@ class BrowserSessions:
     """Handles logins on one master. ``server`` is its URL. For ``ask_masters``, see WorkerSessions.ask_masters."""
 
     def __init__(
-        self, deps: ApiDeps, server: str, chance: random.Random, ask_masters: Callable[[str, Any], Awaitable[list[Any]]]
+        self, deps: ApiDeps, server: str, rng: random.Random, ask_masters: Callable[[str, Any], Awaitable[list[Any]]]
     ) -> None:
         self._deps = deps
         self._verify_token: TokenVerifier = deps.verifier
         self._server = server
-        self._random = chance
+        self._random = rng
         self._ask_masters = ask_masters
         self._links = LoginLinks()
 

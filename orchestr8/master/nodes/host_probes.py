@@ -41,13 +41,13 @@ class HostProber:
     """Prober of unresponsive hosts for one leadership term. Must be created inside trio."""
 
     def __init__(
-        self, store: NodeStore, heartbeats: Heartbeats, workers: WorkerSessions, ping: Ping, chance: Random
+        self, store: NodeStore, heartbeats: Heartbeats, workers: WorkerSessions, ping: Ping, rng: Random
     ) -> None:
         self._store = store
         self._heartbeats = heartbeats
         self._workers = workers
         self._ping = ping
-        self._rng = chance
+        self._rng = rng
         self._leading_since = trio.current_time()
         self._answered: dict[str, float] = {}
         self._unanswered: dict[str, float] = {}

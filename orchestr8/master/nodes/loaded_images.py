@@ -45,11 +45,11 @@ class CheckParams(msgspec.Struct, frozen=True, kw_only=True):
 class LoadedImageService:
     """Handler of the nodes' image requests."""
 
-    def __init__(self, store: NodeStore, workers: WorkerSessions, names: NameGenerator, chance: random.Random) -> None:
+    def __init__(self, store: NodeStore, workers: WorkerSessions, names: NameGenerator, rng: random.Random) -> None:
         self._store = store
         self._workers = workers
         self._names = names
-        self._rng = chance
+        self._rng = rng
 
     def service(self) -> RpcService:
         methods = {"image.loaded": self._loaded, "image.check": self._check}

@@ -83,7 +83,7 @@ class NodeService:
         dial: Dial,
         clock: Clock,
         names: NameGenerator,
-        chance: random.Random,
+        rng: random.Random,
         service_cidr: str,
     ) -> None:
         self._store = store
@@ -94,7 +94,7 @@ class NodeService:
         self._feeds = Feeds(store)
         self.heartbeats = Heartbeats(me, members, trio.current_time())
         self._usages = UsageCache()
-        self.workers = WorkerSessions(me, self._members, dial, self.heartbeats, chance)
+        self.workers = WorkerSessions(me, self._members, dial, self.heartbeats, rng)
         self.on_connection = self.workers.on_connection
         self.service = RpcService(
             {
@@ -110,7 +110,7 @@ class NodeService:
             roles=(NODES,),
         )
         self.service.include(self.workers.service())
-        self.service.include(LoadedImageService(store, self.workers, names, chance).service())
+        self.service.include(LoadedImageService(store, self.workers, names, rng).service())
         self.service.include(RpcService({"master.usage": self._report_usage}, roles=(MASTERS,)))
 
     def set_members(self, members: Mapping[str, str], voters: Iterable[str]) -> None:

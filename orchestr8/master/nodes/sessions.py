@@ -92,20 +92,20 @@ class WorkerSessions:
     """
 
     def __init__(
-        self, me: str, members: dict[str, str], dial: Dial, heartbeats: Heartbeats, chance: random.Random
+        self, me: str, members: dict[str, str], dial: Dial, heartbeats: Heartbeats, rng: random.Random
     ) -> None:
         self._me = me
         self._members = members
         self._members_changed = trio.Event()
         self._dial = dial
         self._heartbeats = heartbeats
-        self._rng = chance
+        self._rng = rng
         self._workers: dict[str, PeerConnection] = {}  # each worker's connection that is used for streams
         self._registered: set[str] = set()  # nodes that have registered over that connection
         self._connections: set[PeerConnection] = set()  # all worker connections
         self._links: dict[str, PeerConnection] = {}
         self._changed = trio.Event()
-        self._instance = chance.getrandbits(53)
+        self._instance = rng.getrandbits(53)
         self._report_count = 0
         self._newest: dict[str, tuple[int, int]] = {}  # instance and number of each other master's last report
 

@@ -44,14 +44,14 @@ class MasterTls:
     def certificate(self) -> PeerCertificate:
         return certificates.as_peer(self._identity.certificate_pem)
 
-    async def renew_when_due(self, chance: random.Random) -> None:
+    async def renew_when_due(self, rng: random.Random) -> None:
         """Renew the master's certificate whenever it is due, forever."""
 
         async def renew(_old: TlsIdentity) -> TlsIdentity:
             await self.use_authorities(self._authorities)
             return self._identity
 
-        await join.renew_when_due(self._identity, renew, self._clock, chance)
+        await join.renew_when_due(self._identity, renew, self._clock, rng)
 
     async def use_authorities(self, wanted: Authorities) -> None:
         """Save the authorities, and use them for new connections. Raise OSError."""

@@ -107,11 +107,11 @@ def client(count: int) -> None:
 
 def _questions(count: int, spelling: str) -> list[bytes]:
     """Upper and lower case are one name and different datagrams."""
-    chance = random.Random(spelling)
+    rng = random.Random(spelling)
     questions = []
     for number in range(count):
         name = f"web-{number}.default.svc.cluster.local"
-        mixed = "".join(chance.choice((letter.lower(), letter.upper())) for letter in name)
+        mixed = "".join(rng.choice((letter.lower(), letter.upper())) for letter in name)
         questions.append(dns.message.make_query(mixed, "A", use_edns=0).to_wire())
     return questions
 

@@ -47,10 +47,10 @@ async def pod_bytes() -> float:
 
 
 async def _bytes_of(pods: int) -> int:
-    host, assignments, chance = FakeHost(), _assigned(pods), random.Random(1)
+    host, assignments, rng = FakeHost(), _assigned(pods), random.Random(1)
     history, again = (UsageHistory(host, Clock(0.0), lambda: assignments) for _ in range(2))
     for minute in range(limits.USAGE_HISTORY_MINUTES + 60):
-        history.add(_report(assignments, 60 * minute, chance), 1)
+        history.add(_report(assignments, 60 * minute, rng), 1)
     with trio.move_on_after(0):
         await history.save_periodically()
     tracemalloc.start()
@@ -61,9 +61,9 @@ async def _bytes_of(pods: int) -> int:
 
 
 async def _sample_ms() -> float:
-    assignments, chance = _assigned(limits.PODS_PER_NODE), random.Random(1)
+    assignments, rng = _assigned(limits.PODS_PER_NODE), random.Random(1)
     history = UsageHistory(FakeHost(), Clock(0.0), lambda: assignments)
-    reports = [_report(assignments, limits.USAGE_SECONDS * number, chance) for number in range(600)]
+    reports = [_report(assignments, limits.USAGE_SECONDS * number, rng) for number in range(600)]
     began = time.process_time()
     for report in reports:
         history.add(report, 1)
@@ -84,6 +84,6 @@ def _assigned(pods: int) -> Assignments:
     return Assignments(objects={("Pod", "default", each.metadata.name): each for each in made})
 
 
-def _report(assignments: Assignments, at: float, chance: random.Random) -> dict[str, Any]:
-    used = [(uid, [("main", chance.getrandbits(33), chance.getrandbits(33))]) for uid in assignments.pods()]
+def _report(assignments: Assignments, at: float, rng: random.Random) -> dict[str, Any]:
+    used = [(uid, [("main", rng.getrandbits(33), rng.getrandbits(33))]) for uid in assignments.pods()]
     return {"at": at, "cpu_nanocores": 1, "memory_bytes": 1, "pods": used}

@@ -107,16 +107,16 @@ async def main(services: int, changes: int, pause_seconds: float) -> None:
     asking = subprocess.Popen(
         [sys.executable, "-m", "tests.bench.node.rules_prober", PROBED, "80"], stderr=subprocess.PIPE, text=True
     )
-    chance = random.Random(1)
+    rng = random.Random(1)
     handed: list[float] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(loop.run)
         await trio.sleep(3)
         for number in range(1, changes + 1):
-            await trio.sleep(pause_seconds * chance.uniform(0.8, 1.2))
+            await trio.sleep(pause_seconds * rng.uniform(0.8, 1.2))
             assigned.put("probed", _slice("probed", [_PODS[number % 2]]))
             if services > 1:  # one of the others changes as well
-                name = f"web-{chance.randrange(services - 1)}"
+                name = f"web-{rng.randrange(services - 1)}"
                 before = assigned.get(name)
                 assigned.put(name, msgspec.structs.replace(before, endpoints=before.endpoints[::-1]))
             handed.append(time.monotonic())

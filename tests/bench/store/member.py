@@ -87,13 +87,13 @@ async def main(folder: Path, name: str, members: dict[str, str], encrypted: bool
         client=tls_contexts.rpc_client(identity.ca_pem, identity), server=tls_contexts.rpc_server(identity)
     )
     service = RpcService()
-    disk, chance = CountingDisk(folder / "raft"), random.SystemRandom()
-    keys = EncryptionKeys(folder, chance)
+    disk, rng = CountingDisk(folder / "raft"), random.SystemRandom()
+    keys = EncryptionKeys(folder, rng)
     if encrypted:
         keys.ensure_generation(1)
     async with disk:
         settings = RaftSettings(name, members)
-        async with open_store(settings, network, EncryptedDisk(disk, keys), chance, service) as store:
+        async with open_store(settings, network, EncryptedDisk(disk, keys), rng, service) as store:
             service.include(Desk(store).service())
 
             async def answer(order: dict[str, Any]) -> None:

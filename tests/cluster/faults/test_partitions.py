@@ -82,20 +82,20 @@ def test_lopsided_cables_leave_one_leader_and_no_storm(masters: FaultyMasters) -
 
 
 def test_links_that_go_down_one_by_one_and_come_back_in_another_order(masters: FaultyMasters) -> None:
-    chance = random.Random(7)
+    rng = random.Random(7)
     seconds = 60.0 if REPORT in os.environ else 12.0
     with under_load(masters, f"5 swizzle, {seconds:g} s") as load:
         load.fault_begins()
         dropped = 0
         while not load.lasted(seconds):
-            down = chance.sample(_LINKS, chance.randint(1, 3))
+            down = rng.sample(_LINKS, rng.randint(1, 3))
             for a, b in down:
                 masters.lab.cut(a, b)
-                load.lasts(chance.uniform(0.3, 1.2))
-            for a, b in chance.sample(down, len(down)):
+                load.lasts(rng.uniform(0.3, 1.2))
+            for a, b in rng.sample(down, len(down)):
                 dropped += masters.lab.fault_packets(a)
                 masters.lab.join(a, b)
-                load.lasts(chance.uniform(0.3, 1.2))
+                load.lasts(rng.uniform(0.3, 1.2))
         load.wait_for_writes()
         assert dropped
         load.fault_ends(f"{dropped} packets dropped")

@@ -24,10 +24,10 @@ _REMEMBERED = 500
 class Mischief:
     """Wrap a network. ``done`` counts how often each thing was really done."""
 
-    def __init__(self, network: Network, chance: random.Random) -> None:
+    def __init__(self, network: Network, rng: random.Random) -> None:
         self.done: Counter[str] = Counter()
         self._network = network
-        self._chance = chance
+        self._rng = rng
         self._sent: dict[str, deque[Any]] = defaultdict(lambda: deque(maxlen=_REMEMBERED))
 
     async def dial(self, address: str) -> tuple[trio.abc.Stream, RpcPeer]:
@@ -40,19 +40,19 @@ class Mischief:
         await self._network.serve(address, handler, task_status=task_status)
 
     def meddle(self, address: str, batch: list[Any]) -> list[Any]:
-        chance, sent = self._chance, self._sent[address]
+        rng, sent = self._rng, self._sent[address]
         out: list[Any] = []
         for message in batch:
             out.append(message)
-            if chance.random() < _REPEATED:
+            if rng.random() < _REPEATED:
                 self.done["repeated"] += 1
                 out.append(message)
-        if sent and chance.random() < _REPLAYED:
+        if sent and rng.random() < _REPLAYED:
             self.done["replayed"] += 1
-            out.insert(chance.randint(0, len(out)), chance.choice(sent))
-        if len(out) > 1 and chance.random() < _SWAPPED:
+            out.insert(rng.randint(0, len(out)), rng.choice(sent))
+        if len(out) > 1 and rng.random() < _SWAPPED:
             self.done["swapped"] += 1
-            place = chance.randrange(len(out) - 1)
+            place = rng.randrange(len(out) - 1)
             out[place], out[place + 1] = out[place + 1], out[place]
         sent.extend(batch)
         return out

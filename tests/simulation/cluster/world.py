@@ -141,7 +141,7 @@ class SimMaster:
             world.random,
             ping=ping,
             instruments=world.instruments(self.name),
-            key_folder=self.keys,
+            trust_storage=self.keys,
             inbox=world.inbox("master", self.name),
             deliver=world.deliver,
         )

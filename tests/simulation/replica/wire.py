@@ -134,15 +134,15 @@ class Wire:
             delay += link.slow_seconds
         session = link.session
         if world.faulty:
-            chance = random.random()
-            if chance < faults.losses:
+            rng = random.random()
+            if rng < faults.losses:
                 return
-            if (chance := chance - faults.losses) < faults.reorders:
+            if (rng := rng - faults.losses) < faults.reorders:
                 world.at(delay + random.uniform(0.0, 0.3), lambda: self._arrive(sender, receiver, message, session))
                 return
-            if (chance := chance - faults.reorders) < faults.ghosts:
+            if (rng := rng - faults.reorders) < faults.ghosts:
                 world.at(delay + random.uniform(0.0, 2.0), lambda: self._arrive(sender, receiver, message, None))
-            elif chance - faults.ghosts < faults.duplicates:
+            elif rng - faults.ghosts < faults.duplicates:
                 late = delay + random.uniform(0.0, 0.3)
                 world.at(late, lambda: self._arrive(sender, receiver, message, session))
         link.arrival = max(link.arrival, world.now + delay)

@@ -110,13 +110,13 @@ def keeper(
 ) -> BackupManager:
     section = BackupSection(**settings)
     place = BackupLocation(section, NetworkSection(), folder / me / "backups", folder / me / "pki")
-    chance = random.Random(me)
+    rng = random.Random(me)
     return BackupManager(
         store,
         place,
         Trust(Authorities(build.authority())),
         me,
         clock=clock or FixedClock(build.NOW),
-        names=NameGenerator(chance),
-        chance=chance,
+        names=NameGenerator(rng),
+        rng=rng,
     )

@@ -182,15 +182,15 @@ class Masters:
 
     async def start_one(self, name: str) -> trio.CancelScope:
         host = self.network.of(master_peer(name))
-        chance = random.Random(name)
+        rng = random.Random(name)
         service = NodeService(
             self.store,
             me=name,
             members=self.members,
             dial=lambda address: connect(host, address),
             clock=Clock(EPOCH_SECONDS),
-            names=NameGenerator(chance),
-            chance=chance,
+            names=NameGenerator(rng),
+            rng=rng,
             service_cidr="10.96.0.0/16",
         )
         self.nodes[name] = service

@@ -327,6 +327,6 @@ async def test_a_stopped_masters_state_is_backed_up_with_its_key_or_a_new_one(tm
         epoch=0,
         reason="before recover",
         now=build.NOW,
-        chance=mine._random,
+        rng=mine._random,
     )
     assert archive.verify(path, recovery_keys.load(tmp_path / "m1" / "pki")).digest == state.digest()

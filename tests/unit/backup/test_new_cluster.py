@@ -43,7 +43,7 @@ async def begin(
 ) -> NewCluster:
     keys = [OTHER_KEY, KEY]
     return await new_cluster.restore_into_new_cluster(
-        file, keys, folder, name, address, force=force, now=LATER, chance=random.Random(1)
+        file, keys, folder, name, address, force=force, now=LATER, rng=random.Random(1)
     )
 
 
@@ -123,7 +123,7 @@ async def test_what_cannot_be_restored_leaves_the_folder_as_it_was(tmp_path: Pat
             name = "nobody"
     with pytest.raises((CorruptState, BadRequest)):
         await new_cluster.restore_into_new_cluster(
-            file, keys, folder, name, None, force=True, now=LATER, chance=random.Random(1)
+            file, keys, folder, name, None, force=True, now=LATER, rng=random.Random(1)
         )
     assert content(folder) == old
 
@@ -191,6 +191,6 @@ async def test_a_host_that_was_cut_off_in_the_middle_has_no_ca_until_the_command
         assert files.load_authority(folder / "pki") is None, "half restored, this host would run"
     again = LATER + dt.timedelta(hours=1)
     await new_cluster.restore_into_new_cluster(
-        file, [KEY], folder, "m2", None, force=True, now=again, chance=random.Random(2)
+        file, [KEY], folder, "m2", None, force=True, now=again, rng=random.Random(2)
     )
     await members_of(folder)

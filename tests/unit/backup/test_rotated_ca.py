@@ -22,11 +22,11 @@ from tests.support.backup.master import FixedClock, LocalStore
 
 async def test_a_backup_has_both_cas_and_another_follows_the_drop(tmp_path: Path, autojump_clock: MockClock) -> None:
     own = Authorities(build.authority()).begun(ca.create(build.NOW, is_successor=True), 1).at_step(Step.SIGN)
-    trust, chance = Trust(own), random.Random(1)
+    trust, rng = Trust(own), random.Random(1)
     place = BackupLocation(BackupSection(), NetworkSection(), tmp_path / "backups", tmp_path / "pki")
     recovery_keys.save(place.pki, [build.KEY])
     manager = BackupManager(
-        LocalStore(), place, trust, "m1", clock=FixedClock(build.NOW), names=NameGenerator(chance), chance=chance
+        LocalStore(), place, trust, "m1", clock=FixedClock(build.NOW), names=NameGenerator(rng), rng=rng
     )
 
     async def newest(reason: str) -> Path:
@@ -46,6 +46,6 @@ async def test_a_backup_has_both_cas_and_another_follows_the_drop(tmp_path: Path
     for file, wanted in ((during, own), (after, trust.authorities)):
         folder = tmp_path / file.stem
         await new_cluster.restore_into_new_cluster(
-            file, [build.KEY], folder, "m1", "10.0.0.1:7443", force=False, now=build.NOW, chance=chance
+            file, [build.KEY], folder, "m1", "10.0.0.1:7443", force=False, now=build.NOW, rng=rng
         )
         assert authorities.encode(authorities.load(folder / "pki")) == authorities.encode(wanted)

@@ -71,8 +71,8 @@ def test_each_word_is_what_it_is_for_kubectl():
 
 @pytest.mark.parametrize("seed", range(3))
 def test_whatever_looks_like_a_number_is_what_it_is_for_kubectl(seed):
-    chance = random.Random(seed)
-    words = ["".join(chance.choices("00112789+-._eExXoObBfF:", k=chance.randint(1, 7))) for _ in range(1500)]
+    rng = random.Random(seed)
+    words = ["".join(rng.choices("00112789+-._eExXoObBfF:", k=rng.randint(1, 7))) for _ in range(1500)]
     check([word for word in words if word != "-" and not word.endswith(":")])
 
 

@@ -205,12 +205,12 @@ def test_of_several_paths_the_first_that_is_there_is_written_else_the_last(tmp_p
 
 
 def test_however_a_file_is_written_nothing_of_it_is_lost() -> None:
-    chance = random.Random(8)
+    rng = random.Random(8)
     own = ours()
     own["users"] = [{"name": "kubernetes-admin@orchestr8", "user": {"token": "t"}}]  # short: read again and again
     own["clusters"] = [{"name": "orchestr8", "cluster": {"certificate-authority-data": "QQ=="}}]
     for _ in range(60):
-        text = made_at_random(chance)
+        text = made_at_random(rng)
         merged = kubeconfig.merged(text, kubeconfig.renamed(yaml.safe_load(text), own))
         assert merged is not None, text
         before, after = yaml.safe_load(text), yaml.safe_load(merged)
@@ -221,22 +221,22 @@ def test_however_a_file_is_written_nothing_of_it_is_lost() -> None:
                 assert after[key] == value, text
 
 
-def made_at_random(chance: random.Random) -> str:
+def made_at_random(rng: random.Random) -> str:
     """Return sections in any order, style and depth, with comments and empty lines between them."""
     parts = []
     for key, inner in (("clusters", "cluster"), ("users", "user"), ("contexts", "context")):
-        items = [{"name": f"n{number}", inner: {"x": "08:30", "y": None}} for number in range(chance.randrange(3))]
+        items = [{"name": f"n{number}", inner: {"x": "08:30", "y": None}} for number in range(rng.randrange(3))]
         if not items:
-            parts.append(f"{key}:{chance.choice(['', ' []', ' null', ' ~  # none'])}\n")
+            parts.append(f"{key}:{rng.choice(['', ' []', ' null', ' ~  # none'])}\n")
             continue
-        text = yaml.safe_dump({key: items}, default_flow_style=chance.choice([None, False]), sort_keys=False)
+        text = yaml.safe_dump({key: items}, default_flow_style=rng.choice([None, False]), sort_keys=False)
         head, *lines = text.splitlines()
-        depth = chance.choice(["", "  ", "      "])
-        comment = chance.choice(["", "\n# a note\n", "\n\n"])
-        parts.append("\n".join([head, *(depth + line for line in lines)]) + chance.choice(["\n", f"{comment}\n"]))
+        depth = rng.choice(["", "  ", "      "])
+        comment = rng.choice(["", "\n# a note\n", "\n\n"])
+        parts.append("\n".join([head, *(depth + line for line in lines)]) + rng.choice(["\n", f"{comment}\n"]))
     parts += ["kind: Config\n", "current-context: n0\n", "preferences:\n  colors: true\n", "extensions: [{name: z}]\n"]
-    chance.shuffle(parts)
-    return "".join(parts[: chance.randrange(2, 8)]).rstrip("\n") + chance.choice(["", "\n", "\n# the end\n"])
+    rng.shuffle(parts)
+    return "".join(parts[: rng.randrange(2, 8)]).rstrip("\n") + rng.choice(["", "\n", "\n# the end\n"])
 
 
 def test_the_entry_from_before_a_rotation_is_replaced(tmp_path: Path) -> None:

@@ -38,12 +38,12 @@ async def merging(*behind):
 
 @pytest.mark.parametrize("seed", range(5))
 async def test_what_was_written_earlier_is_sorted_however_slow_a_source_is(seed, autojump_clock):
-    chance = random.Random(seed)
-    logs = [sorted(chance.random() for _ in range(chance.choice((0, 5, 600)))) for _ in range(4)]
+    rng = random.Random(seed)
+    logs = [sorted(rng.random() for _ in range(rng.choice((0, 5, 600)))) for _ in range(4)]
 
     async def feed(source, times):
         for start in range(0, len(times), 50):
-            await trio.sleep(chance.choice((0, 0, 3)))
+            await trio.sleep(rng.choice((0, 0, 3)))
             await merger.put(source, lines(*times[start : start + 50], size=1_000))
             assert source.waiting_bytes <= limits.LOG_MERGE_BYTES
         merger.caught_up(source)

@@ -22,14 +22,14 @@ def test_what_is_asked_during_the_work_is_pending_after_it() -> None:
 @pytest.mark.parametrize("seed", range(50))
 def test_what_was_wanted_last_is_what_was_made_last(seed: int) -> None:
     """Works of any length, several at once, that fail now and then, while values change."""
-    chance, queue = random.Random(seed), WorkQueue[str]()
+    rng, queue = random.Random(seed), WorkQueue[str]()
     wanted: dict[str, int] = {}
     made: dict[str, int] = {}
     under_way: list[tuple[dict[str, int], dict[str, int]]] = []
     for step in range(200):
-        match chance.choice(("change", "begin", "end")):
+        match rng.choice(("change", "begin", "end")):
             case "change":
-                key = chance.choice("abc")
+                key = rng.choice("abc")
                 wanted[key] = step
                 queue.add(key)
             case "begin" if not under_way:
@@ -37,7 +37,7 @@ def test_what_was_wanted_last_is_what_was_made_last(seed: int) -> None:
                 under_way.append((began, {key: wanted[key] for key in began}))
             case "end" if under_way:
                 began, values = under_way.pop()
-                if chance.random() < 0.7:
+                if rng.random() < 0.7:
                     made |= values
                     queue.done(began)
     while queue:

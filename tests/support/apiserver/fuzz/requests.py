@@ -68,12 +68,12 @@ class Operation:
 
 
 class Requests:
-    """Yield requests without end, always the same ones for the same ``chance`` and responses."""
+    """Yield requests without end, always the same ones for the same ``rng`` and responses."""
 
-    def __init__(self, api: Api, chance: Random) -> None:
+    def __init__(self, api: Api, rng: Random) -> None:
         self._api = api
-        self._chance = chance
-        self.values = Values(chance)
+        self._rng = rng
+        self.values = Values(rng)
         self._operations: list[Operation] = []
         self._parameters: list[str] = []
 
@@ -129,38 +129,38 @@ class Requests:
     # -- one request -----------------------------------------------------------------------------------------
 
     def _next(self) -> Sent:
-        chance = self._chance
-        operation = chance.choice(self._operations)
+        rng = self._rng
+        operation = rng.choice(self._operations)
         method, kind = operation.method, operation.kind
-        if chance.random() < 0.05:
-            method = chance.choice(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "BREW"))
-        headers = {"accept": chance.choice(ACCEPTS)}
+        if rng.random() < 0.05:
+            method = rng.choice(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "BREW"))
+        headers = {"accept": rng.choice(ACCEPTS)}
         body = b""
         if method in ("POST", "PUT", "PATCH", "DELETE"):
             content_type, body = self._patch(kind) if method == "PATCH" else self._body(method, kind)
             headers["content-type"] = content_type
-        if chance.random() < 0.1 or operation.path.endswith(("exec", "attach", "portforward")):
-            headers |= {"upgrade": "websocket", "sec-websocket-protocol": chance.choice(("v5.channel.k8s.io", "x"))}
-        who = ADMIN if chance.random() < 0.85 else chance.choice(OTHERS)
+        if rng.random() < 0.1 or operation.path.endswith(("exec", "attach", "portforward")):
+            headers |= {"upgrade": "websocket", "sec-websocket-protocol": rng.choice(("v5.channel.k8s.io", "x"))}
+        who = ADMIN if rng.random() < 0.85 else rng.choice(OTHERS)
         return Sent(method, self._path(operation) + self._query(), body, who, headers)
 
     def _path(self, operation: Operation) -> str:
-        space = "default" if self._chance.random() < 0.9 else self.values.word()
+        space = "default" if self._rng.random() < 0.9 else self.values.word()
         owner = "Pod" if "/pods/" in operation.path else operation.kind["kind"]
         path = operation.path.replace("{namespace}", space).replace("{name}", self.values.name(owner))
         more = 0.5 if path.startswith("/orchestr8/") else 0.03
-        return f"{path}/{self.values.word()}" if self._chance.random() < more else path
+        return f"{path}/{self.values.word()}" if self._rng.random() < more else path
 
     def _query(self) -> str:
-        chance = self._chance
-        if chance.random() < 0.5:
+        rng = self._rng
+        if rng.random() < 0.5:
             return ""
-        chosen = [chance.choice(self._parameters) for _ in range(chance.randint(1, 3))]
+        chosen = [rng.choice(self._parameters) for _ in range(rng.randint(1, 3))]
         return "?" + "&".join(f"{name}={self.values.word()}" for name in chosen)
 
     def _body(self, method: str, kind: dict[str, str]) -> tuple[str, bytes]:
         value = self.values.object(_kind("DeleteOptions", "v1") if method == "DELETE" else kind)
-        draw = self._chance.random()
+        draw = self._rng.random()
         try:
             if draw < 0.2:
                 return protobuf.CONTENT_TYPE, self._broken(packed(value))
@@ -171,28 +171,28 @@ class Requests:
         return "application/json", self._broken(json.dumps(value).encode())
 
     def _patch(self, kind: dict[str, str]) -> tuple[str, bytes]:
-        chance = self._chance
-        content_type = chance.choice(PATCHES)
+        rng = self._rng
+        content_type = rng.choice(PATCHES)
         value: Any = self.values.object(kind)
         if content_type == PATCHES[2]:
-            value = [self._step(*chance.choice(list(places(value)))) for _ in range(chance.randint(1, 3))]
+            value = [self._step(*rng.choice(list(places(value)))) for _ in range(rng.randint(1, 3))]
         else:
-            value = {name: value[name] for name in chance.sample(sorted(value), min(len(value), 2))}
+            value = {name: value[name] for name in rng.sample(sorted(value), min(len(value), 2))}
         return content_type, self._broken(json.dumps(value).encode())
 
     def _step(self, pointer: str, current: Any) -> dict[str, Any]:
-        chance = self._chance
-        verb = chance.choice(("add", "replace", "remove", "test", "move", "copy", "x"))
-        value = self.values.odd() if chance.random() < 0.5 else current
+        rng = self._rng
+        verb = rng.choice(("add", "replace", "remove", "test", "move", "copy", "x"))
+        value = self.values.odd() if rng.random() < 0.5 else current
         return {"op": verb, "path": pointer, "value": value, "from": "/metadata/labels"}
 
     def _broken(self, data: bytes) -> bytes:
         """Return ``data``, now and then with a byte changed or its end missing."""
-        chance = self._chance
-        if not data or chance.random() < 0.9:
+        rng = self._rng
+        if not data or rng.random() < 0.9:
             return data
-        at = chance.randrange(len(data))
-        return data[:at] + (bytes([chance.randrange(256)]) + data[at + 1 :] if chance.random() < 0.7 else b"")
+        at = rng.randrange(len(data))
+        return data[:at] + (bytes([rng.randrange(256)]) + data[at + 1 :] if rng.random() < 0.7 else b"")
 
 
 def _kind(kind: str, api_version: str) -> dict[str, str]:

@@ -36,10 +36,10 @@ _KNOWN_AT_MOST = 8
 class Values:
     """Make values; ``schemas`` has the published ones by name."""
 
-    def __init__(self, chance: Random) -> None:
+    def __init__(self, rng: Random) -> None:
         self.schemas: dict[str, Any] = {}
         self._kinds: dict[tuple[str, str], dict[str, Any]] = {}
-        self._chance = chance
+        self._rng = rng
         self._words = WORDS.split()
         self._known: dict[str, list[dict[str, Any]]] = {}
         self._said: dict[str, list[str]] = {}
@@ -71,67 +71,67 @@ class Values:
     def name(self, kind: str) -> str:
         """Return the name of an object that probably exists."""
         known = self._known.get(kind)
-        if not known or self._chance.random() < 0.2:
+        if not known or self._rng.random() < 0.2:
             return self.word()
-        return str(self._chance.choice(known)["metadata"]["name"])
+        return str(self._rng.choice(known)["metadata"]["name"])
 
     def object(self, kind: dict[str, str]) -> dict[str, Any]:
         """Return an object of ``kind``, which has an ``apiVersion`` and a ``kind``."""
-        chance = self._chance
+        rng = self._rng
         known = self._known.get(kind["kind"])
         schema = self._kinds.get((kind["apiVersion"], kind["kind"]), {})
-        made = copy.deepcopy(chance.choice(known)) if known and chance.random() < 0.8 else self._of(schema, "", 6)
+        made = copy.deepcopy(rng.choice(known)) if known and rng.random() < 0.8 else self._of(schema, "", 6)
         value: dict[str, Any] = {**(made if isinstance(made, dict) else {}), **kind}
-        if isinstance(meta := value.get("metadata"), dict) and chance.random() < 0.8:
+        if isinstance(meta := value.get("metadata"), dict) and rng.random() < 0.8:
             meta.pop("resourceVersion", None)
-            if chance.random() < 0.3:
+            if rng.random() < 0.3:
                 meta["name"] = self.word()
-        while chance.random() < 0.75:
+        while rng.random() < 0.75:
             self._add(value, schema)
-        while chance.random() < 0.3:
+        while rng.random() < 0.3:
             self._spoil(value)
         return value
 
     def word(self, field: str = "") -> str:
         said = self._said.get(field)
-        return self._chance.choice(said if said and self._chance.random() < 0.6 else self._words)
+        return self._rng.choice(said if said and self._rng.random() < 0.6 else self._words)
 
     def odd(self) -> Any:
-        return copy.deepcopy(self._chance.choice(ODD))
+        return copy.deepcopy(self._rng.choice(ODD))
 
     def _add(self, value: Any, schema: dict[str, Any]) -> None:
         """Add or replace one field, of the right type, somewhere below the first level of ``value``."""
-        chance = self._chance
+        rng = self._rng
         first = True
         while True:
             schema = self._resolved(schema)
             if isinstance(value, list) and "items" in schema:
-                if not value or chance.random() < 0.3:
+                if not value or rng.random() < 0.3:
                     value.append(self._of(schema["items"], "", 3))
                     return
-                value, schema = chance.choice(value), schema["items"]
+                value, schema = rng.choice(value), schema["items"]
             elif isinstance(value, dict) and "properties" in schema:
                 fields = schema["properties"]
                 deeper = [name for name in sorted(value) if name in fields and isinstance(value[name], dict | list)]
-                if not deeper or (not first and chance.random() < 0.3):
-                    name = chance.choice(sorted(fields.keys() - value.keys()) or sorted(fields))
+                if not deeper or (not first and rng.random() < 0.3):
+                    name = rng.choice(sorted(fields.keys() - value.keys()) or sorted(fields))
                     value[name] = self._of(fields[name], name, 3)
                     return
-                name, first = chance.choice(deeper), False
+                name, first = rng.choice(deeper), False
                 value, schema = value[name], fields[name]
             else:
                 return
 
     def _spoil(self, value: Any) -> None:
         """Something in ``value`` is another, is gone, or is there twice."""
-        chance = self._chance
+        rng = self._rng
         while isinstance(value, dict | list) and value:
-            key = chance.choice(sorted(value)) if isinstance(value, dict) else chance.randrange(len(value))
+            key = rng.choice(sorted(value)) if isinstance(value, dict) else rng.randrange(len(value))
             inner = value[key]
-            if isinstance(inner, dict | list) and inner and chance.random() < 0.8:
+            if isinstance(inner, dict | list) and inner and rng.random() < 0.8:
                 value = inner
                 continue
-            match chance.randrange(4):
+            match rng.randrange(4):
                 case 0:
                     value[key] = self.odd()
                 case 1:
@@ -144,29 +144,29 @@ class Values:
 
     def _of(self, schema: dict[str, Any], name: str, depth: int, description: str = "") -> Any:
         """Return a value of the type that ``schema`` says, for a field with this ``name`` and ``description``."""
-        chance = self._chance
+        rng = self._rng
         description = schema.get("description", description)
         schema = self._resolved(schema)
         match schema.get("type") or schema.get("oneOf", [{}])[0].get("type"):
             case "object" if "properties" in schema:
                 fields = schema["properties"]
-                chosen = chance.sample(sorted(fields), min(len(fields), chance.randint(0, 6))) if depth > 0 else []
+                chosen = rng.sample(sorted(fields), min(len(fields), rng.randint(0, 6))) if depth > 0 else []
                 return {field: self._of(fields[field], field, depth - 1) for field in chosen}
             case "object":
                 item = schema.get("additionalProperties", {"type": "string"})
-                return {self.word(): self._of(item, name, depth - 1, description) for _ in range(chance.randint(0, 2))}
+                return {self.word(): self._of(item, name, depth - 1, description) for _ in range(rng.randint(0, 2))}
             case "array":
-                return [self._of(schema["items"], name, depth - 1, description) for _ in range(chance.randint(0, 2))]
+                return [self._of(schema["items"], name, depth - 1, description) for _ in range(rng.randint(0, 2))]
             case "integer":
-                return chance.choice((0, 1, 2, 80, 443, 30000, 70000, -1, 2**31 - 1))
+                return rng.choice((0, 1, 2, 80, 443, 30000, 70000, -1, 2**31 - 1))
             case "number":
-                return chance.choice((0, 0.5, -1.0))
+                return rng.choice((0, 0.5, -1.0))
             case "boolean":
-                return chance.random() < 0.5
-        if schema.get("format") in _FORMATS and chance.random() < 0.9:
+                return rng.random() < 0.5
+        if schema.get("format") in _FORMATS and rng.random() < 0.9:
             return _FORMATS[schema["format"]]
         choices = re.findall(r"\b[A-Z]\w+", description)  # a description names what may be chosen
-        return chance.choice(choices) if choices and chance.random() < 0.5 else self.word(name)
+        return rng.choice(choices) if choices and rng.random() < 0.5 else self.word(name)
 
     def _misfits(self, value: Any, schema: dict[str, Any], path: str) -> Iterator[str]:
         schema = self._resolved(schema)

@@ -12,7 +12,7 @@ PIECES = [
 WHOLE = ["", "if", "unless", "-m", "--", "-i", "-f", "{", "}", "||", "!", "#", "'", ".if", "a" * 5000, "0.0.0.0"]
 
 
-def hostile(chance: random.Random) -> str:
-    if chance.random() < 0.15:
-        return chance.choice(WHOLE)
-    return chance.choice(["", "/"]) + "".join(chance.choices(PIECES, k=chance.randint(1, 4)))
+def hostile(rng: random.Random) -> str:
+    if rng.random() < 0.15:
+        return rng.choice(WHOLE)
+    return rng.choice(["", "/"]) + "".join(rng.choices(PIECES, k=rng.randint(1, 4)))

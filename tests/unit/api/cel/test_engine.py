@@ -77,10 +77,10 @@ ODD_VALUES = (
 
 
 def test_no_call_and_no_damaged_text_fails_in_an_unforeseen_way() -> None:
-    chance = random.Random(14)
+    rng = random.Random(14)
     for (name, _), overloads in OVERLOADS.items():
         for _ in range(60):
-            values = [f"dyn({chance.choice(ODD_VALUES)})" for _ in chance.choice(overloads).parameters]
+            values = [f"dyn({rng.choice(ODD_VALUES)})" for _ in rng.choice(overloads).parameters]
             forms = [
                 f"{name}({', '.join(values)})",
                 *(f"{each}.{name}({', '.join(values[1:])})" for each in values[:1]),
@@ -91,6 +91,6 @@ def test_no_call_and_no_damaged_text_fails_in_an_unforeseen_way() -> None:
                 with suppress(BadRequest, EvaluationFailed):
                     compile_object(text, ()).evaluate_to_json({})
     for text in EXPRESSIONS * 10:
-        start = chance.randrange(len(text))
+        start = rng.randrange(len(text))
         with suppress(BadRequest, EvaluationFailed):
-            compile_object(text[:start] + text[start + chance.randint(1, 4) :], ()).evaluate_to_json({})
+            compile_object(text[:start] + text[start + rng.randint(1, 4) :], ()).evaluate_to_json({})

@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from orchestr8.backup import archive, recovery_keys
-from orchestr8.backup import directory as folder
+from orchestr8.backup import directory as backup_directory
 from orchestr8.backup.peers import BackupPeers
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
@@ -140,7 +140,7 @@ async def test_a_disk_that_fails_is_told_and_not_taken_for_a_bug(
         raise OSError(28, "No space left on device")
 
     async with serving(tmp_path) as client:
-        monkeypatch.setattr(folder.BackupDirectory, "receive", full)
+        monkeypatch.setattr(backup_directory.BackupDirectory, "receive", full)
         code, answer = await client.ask("PUT", f"{PATH}/uploads/abc", b"data", "offset=0")
         assert code == 503 and "No space left" in answer["message"]
         await client.ask("POST", PATH)

@@ -122,20 +122,18 @@ async def test_a_write_that_cannot_be_understood_costs_only_its_own_entry(api, m
 
 
 def test_a_ledger_keeps_its_bounds_and_a_busy_object_pushes_out_only_itself():
-    chance, bounds = (
+    rng, bounds = (
         random.Random(1),
         Bounds(entries=40, size_bytes=9_000, entries_per_object=5, bytes_per_object=1_500),
     )
     ledger, owner = Ledger(bounds), Key("Job", "a", "j")
     ledger.add(precious := HistoryEntry(1, 0, Key("Secret", "a", "precious"), "Deleted", before=b"{}"))
     for revision in range(2, 200):
-        ledger.add(
-            HistoryEntry(revision, 0, Key("ConfigMap", "a", "busy"), "Updated", after=bytes(chance.randrange(600)))
-        )
+        ledger.add(HistoryEntry(revision, 0, Key("ConfigMap", "a", "busy"), "Updated", after=bytes(rng.randrange(600))))
     assert next(iter(ledger)) is precious
     for revision in range(200, 1_000):
-        key = Key("Pod", "a", str(chance.randrange(30)))
-        ledger.add(HistoryEntry(revision, revision, key, "Updated", owner=owner, after=bytes(chance.randrange(300))))
+        key = Key("Pod", "a", str(rng.randrange(30)))
+        ledger.add(HistoryEntry(revision, revision, key, "Updated", owner=owner, after=bytes(rng.randrange(300))))
         kept = list(ledger)
         assert kept[-1].revision == revision and len(kept) <= 40 and len(ledger.of(key)) <= 5
         assert ledger.size_bytes == sum(each.size_bytes for each in kept) <= 9_000

@@ -41,19 +41,19 @@ MEMBERS = {name: f"{name}:7443" for name in ("m1", "m2", "m3")}
 
 class Cluster:
     def __init__(self) -> None:
-        self.chance = random.Random(1)
-        self.network = SimNetwork(self.chance)
+        self.rng = random.Random(1)
+        self.network = SimNetwork(self.rng)
         self.stores: dict[str, ReplicatedStore] = {}
         self.nodes: dict[str, NodeService] = {}
         self._scopes: dict[str, trio.CancelScope] = {}
 
     async def master(self, name: str, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         host = self.network.host(name, [MASTERS], MEMBERS[name], f"system:master:{name}")
-        service, clock, names = RpcService(), Clock(EPOCH_SECONDS), NameGenerator(self.chance)
+        service, clock, names = RpcService(), Clock(EPOCH_SECONDS), NameGenerator(self.rng)
         with trio.CancelScope() as scope:
             self._scopes[name] = scope
-            disk = SimDisk(self.chance)
-            async with open_store(RaftSettings(name, MEMBERS), host, disk, self.chance, service) as store:
+            disk = SimDisk(self.rng)
+            async with open_store(RaftSettings(name, MEMBERS), host, disk, self.rng, service) as store:
                 nodes = NodeService(
                     store,
                     me=name,
@@ -61,7 +61,7 @@ class Cluster:
                     dial=lambda address: connect(host, address),
                     clock=clock,
                     names=names,
-                    chance=self.chance,
+                    rng=self.rng,
                     service_cidr="10.96.0.0/16",
                 )
                 service.include(nodes.service)

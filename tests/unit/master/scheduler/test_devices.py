@@ -141,17 +141,17 @@ async def test_a_new_leader_knows_what_the_last_one_gave(autojump_clock: trio.ab
 async def test_however_pods_come_and_go_no_node_gives_more_than_it_has(
     seed: int, autojump_clock: trio.abc.Clock
 ) -> None:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     async with scheduler(*with_gpus("a", 3), *with_gpus("b", 2)) as store:
         most = 0
         for number in range(40):
-            name, count = f"p{number}", chance.randint(1, 2)
+            name, count = f"p{number}", rng.randint(1, 2)
             counted = [pod(name, requests={GPU: str(count)})]
-            store.put(*(by_claim(name, count=count) if chance.random() < 0.6 else counted))
-            if chance.random() < 0.7:
-                end(store, chance.choice(list(nodes_of(store))))
-            store.failures += [Conflict("overtaken")] * (chance.random() < 0.2)
-            await trio.sleep(chance.choice((0, 0, 1)))
+            store.put(*(by_claim(name, count=count) if rng.random() < 0.6 else counted))
+            if rng.random() < 0.7:
+                end(store, rng.choice(list(nodes_of(store))))
+            store.failures += [Conflict("overtaken")] * (rng.random() < 0.2)
+            await trio.sleep(rng.choice((0, 0, 1)))
             used = Counter(pool for pool, _ in given(store))
             for placed in (get(store, each) for each, on in nodes_of(store).items() if on):
                 resources = placed.spec.containers[0].resources

@@ -25,15 +25,15 @@ BEGUN = rotation.with_new_ca(rotation.requested(None, OWN, NOW), "new")
 
 def test_no_step_comes_too_early_and_every_rotation_ends() -> None:
     for seed in range(200):
-        chance, now = random.Random(seed), NOW
-        shut_out = tuple(each.name for each in HOSTS if chance.random() < 0.2)
+        rng, now = random.Random(seed), NOW
+        shut_out = tuple(each.name for each in HOSTS if rng.random() < 0.2)
         state = replace(BEGUN, shut_out=shut_out)
         for turn in range(60):
             now += dt.timedelta(hours=1)
             is_calm = turn >= 50
-            hosts = [each._replace(is_present=is_calm or chance.random() < 0.6) for each in HOSTS]
+            hosts = [each._replace(is_present=is_calm or rng.random() < 0.6) for each in HOSTS]
             answers = {
-                each.title: "" if is_calm else chance.choice(["", "", "disk full"]) for each in hosts if each.is_present
+                each.title: "" if is_calm else rng.choice(["", "", "disk full"]) for each in hosts if each.is_present
             }
             answered = rotation.with_answers(state, answers, now)
             state = rotation.advanced(answered, hosts, now)

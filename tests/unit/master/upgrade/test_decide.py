@@ -156,13 +156,13 @@ def test_an_upgrade_out_of_a_restored_backup_does_not_go_on_by_itself() -> None:
 @pytest.mark.parametrize("seed", range(60))
 def test_whatever_happens_the_rules_hold_and_a_resumed_upgrade_ends_with_one_version(seed: int) -> None:
     """Model.tick checks the rules: few at once, only healthy hosts, never the leader or the quorum."""
-    chance = Random(seed)
-    masters = [f"m{number}" for number in range(1, chance.choice((1, 2, 3, 3, 5)) + 1)]
-    workers = [*(name for name in masters if chance.random() < 0.5), *(f"w{n}" for n in range(chance.randrange(6)))]
-    model = Model(" ".join(masters), " ".join(workers), workers_at_once=chance.randint(1, 4))
-    model.sick = {name for name in model.hosts if chance.random() < 0.1}
+    rng = Random(seed)
+    masters = [f"m{number}" for number in range(1, rng.choice((1, 2, 3, 3, 5)) + 1)]
+    workers = [*(name for name in masters if rng.random() < 0.5), *(f"w{n}" for n in range(rng.randrange(6)))]
+    model = Model(" ".join(masters), " ".join(workers), workers_at_once=rng.randint(1, 4))
+    model.sick = {name for name in model.hosts if rng.random() < 0.1}
     for _ in range(200):
-        name, luck = chance.choice(list(model.hosts)), chance.random()
+        name, luck = rng.choice(list(model.hosts)), rng.random()
         if luck < 0.02:
             model.off.add(name)
         elif luck < 0.3 and name in model.off:
@@ -170,8 +170,8 @@ def test_whatever_happens_the_rules_hold_and_a_resumed_upgrade_ends_with_one_ver
         elif 0.3 < luck < 0.33:
             model.elect()
         elif 0.33 < luck < 0.4 and not model.upgrade.is_busy and not any(each.trial for each in model.hosts.values()):
-            model.roll_back() if chance.random() < 0.3 else model.begin()
-        model.tick(messages_arrive=chance.random() < 0.8)
+            model.roll_back() if rng.random() < 0.3 else model.begin()
+        model.tick(messages_arrive=rng.random() < 0.8)
         assert all(model.hosts[each].version == OLD or model.hosts[each].trial for each in model.sick)
     model.sick.clear()
     for name in list(model.off):

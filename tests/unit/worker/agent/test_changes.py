@@ -40,12 +40,12 @@ VOLUMES = (
 class SlowHost(FakeHost):
     """Writes files in up to a quarter of a second."""
 
-    def __init__(self, chance: random.Random) -> None:
+    def __init__(self, rng: random.Random) -> None:
         super().__init__()
-        self.chance = chance
+        self.rng = rng
 
     async def write_files(self, pod_uid: str, volume: str, files: Mapping[str, VolumeFile], in_memory: bool) -> str:
-        await trio.sleep(self.chance.uniform(0, 0.25))
+        await trio.sleep(self.rng.uniform(0, 0.25))
         return await super().write_files(pod_uid, volume, files, in_memory)
 
 
@@ -53,15 +53,15 @@ class SlowHost(FakeHost):
 async def test_files_follow_config_maps_and_secrets_that_change_at_any_moment(
     autojump_clock: MockClock, seed: int
 ) -> None:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     async with world(seed, agent=False) as w:
-        w.host = host = SlowHost(chance)
+        w.host = host = SlowHost(rng)
         await w.start_agent()
         mounts = (VolumeMount(name="v", mount_path="/v"), VolumeMount(name="s", mount_path="/s"))
         w.cluster.put(pod(containers=(container(volume_mounts=mounts),), volumes=VOLUMES))
         config, secret = CONFIG, SECRET
         for step in range(1, 30):
-            match chance.choice(("config", "config", "secret", "secret", "gone")):
+            match rng.choice(("config", "config", "secret", "secret", "gone")):
                 case "config":
                     config = msgspec.structs.replace(CONFIG, data={"a": str(step)})
                     w.cluster.put(config)
@@ -70,9 +70,9 @@ async def test_files_follow_config_maps_and_secrets_that_change_at_any_moment(
                     w.cluster.put(secret)
                 case "gone":
                     w.cluster.remove(config)
-            await trio.sleep(chance.choice((0.0, 0.02, 0.1, 0.3)))
+            await trio.sleep(rng.choice((0.0, 0.02, 0.1, 0.3)))
         w.cluster.put(config)
-        await trio.sleep(chance.uniform(0, 0.1))
+        await trio.sleep(rng.uniform(0, 0.1))
         w.cluster.put(msgspec.structs.replace(secret, data={"b": b"last"}))
         await trio.sleep(2)
         assert host.files[("uid-web", "v")]["a"].data.decode() == config.data["a"]
@@ -83,13 +83,13 @@ async def test_files_follow_config_maps_and_secrets_that_change_at_any_moment(
 class SlowNetwork(FakeNetwork):
     """Takes up to a quarter of a second for each set of rules, and refuses some."""
 
-    def __init__(self, chance: random.Random) -> None:
+    def __init__(self, rng: random.Random) -> None:
         super().__init__()
-        self.chance = chance
+        self.rng = rng
 
     async def _load(self) -> None:
-        await trio.sleep(self.chance.uniform(0, 0.25))
-        if self.chance.random() < 0.1:
+        await trio.sleep(self.rng.uniform(0, 0.25))
+        if self.rng.random() < 0.1:
             raise NetworkFailed("nft: device or resource busy")
 
     async def sync_routes(self, routes: tuple[NodeRoute, ...], wish: OverlaySpec = DIRECT) -> OverlayReport:
@@ -108,15 +108,15 @@ class SlowNetwork(FakeNetwork):
 @pytest.mark.parametrize("seed", range(10))
 async def test_rules_of_the_kernel_follow_what_changes_at_any_moment(autojump_clock: MockClock, seed: int) -> None:
     """Check that the rules end up as those that a newly started agent sets."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     async with world(seed, agent=False) as w:
-        w.network = SlowNetwork(chance)
+        w.network = SlowNetwork(rng)
         await w.start_agent()
         w.cluster.put(with_metadata(pod(), labels={"app": "web"}))
         for step in range(60):
-            change = chance.choice((w.cluster.put, w.cluster.put, w.cluster.remove))
-            change(chance.choice((some_node, some_service, some_policy))(chance.randrange(3), step))
-            await trio.sleep(chance.choice((0.0, 0.02, 0.1, 0.3)))
+            change = rng.choice((w.cluster.put, w.cluster.put, w.cluster.remove))
+            change(rng.choice((some_node, some_service, some_policy))(rng.randrange(3), step))
+            await trio.sleep(rng.choice((0.0, 0.02, 0.1, 0.3)))
         await trio.sleep(5)
         set_bit_by_bit = w.network
         await w.kill_agent()
@@ -150,13 +150,13 @@ def some_policy(number: int, step: int) -> NetworkPolicy:
 @pytest.mark.parametrize("seed", range(6))
 async def test_pods_end_as_they_were_asked_last(autojump_clock: MockClock, seed: int) -> None:
     """Made, given another image, deleted, restored and removed at any moment, by a runtime that fails now and then."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     async with world(seed) as w:
-        w.runtime.fail = lambda verb: RuntimeFailed(f"{verb}: it is busy") if chance.random() < 0.05 else None
+        w.runtime.fail = lambda verb: RuntimeFailed(f"{verb}: it is busy") if rng.random() < 0.05 else None
         for step in range(50):
-            name = chance.choice("abc")
+            name = rng.choice("abc")
             known = w.cluster.objects.get(("Pod", "default", name))
-            action = chance.choice(("image", "image", "delete", "restore", "remove"))
+            action = rng.choice(("image", "image", "delete", "restore", "remove"))
             if not isinstance(known, Pod):
                 w.cluster.put(pod(name, f"uid-{name}-{step}"))
             elif action == "image":
@@ -169,7 +169,7 @@ async def test_pods_end_as_they_were_asked_last(autojump_clock: MockClock, seed:
                 w.cluster.put(with_metadata(known, deletion_timestamp=None, deletion_grace_period_seconds=None))
             elif action == "remove":
                 w.cluster.remove(known)
-            await trio.sleep(chance.choice((0.0, 0.05, 0.3, 2.0)))
+            await trio.sleep(rng.choice((0.0, 0.05, 0.3, 2.0)))
         w.runtime.fail = lambda verb: None
         await trio.sleep(2 * limits.RESTART_BACKOFF_SECONDS_MAX)
         wanted = {

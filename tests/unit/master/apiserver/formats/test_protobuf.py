@@ -23,31 +23,31 @@ KINDS = [
 ]
 
 
-def made(home: str, name: str, chance: random.Random, depth: int) -> Any:
+def made(home: str, name: str, rng: random.Random, depth: int) -> Any:
     """Return a value of that message as its JSON has it, with about half of its fields."""
     table = protobuf_schema.message_fields(home, name)
     value: dict[str, Any] = {}
     alternatives = [known for known in table.values() if known.instead]
     if alternatives:
-        known = chance.choice(alternatives if depth > 0 else alternatives[:1])
-        return [_one(known, chance, depth)] if known.repeated else _one(known, chance, depth)
+        known = rng.choice(alternatives if depth > 0 else alternatives[:1])
+        return [_one(known, rng, depth)] if known.repeated else _one(known, rng, depth)
     for known in table.values():
         if known.inline:
-            value |= made(known.api_version, known.type, chance, depth)
-        elif chance.random() < 0.5 or (known.api_version and depth <= 0):
+            value |= made(known.api_version, known.type, rng, depth)
+        elif rng.random() < 0.5 or (known.api_version and depth <= 0):
             continue
         elif known.map:
-            value[known.name] = {key: _one(known, chance, depth) for key in ("a", "b/c")}
+            value[known.name] = {key: _one(known, rng, depth) for key in ("a", "b/c")}
         elif known.repeated:
-            value[known.name] = [_one(known, chance, depth) for _ in range(2)]
+            value[known.name] = [_one(known, rng, depth) for _ in range(2)]
         else:
-            value[known.name] = _one(known, chance, depth)
+            value[known.name] = _one(known, rng, depth)
     return value
 
 
-def _one(known: protobuf_schema.ProtobufField, chance: random.Random, depth: int) -> Any:
+def _one(known: protobuf_schema.ProtobufField, rng: random.Random, depth: int) -> Any:
     if known.api_version:
-        return made(known.api_version, known.type, chance, depth - 1)
+        return made(known.api_version, known.type, rng, depth - 1)
     several: dict[str, tuple[Any, ...]] = {
         "text": ("x", "späß"),
         "integer": (1, -1, 2**40),
@@ -61,7 +61,7 @@ def _one(known: protobuf_schema.ProtobufField, chance: random.Random, depth: int
         "MicroTime": ("2024-02-29T12:00:00.000001Z",),
     }
     zero: dict[str, Any] = {"text": "", "integer": 0, "number": 0.0, "flag": False, "IntOrString": 0, "Quantity": "0"}
-    return chance.choice((*several[known.type], zero[known.type]) if known.optional else several[known.type])
+    return rng.choice((*several[known.type], zero[known.type]) if known.optional else several[known.type])
 
 
 @pytest.mark.parametrize(("version", "kind"), KINDS)

@@ -79,23 +79,23 @@ class Client:
 async def test_every_watch_gets_every_change_once_and_all_end_up_with_one_writer(nursery, monkeypatch, seed):
     monkeypatch.setattr(watch_groups, "_STEP_MEMBERS", 3)
     monkeypatch.setattr(limits, "WATCH_BUFFER_CHANGES", 4)
-    chance, store, written = random.Random(seed), Store(1_000), []
+    rng, store, written = random.Random(seed), Store(1_000), []
     clients = [Client(store, nursery, 0)]
     for _ in range(400):
-        match chance.choice(["mine", "mine", "other", "come", "go", "stall", "read", "run", "run", "run"]):
+        match rng.choice(["mine", "mine", "other", "come", "go", "stall", "read", "run", "run", "run"]):
             case "mine":
                 store.write(MINE)
                 written.append(store.revision)
             case "other":
                 store.write(OTHER)
             case "come":
-                clients.append(Client(store, nursery, max(0, store.revision - chance.choice([0, 0, 1, 20]))))
+                clients.append(Client(store, nursery, max(0, store.revision - rng.choice([0, 0, 1, 20]))))
             case "go":
-                chance.choice(clients).scope.cancel()
+                rng.choice(clients).scope.cancel()
             case "stall":
-                chance.choice(clients).stall()
+                rng.choice(clients).stall()
             case "read":
-                chance.choice(clients).reads.set()
+                rng.choice(clients).reads.set()
             case "run":
                 await trio.lowlevel.checkpoint()
     clients.append(Client(store, nursery, 0))

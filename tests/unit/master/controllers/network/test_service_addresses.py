@@ -190,15 +190,13 @@ def test_services_that_are_in_order_are_left_alone():
 
 @given(st.randoms(use_true_random=False))
 @settings(max_examples=30)
-def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_oldest_keep_theirs(chance):
+def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_oldest_keep_theirs(rng):
     """Follows the changes as the loop does, and looks only at what they concern."""
     world, asked = World(), {}
     ranges = ServiceRanges({"IPv4": IPv4Network("10.96.0.0/28")}, 30_000, 30_011, "10.70.0.0/16")
     for number in range(10):
-        port = ServicePort(port=80, node_port=chance.choice((None, 30_001, 30_002)))
-        wanted = service(
-            f"s{number}", port, type="NodePort", cluster_ip=chance.choice((None, "10.96.0.1", "10.96.0.2"))
-        )
+        port = ServicePort(port=80, node_port=rng.choice((None, 30_001, 30_002)))
+        wanted = service(f"s{number}", port, type="NodePort", cluster_ip=rng.choice((None, "10.96.0.1", "10.96.0.2")))
         world.seconds += 1
         world.put(wanted)
         asked[wanted.metadata.name] = (wanted.spec.cluster_ip, port.node_port)
@@ -208,7 +206,7 @@ def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_ol
         seen = world.state.revision
         keys = list(dict.fromkeys([*keys, *(key for each in changes for key in affected(each, world.view))]))
         if keys:
-            world.step(service_addresses.decide, keys.pop(chance.randrange(len(keys))), ranges)
+            world.step(service_addresses.decide, keys.pop(rng.randrange(len(keys))), ranges)
     specs = {each.metadata.name: each.spec for each in world.list(Service)}
     assert len({each.cluster_ip for each in specs.values()} - {None}) == len(specs)
     assert len({each.ports[0].node_port for each in specs.values()} - {None}) == len(specs)

@@ -24,7 +24,7 @@ class Life(Cluster):
 
     def __init__(self, seed: int, **spec: object) -> None:
         super().__init__(seed, **spec, backoffLimit=10_000)
-        self.chance = random.Random(seed)
+        self.rng = random.Random(seed)
 
     def lead(self, transactions_done: int = 1_000) -> None:
         """One look of a leader that may be gone before its whole plan is carried out."""
@@ -51,7 +51,7 @@ class Life(Cluster):
 
     def happen(self) -> None:
         pods = self.list(Pod)
-        pod = self.chance.choice(pods) if pods else None
+        pod = self.rng.choice(pods) if pods else None
         things: list[Callable[[Pod], None]] = [
             self._goes_on,
             self._goes_on,
@@ -60,9 +60,9 @@ class Life(Cluster):
             self._is_lost,
         ]
         if pod is not None:
-            self.chance.choice(things)(pod)
-        self.seconds += self.chance.choice((0, 1, 60))
-        if self.chance.random() < 0.1:
+            self.rng.choice(things)(pod)
+        self.seconds += self.rng.choice((0, 1, 60))
+        if self.rng.random() < 0.1:
             self.change(self.job, spec={"suspend": not self.job.spec.suspend})
 
     def _goes_on(self, pod: Pod) -> None:
@@ -72,7 +72,7 @@ class Life(Cluster):
         elif pod.status.phase == "Pending":
             self.set_ready(self.change(pod, spec={"node_name": "n1"}))
         elif pod.status.phase == "Running":
-            self.change(pod, status={"phase": self.chance.choice(("Succeeded", "Failed"))})
+            self.change(pod, status={"phase": self.rng.choice(("Succeeded", "Failed"))})
 
     def _is_deleted(self, pod: Pod) -> None:
         self.delete(pod)
@@ -101,7 +101,7 @@ def test_each_pod_that_has_ended_is_counted_once(
         )
         for _ in range(60):
             life.happen()
-            life.lead(life.chance.choice((0, 1, 1_000)))
+            life.lead(life.rng.choice((0, 1, 1_000)))
             life.check()
         life.change(life.job, spec={"suspend": False})
         for _ in range(200):  # then nothing bad happens any more

@@ -216,7 +216,7 @@ def test_middlewares_of_traefik_are_named():
 
 
 def test_hostile_text_in_annotations_paths_and_names_costs_no_neighbour(serve):
-    chance = random.Random(0)
+    rng = random.Random(0)
     valid = {"enable-cors": "true", "affinity": "cookie", "auth-type": "basic", "auth-secret": "users"}
     names = [*valid, "rewrite-target", "use-regex", "proxy-body-size", "proxy-read-timeout", "limit-rps", "auth-realm"]
     names += ["whitelist-source-range", "upstream-vhost", "auth-tls-secret", "backend-protocol", "cors-max-age"]
@@ -224,7 +224,7 @@ def test_hostile_text_in_annotations_paths_and_names_costs_no_neighbour(serve):
     names += [f"session-cookie-{each}" for each in ("name", "path", "max-age")]
 
     def text():
-        return hostile(chance).replace("\ud800", "")  # which JSON does not carry
+        return hostile(rng).replace("\ud800", "")  # which JSON does not carry
 
     bad = [web({**valid, name: text()}, name=f"a{n}", host=f"a{n}.com") for n, name in enumerate(names * 12)]
     bad += [web({"use-regex": str(n % 2 == 0)}, f"/{text()}", name=f"p{n}", host=f"p{n}.com") for n in range(100)]

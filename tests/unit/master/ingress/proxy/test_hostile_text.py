@@ -64,26 +64,26 @@ def with_each_text(value, make):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_no_text_in_any_field_makes_haproxy_refuse_or_touches_a_neighbour(proxy, echoes, seed):
-    chance, good, pair = random.Random(seed), echoes.start("good"), (certificate("good.com"),)
-    rules = [each for rule in full_rules(good) * 12 for each in with_each_text(rule, lambda: hostile(chance))]
+    rng, good, pair = random.Random(seed), echoes.start("good"), (certificate("good.com"),)
+    rules = [each for rule in full_rules(good) * 12 for each in with_each_text(rule, lambda: hostile(rng))]
     assert 0.2 < sum(not rule_problem(rule) for rule in rules) / len(rules) < 0.8
     listeners = [listener(rule, host=f"h{number}.com") for number, rule in enumerate(rules)]
     for _ in range(30):
-        clients = m.ClientCertificates(authorities=hostile(chance))
-        secure = {"port": HTTPS, "protocol": chance.choice(["HTTPS", "TLS"]), "certificates": pair}
-        listeners.append(listener(chance.choice(rules), host=hostile(chance), client_certificates=clients, **secure))
+        clients = m.ClientCertificates(authorities=hostile(rng))
+        secure = {"port": HTTPS, "protocol": rng.choice(["HTTPS", "TLS"]), "certificates": pair}
+        listeners.append(listener(rng.choice(rules), host=hostile(rng), client_certificates=clients, **secure))
     listeners.append(listener(to(good), host="good.com"))
     listeners.append(listener(to(good), host="good.com", port=HTTPS, protocol="HTTPS", certificates=pair))
-    challenges = tuple((hostile(chance), hostile(chance)) for _ in range(50))
+    challenges = tuple((hostile(rng), hostile(rng)) for _ in range(50))
     proxy.serve(m.Routes(listeners=tuple(listeners), challenges=challenges))
     assert proxy.ask(HTTP, "good.com").backend == proxy.ask(HTTPS, "good.com", trust=TRUST).backend == "good"
 
 
 @pytest.mark.parametrize("seed", range(2))
 def test_text_that_is_taken_arrives_and_matches_as_it_was_written(proxy, echoes, seed):
-    chance, echo = random.Random(seed), echoes.start("echo")
+    rng, echo = random.Random(seed), echoes.start("echo")
     rules = {}
-    for text in (*WHOLE, *PIECES, *(hostile(chance) for _ in range(200))):
+    for text in (*WHOLE, *PIECES, *(hostile(rng) for _ in range(200))):
         text = text.strip(" ")  # as HTTP does
         name = text if text.isascii() and not rule_problem(to(echo, session=m.SessionCookie(cookie=text))) else "x-name"
         value = (m.ValueMatch(name=name, value=text),)
@@ -110,8 +110,8 @@ def test_text_that_is_taken_arrives_and_matches_as_it_was_written(proxy, echoes,
 
 @pytest.mark.parametrize("seed", range(2))
 def test_every_expression_that_is_let_through_is_one_that_haproxy_takes(proxy, seed):
-    chance = random.Random(seed)
-    texts = {"".join(chance.choices(EXPRESSION_PIECES, k=chance.randint(1, 6))) for _ in range(12_000)}
+    rng = random.Random(seed)
+    texts = {"".join(rng.choices(EXPRESSION_PIECES, k=rng.randint(1, 6))) for _ in range(12_000)}
     rules = [m.Rule(matches=(m.Match(path=text, path_type="Regex"),)) for text in sorted(texts)]
     taken = [rule for rule in rules if not rule_problem(rule)]
     assert len(taken) > 500

@@ -38,29 +38,29 @@ VALUES = [
 ]
 
 
-def random_match(chance: random.Random) -> Match:
-    kind = chance.choice(["Prefix", "Prefix", "Prefix", "Exact", "Exact", "Regex"])
-    path = chance.choice(EXPRESSIONS if kind == "Regex" else PATHS)
-    if chance.random() < 0.6:
+def random_match(rng: random.Random) -> Match:
+    kind = rng.choice(["Prefix", "Prefix", "Prefix", "Exact", "Exact", "Regex"])
+    path = rng.choice(EXPRESSIONS if kind == "Regex" else PATHS)
+    if rng.random() < 0.6:
         return Match(path=path, path_type=kind)
-    headers, query = (tuple(chance.sample(VALUES, chance.randrange(3))) for _ in range(2))
-    return Match(path=path, path_type=kind, method=chance.choice(["", "", "POST"]), headers=headers, query=query)
+    headers, query = (tuple(rng.sample(VALUES, rng.randrange(3))) for _ in range(2))
+    return Match(path=path, path_type=kind, method=rng.choice(["", "", "POST"]), headers=headers, query=query)
 
 
-def random_listeners(chance: random.Random, port: int) -> list[Listener]:
+def random_listeners(rng: random.Random, port: int) -> list[Listener]:
     numbers = itertools.count()
 
     def rule() -> Rule:  # it says its number, and needs no backend for that
-        matches = tuple(random_match(chance) for _ in range(chance.randint(1, 2)))
+        matches = tuple(random_match(rng) for _ in range(rng.randint(1, 2)))
         return Rule(matches=matches, redirect=Redirect(host=f"rule{next(numbers)}"))
 
     def virtual(host: HostPattern) -> VirtualHost:
-        rules = tuple(rule() for _ in range(chance.randrange(6)))
-        return VirtualHost(host=host, rules=rules, default=rule() if chance.random() < 0.15 else None)
+        rules = tuple(rule() for _ in range(rng.randrange(6)))
+        return VirtualHost(host=host, rules=rules, default=rule() if rng.random() < 0.15 else None)
 
     return [
-        Listener(port=port, host=host, virtual_hosts=tuple(map(virtual, chance.sample(HOSTS, 3))))
-        for host in chance.sample(HOSTS, chance.randint(1, 3))
+        Listener(port=port, host=host, virtual_hosts=tuple(map(virtual, rng.sample(HOSTS, 3))))
+        for host in rng.sample(HOSTS, rng.randint(1, 3))
     ]
 
 
@@ -101,14 +101,14 @@ def expected(listeners: list[Listener], host: str, *request) -> str:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_haproxy_chooses_the_rule_that_the_apis_prescribe(proxy, seed):
-    chance = random.Random(seed)
-    ports = {HTTP + number: random_listeners(chance, HTTP + number) for number in range(15)}
+    rng = random.Random(seed)
+    ports = {HTTP + number: random_listeners(rng, HTTP + number) for number in range(15)}
     proxy.serve(Routes(listeners=tuple(itertools.chain(*ports.values()))))
     outcomes = set()
     for _ in range(1000):
-        port, host, method = chance.choice(list(ports)), chance.choice(ASKED_HOSTS), chance.choice(["GET", "POST"])
-        path = chance.choice([*PATHS, "/a/bc", "/c"])
-        headers, query = ({name: chance.choice(["1", "2", "22"]) for name in ("one", "two")} for _ in range(2))
+        port, host, method = rng.choice(list(ports)), rng.choice(ASKED_HOSTS), rng.choice(["GET", "POST"])
+        path = rng.choice([*PATHS, "/a/bc", "/c"])
+        headers, query = ({name: rng.choice(["1", "2", "22"]) for name in ("one", "two")} for _ in range(2))
         target = f"{path}?{'&'.join(map('='.join, query.items()))}"
         answer = proxy.ask(port, host, target, method=method, headers=headers)
         chosen = re.search(r"rule\d+", answer.headers["location"])[0] if answer.status == 302 else str(answer.status)

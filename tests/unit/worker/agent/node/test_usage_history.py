@@ -32,9 +32,9 @@ def test_small_and_large_amounts_are_nearly_exact(cores, amount):
 
 
 def test_a_ring_never_shows_a_value_at_another_minute_than_its_own():
-    chance, ring, minute, model = random.Random(1), Ring.of_columns(2), NOW, {}
+    rng, ring, minute, model = random.Random(1), Ring.of_columns(2), NOW, {}
     for number in range(60):
-        minute += chance.choice((1, 1, 2, 700, 1439, 1440, 1441, 5_000, -1, -30, -3_000))
+        minute += rng.choice((1, 1, 2, 700, 1439, 1440, 1441, 5_000, -1, -30, -3_000))
         model = {at: value for at, value in model.items() if minute - 1440 < at < minute} | {minute: number}
         ring.add(minute, number, 0)
         assert ring.read(minute - 1500, 1600, 1)[0] == [model.get(at) for at in range(minute - 1500, minute + 100)]
