@@ -52,7 +52,7 @@ def test_a_tree_that_it_has_not_put_there_is_not_run(run, tmp_path):
     (tree,) = (tmp_path / "a cache/orchestr8").iterdir()
     tree.symlink_to(tree.rename(tmp_path / "elsewhere"))
     done = run(release)
-    assert (done.returncode, done.stdout) == (1, "") and "somebody else's" in done.stderr
+    assert (done.returncode, done.stdout) == (1, "") and "belongs to another user" in done.stderr
 
 
 def test_the_cache_keeps_three_versions(run, tmp_path):
