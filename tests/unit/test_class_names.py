@@ -2,9 +2,10 @@
 
 import ast
 from collections import defaultdict
-from pathlib import Path
 
-SOURCE = Path(__file__).resolve().parents[2] / "orchestr8"
+from tests import ROOT
+
+SOURCE = ROOT / "orchestr8"
 VERSIONS = "api/workloads/autoscaling_v1.py"  # an older version of the same kinds has their names
 
 

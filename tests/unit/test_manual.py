@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import click
@@ -18,8 +17,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.validation import objects
 from orchestr8.cli.main import main
 from orchestr8.config import MasterSettings, WorkerSettings
+from tests import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *(ROOT / "docs").glob("guide/*.md"), *(ROOT / "docs").glob("reference/*.md")]
 MANUAL = "\n".join(page.read_text().replace("\\\n", "") for page in sorted(PAGES) if page.name != "conformance.md")
 SETTINGS = (ROOT / "docs" / "reference" / "settings.md").read_text()

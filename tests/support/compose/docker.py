@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 import posixpath
 import subprocess
-from pathlib import Path
 from typing import Any
 
 from orchestr8.compose import keys, shapes, values
 from orchestr8.compose.files import Options
 from orchestr8.compose.project import FROM_ENV_FILES, Project
+from tests import ROOT
 
-PROGRAM = Path(__file__).resolve().parents[3] / ".tmp" / "docker-compose" / "bin" / "docker-compose"
+PROGRAM = ROOT / ".tmp" / "docker-compose" / "bin" / "docker-compose"
 _SECTIONS = ("services", "networks", "volumes", "secrets", "configs")
 
 

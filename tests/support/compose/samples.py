@@ -9,8 +9,8 @@ from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.files import Options
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
+from tests import ROOT
 
-ROOT = Path(__file__).resolve().parents[3]
 EVERYTHING = Path(__file__).resolve().parent / "projects" / "everything"
 EXAMPLES = ROOT / "docs" / "examples" / "migrate"
 ENVIRON = {"FROM_SHELL": "shell", "FROM_SHELL_TOO": "too", "HOME": str(Path.home())}

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests import ROOT
 from tests.support.problems.listing import OWNED, condition, made
 
-PROMTOOL = Path(__file__).resolve().parents[4] / ".tmp" / "promtool" / "usr" / "bin" / "promtool"
+PROMTOOL = ROOT / ".tmp" / "promtool" / "usr" / "bin" / "promtool"
 CRASHING = {
     "name": "c",
     "restartCount": 4,

@@ -9,7 +9,7 @@ import pytest
 from orchestr8 import errors
 from orchestr8.cli.failures import EXIT_CODES, failure
 from orchestr8.release.manifest import BadRelease
-from tests.tools.dead_names import ROOT
+from tests import ROOT
 
 
 def test_the_reference_shows_the_table():

@@ -16,7 +16,7 @@ WORKER = """
 import pathlib, signal, sys
 from orchestr8.worker import lifecycle
 run_dir = pathlib.Path(sys.argv[1])
-with lifecycle.only_worker(run_dir):
+with lifecycle.worker_lock(run_dir):
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(7 if (run_dir / "shutdown").exists() else 5))
     print("ready", flush=True)
     signal.pause()

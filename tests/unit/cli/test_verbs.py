@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.cli.main import VERBS, main
 from orchestr8.pki import join_tokens
+from tests import ROOT
 from tests.support.cli.api_server import status
 from tests.support.cli.fixtures import write_kubeconfig
 from tests.support.cli.verbs import DEPLOYMENTS, deployment, replica_set
@@ -47,7 +48,7 @@ def two_pods(api):
 
 
 def test_the_verbs_are_those_of_the_manual():
-    page = (Path(__file__).parents[3] / "docs" / "reference" / "command-line.md").read_text()
+    page = (ROOT / "docs" / "reference" / "command-line.md").read_text()
     assert [verb for verb in VERBS if not re.search(rf"`(orchestr8 )?{verb}\b", page)] == []
 
 

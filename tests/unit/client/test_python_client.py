@@ -14,10 +14,11 @@ import trio
 
 import orchestr8.client
 from orchestr8.api import kinds
+from tests import ROOT
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.apiserver.local_api import Api
 
-PAGE = Path(__file__).parents[3] / "docs/reference/python-client.md"
+PAGE = ROOT / "docs/reference/python-client.md"
 
 
 def example() -> str:

@@ -16,8 +16,9 @@ from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import keys, shapes
 from orchestr8.compose.files import Options
 from orchestr8.compose.project import load
+from tests import ROOT
 from tests.support.compose import docker
-from tests.support.compose.samples import ENVIRON, EVERYTHING, ROOT, SAMPLES, one_service, write
+from tests.support.compose.samples import ENVIRON, EVERYTHING, SAMPLES, one_service, write
 
 PLAIN = Options(environ=ENVIRON)
 

@@ -16,11 +16,11 @@ from tests.simulation.faultpoints import POINTS, arm_process
 _WRITE_TWO_FILES = """
 import sys, trio
 from pathlib import Path
-from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.disk import DirectoryDisk
 from tests.simulation.faultpoints import POINTS, arm_process
 
 async def write(folder):
-    async with FolderDisk(folder) as disk:
+    async with DirectoryDisk(folder) as disk:
         await disk.replace("one", [b"1"])
         await disk.replace("two", [b"2"])
 

@@ -11,8 +11,9 @@ import pytest
 from orchestr8.cli.remote import cluster_file, ssh
 from orchestr8.cli.remote.cluster_file import Login, SshSection, WantedHost
 from orchestr8.errors import ConfigError
+from tests import ROOT
 
-PAGE = Path(__file__).resolve().parents[4] / "docs" / "guide" / "install.md"
+PAGE = ROOT / "docs" / "guide" / "install.md"
 
 
 def hosts_of(tmp_path, text, encoding="utf-8"):

@@ -110,7 +110,7 @@ def test_a_backup_of_what_was_here_is_made_first(host: Host) -> None:
     ("words", "typed", "code", "reason"),
     [
         (("--lost", "m2"), None, 4, "m1, m3 are a majority of the voters m1, m2, m3"),
-        (("--lost", "m2,m9"), None, 3, "there is no other master m9; there are: m2, m3"),
+        (("--lost", "m2,m9"), None, 3, "there is no other master m9; the other masters are: m2, m3"),
         (("--lost", ""), None, 4, "are a majority"),
         ((), "yes\n", 3, "there is no other master yes"),
     ],

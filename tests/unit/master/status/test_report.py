@@ -196,7 +196,7 @@ def test_external_addresses_that_an_earlier_version_took_and_nodes_leave_out_are
     chosen = ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=hardened)
     (warning,) = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old, chosen))["warnings"]
     assert warning.startswith(
-        "service default/web is not reachable at one of its externalIPs: 192.0.2.1 is in none of the"
+        "service default/web is not reachable at one of its externalIPs: 192.0.2.1 is not in any range"
     )
 
 

@@ -63,7 +63,7 @@ def test_lost_large_packets_are_told_with_node_size_and_remedy() -> None:
     said = rows(ENCRYPTED, paths=(ProbedPath(node="w2", packet_bytes=1420, passing_bytes=1372),))
     assert said["PathMTUVerified"] == (
         "False LargePacketsLost on the path to w2: packets of 1420 bytes are lost, 1372 pass. Next: orchestr8 patch"
-        """ clustersettings cluster --type merge -p '{"spec":{"network":{"mtu":1372}}}'  # or mend the path"""
+        """ clustersettings cluster --type merge -p '{"spec":{"network":{"mtu":1372}}}'  # or fix the MTU of the path"""
     )
 
 

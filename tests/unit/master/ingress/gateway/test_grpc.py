@@ -9,10 +9,10 @@ from collections import Counter
 
 import pytest
 
+from tests import ROOT
 from tests.support.ingress.gateway.fixtures import own_address, service
 from tests.support.ingress.gateway.manifests import backend, gateway, https, listener, route, rule, values
 from tests.support.ingress.proxy.routes import TRUST
-from tests.tools.dead_names import ROOT
 
 conformance = pytest.mark.conformance
 NOTHING = "UNIMPLEMENTED"

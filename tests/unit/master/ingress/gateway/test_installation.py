@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import lzma
 import re
-from pathlib import Path
 
 import yaml
 
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.ingress.gateway import installation
+from tests import ROOT
 from tests.support.ingress.gateway.fixtures import SITE, own_address, service
 from tests.support.ingress.gateway.lab import path, running_lab
 from tests.support.ingress.gateway.manifests import ALL, GROUP, gateway, listener, listener_set, route, tls_secret
@@ -106,7 +106,7 @@ def test_who_may_edit_a_namespace_writes_routes_and_its_administrator_gateways(l
 
 
 def test_the_example_of_the_manual_is_served(lab):
-    page = (Path(__file__).resolve().parents[5] / "docs" / "guide" / "ingress.md").read_text()
+    page = (ROOT / "docs" / "guide" / "ingress.md").read_text()
     address = own_address()
     lab.apply(tls_secret("shop-tls", SITE), service("web", address, {"port": 80}))
     lab.apply(*yaml.safe_load_all(re.search(r"```yaml\n(apiVersion: gateway.*?)```", page, re.DOTALL)[1]))

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import http.client
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from orchestr8.master.ingress.gateway import CONTROLLER
+from tests import ROOT
 from tests.cluster.api import until
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.ingress.gateway.fixtures import own_address
 from tests.support.ingress.gateway.manifests import custom, gateway, listener, route, rule
 
-TRAEFIK = Path(__file__).resolve().parents[5] / ".tmp" / "traefik" / "bin" / "traefik"
+TRAEFIK = ROOT / ".tmp" / "traefik" / "bin" / "traefik"
 THEIRS = "traefik.io/gateway-controller"
 
 

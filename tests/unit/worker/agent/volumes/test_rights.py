@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[5]
+from tests import ROOT
 
 
 def test_the_units_capabilities_are_enough_for_files_of_volumes() -> None:
