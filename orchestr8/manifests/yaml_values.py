@@ -2,7 +2,7 @@
 
 kubectl's library supports YAML 1.1's plain scalars (``yes``, ``off``, ``0644``) and YAML 1.2's octal numbers
 (``0o644``), but not base-60 numbers, so ``8:30`` is a string. Only JSON values are produced. Sources: go-yaml 2
-(resolve.go) and kubectl's own output (``tests/unit/manifests/test_yaml_by_kubectl.py``).
+(resolve.go) and kubectl's own output (``tests/integration/manifests/test_yaml_by_kubectl.py``).
 
 Values are built from libyaml's events rather than its composed nodes. Composing recurses in C and would crash the
 process on very deeply nested input, and aliases could expand a few bytes to gigabytes.

@@ -257,6 +257,6 @@ async def test_the_command_line_adds_lists_runs_and_removes(repository, tmp_path
         failed = await two.cli("source", "sync", "shop")
         assert failed.exit_code == 1 and "c.yaml:2" in failed.stderr
         listed = (await two.cli("source", "list")).stdout
-        assert "Failed" in listed and "c.yaml:2" in listed and "configmap/b: deleted; put back" in listed
+        assert "Failed" in listed and "c.yaml:2" in listed and "configmap/b: deleted; reverted" in listed
         assert "stays: 2 objects" in (await two.cli("source", "remove", "shop")).stdout
         assert (await two.cli("source", "sync", "shop")).exit_code == 3
