@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection of the typed client, using h11 over an anyio stream."""
+"""One HTTP/1.1 connection of the typed client, over an anyio stream."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from orchestr8 import __version__, limits
 from orchestr8.client.access import was_closed
 from orchestr8.client.failures import from_response
 from orchestr8.errors import LimitExceeded
+from orchestr8.outbound.async_http import HttpClientConnection
 
 JSON = "application/json"
 LOST = (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream, h11.RemoteProtocolError)
 
-_READ_BYTES = 64 * limits.KIB
 _MAX_RESPONSE_BYTES = 256 * limits.MIB
 _LINE_BYTES = 4 * limits.MIB
 
@@ -35,7 +35,7 @@ class Connection:
         headers: Iterable[tuple[str, str]] = (),
     ) -> None:
         self._stream = stream
-        self._http = h11.Connection(h11.CLIENT)
+        self._http = HttpClientConnection(stream.send, self._receive)
         self._buffer = b""
         self._headers = [("Host", host), ("User-Agent", f"orchestr8-client/{__version__}"), ("Accept", JSON), *headers]
         if token:
@@ -43,31 +43,26 @@ class Connection:
 
     async def ask(self, method: str, path: str, body: Any, content_type: str) -> tuple[int, bytes]:
         """Send a request and return the status code and the whole body."""
-        if self._http.our_state is h11.DONE:
-            self._http.start_next_cycle()
+        if self._http.state.our_state is h11.DONE:
+            self._http.state.start_next_cycle()
         code = await self._send(method, path, body, content_type)
-        data = bytearray()
-        while chunk := await self._read_chunk():
-            data += chunk
-            if len(data) > _MAX_RESPONSE_BYTES:
-                raise LimitExceeded(f"the response to {path} exceeds {_MAX_RESPONSE_BYTES} bytes: request less at once")
-        if self._http.their_state is h11.MUST_CLOSE:
+        data = await self._http.read_body(_MAX_RESPONSE_BYTES + 1)
+        if len(data) > _MAX_RESPONSE_BYTES:
+            raise LimitExceeded(f"the response to {path} exceeds {_MAX_RESPONSE_BYTES} bytes: request less at once")
+        if self._http.state.their_state is h11.MUST_CLOSE:
             await self.drop()
-        return code, bytes(data)
+        return code, data
 
     async def begin(self, method: str, path: str) -> None:
         """Send a request whose response is read with ``line``. Raises the server's error."""
         code = await self._send(method, path, None, JSON)
         if code >= 400:
-            data = b""
-            while (chunk := await self._read_chunk()) and len(data) < _LINE_BYTES:
-                data += chunk
-            raise from_response(code, data)
+            raise from_response(code, await self._http.read_body(_LINE_BYTES))
 
     async def line(self) -> bytes | None:
         """Return the next line, or None at the end of the response."""
         while b"\n" not in self._buffer:
-            chunk = await self._read_chunk()
+            chunk = await self._http.read_chunk()
             if not chunk:
                 return None
             self._buffer += chunk
@@ -89,36 +84,11 @@ class Connection:
         data = b"" if body is None else json.dumps(body).encode()
         if body is not None:
             headers += [("Content-Type", content_type), ("Content-Length", str(len(data)))]
-        out = self._http.send(h11.Request(method=method, target=path, headers=headers)) or b""
-        out += (self._http.send(h11.Data(data=data)) or b"") if data else b""
-        out += self._http.send(h11.EndOfMessage()) or b""
-        await self._stream.send(out)
-        event = await self._next_event()
-        while isinstance(event, h11.InformationalResponse):
-            event = await self._next_event()
-        if not isinstance(event, h11.Response):
-            raise anyio.EndOfStream
-        return event.status_code
+        await self._http.send_request(h11.Request(method=method, target=path, headers=headers), data)
+        return (await self._http.read_response()).status_code
 
-    async def _read_chunk(self) -> bytes:
-        """Return the next chunk of the body, or b"" at its end."""
-        while True:
-            event = await self._next_event()
-            if isinstance(event, h11.Data):
-                if event.data:
-                    return bytes(event.data)
-            elif isinstance(event, h11.EndOfMessage):
-                return b""
-            else:
-                raise anyio.EndOfStream
-
-    async def _next_event(self) -> Any:
-        while True:
-            event = self._http.next_event()
-            if event is not h11.NEED_DATA:
-                return event
-            try:
-                data = await self._stream.receive(_READ_BYTES)
-            except anyio.EndOfStream:
-                data = b""
-            self._http.receive_data(data)
+    async def _receive(self, max_bytes: int) -> bytes:
+        try:
+            return await self._stream.receive(max_bytes)
+        except anyio.EndOfStream:
+            return b""

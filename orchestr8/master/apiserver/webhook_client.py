@@ -11,7 +11,7 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 from urllib.parse import urlsplit
 
 import h11
@@ -23,9 +23,9 @@ from orchestr8.api.admission.webhooks import WebhookClientConfig
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.pod_connections import connect_to_service, start_tls
+from orchestr8.outbound.async_http import HttpClientConnection
 from orchestr8.outbound.connections import open_tunnel, proxy_for
 
-_RECEIVE_BYTES = 64 * 1024
 _SHOWN_BYTES = 2_048  # how much of an error response's body is shown
 # The messages of Kubernetes' client for these status codes. For other codes it shows the body.
 _STATUS_TEXTS = {
@@ -81,7 +81,7 @@ def _go_style_error(error: BaseException, client: WebhookClientConfig) -> str:
 
 
 async def _post(webhook: WebhookConnection, query: str, body: bytes) -> bytes:
-    http = h11.Connection(h11.CLIENT)
+    http = HttpClientConnection(webhook.stream.send_all, webhook.stream.receive_some)
     headers = [
         ("host", webhook.host),
         ("content-type", "application/json"),
@@ -89,28 +89,19 @@ async def _post(webhook: WebhookConnection, query: str, body: bytes) -> bytes:
         ("content-length", str(len(body))),
         ("connection", "close"),
     ]
-    request = h11.Request(method="POST", target=webhook.path + query, headers=headers)
-    parts: list[Any] = [http.send(each) for each in (request, h11.Data(data=body), h11.EndOfMessage())]
-    await webhook.stream.send_all(b"".join(part for part in parts if part))
-    status, received = 0, bytearray()
-    while True:
-        match event := http.next_event():
-            case h11.NEED_DATA:
-                data = bytes(await webhook.stream.receive_some(_RECEIVE_BYTES))
-                if not data and not status:
-                    raise Unavailable("EOF")
-                http.receive_data(data)
-            case h11.Response():
-                status = event.status_code
-            case h11.Data():
-                received += event.data
-                if len(received) > limits.HTTP_BODY_BYTES:
-                    raise WebhookCallFailed(f"the response is larger than {limits.HTTP_BODY_BYTES} bytes")
-            case h11.EndOfMessage():
-                break
+    await http.send_request(h11.Request(method="POST", target=webhook.path + query, headers=headers), body)
+    try:
+        status = (await http.read_response()).status_code
+    except h11.RemoteProtocolError as error:
+        if http.state.trailing_data[1]:  # the server closed the connection
+            raise Unavailable("EOF") from error
+        raise
+    received = await http.read_body(limits.HTTP_BODY_BYTES + 1)
+    if len(received) > limits.HTTP_BODY_BYTES:
+        raise WebhookCallFailed(f"the response is larger than {limits.HTTP_BODY_BYTES} bytes")
     if not 200 <= status <= 206:
-        raise WebhookCallFailed(_failure_text(status, bytes(received[:_SHOWN_BYTES])))
-    return bytes(received)
+        raise WebhookCallFailed(_failure_text(status, received[:_SHOWN_BYTES]))
+    return received
 
 
 class _Status(msgspec.Struct):

@@ -2,7 +2,7 @@
 
 Simple calls use Podman's own client library, which no other module imports. It blocks, so calls run in a few threads,
 each with a deadline. Podman handles about two concurrent calls per core; additional calls are queued here, where they
-can still be cancelled.
+can still be cancelled. The library brings its own HTTP transport.
 
 Calls that stream or must be cancellable at any time (pull, exec, attach) use HTTP directly. Each has its own
 connection, and closing it signals the cancellation to Podman.
@@ -25,34 +25,39 @@ from podman.api.client import APIClient
 from podman.errors import APIError
 
 from orchestr8 import limits
+from orchestr8.outbound.async_http import HttpClientConnection
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed, RuntimeTooSlow, RuntimeUnavailable
 
 API_PREFIX = "/v4.0.0/libpod"  # supported by both Podman 4.3 and 5.4
 
-READ_BYTES = 64 * 1024
 _RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 _THREAD_EXTRA_SECONDS = 5.0
 _FIRST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.01, 1.0
+
+
+class PodmanConnection(HttpClientConnection):
+    """A connection to Podman's socket. Reading an invalid or truncated response raises RuntimeUnavailable."""
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        super().__init__(stream.send_all, stream.receive_some)
+        self.stream = stream
+
+    async def _next_event(self) -> object:
+        try:
+            return await super()._next_event()
+        except (h11.RemoteProtocolError, trio.BrokenResourceError) as error:
+            raise RuntimeUnavailable(f"podman's response was interrupted: {error}") from error
 
 
 async def request(
     socket_path: str, method: str, path: str, *, query: Mapping[str, str] = {}, body: Any = None
 ) -> tuple[int, bytes]:
     """Return the status and the whole body. Raises RuntimeUnavailable if there is no valid HTTP response."""
-    async with open_request(socket_path, method, path, query, body, upgrade=False) as (connection, stream):
-        status, data = 0, bytearray()
-        while True:
-            event = await next_event(connection, stream)
-            if isinstance(event, h11.Response):
-                status = event.status_code
-            elif isinstance(event, h11.Data):
-                data += event.data
-                if len(data) > _RESPONSE_BYTES_MAX:
-                    raise RuntimeFailed(
-                        f"{method} {path}: podman's response is larger than {_RESPONSE_BYTES_MAX} bytes"
-                    )
-            elif isinstance(event, h11.EndOfMessage):
-                return status, bytes(data)
+    async with open_request(socket_path, method, path, query, body, upgrade=False) as (status, http):
+        data = await http.read_body(_RESPONSE_BYTES_MAX + 1)
+        if len(data) > _RESPONSE_BYTES_MAX:
+            raise RuntimeFailed(f"{method} {path}: podman's response is larger than {_RESPONSE_BYTES_MAX} bytes")
+        return status, data
 
 
 @contextlib.asynccontextmanager
@@ -69,30 +74,25 @@ async def open_podman_response(
 
     ``path`` includes the query. ``body`` is a tar archive, sent with chunked encoding.
     """
-    async with _connect(socket_path) as stream:
-        connection = h11.Connection(h11.CLIENT)
+    async with _connect(socket_path) as http:
         framing = [("Transfer-Encoding", "chunked"), ("Content-Type", "application/x-tar")]
         length = framing if body is not None else [("Content-Length", "0")]
         head = [("Host", "podman"), ("Connection", "close"), *length, *headers]
         try:
-            await stream.send_all(
-                connection.send(h11.Request(method=method, target=prefix + path, headers=head)) or b""
-            )
+            await http.send_event(h11.Request(method=method, target=prefix + path, headers=head))
             if body is not None:
                 async for chunk in body:
-                    await stream.send_all(connection.send(h11.Data(data=chunk)) or b"")
-            await stream.send_all(connection.send(h11.EndOfMessage()) or b"")
+                    await http.send_event(h11.Data(data=chunk))
+            await http.send_event(h11.EndOfMessage())
         except trio.BrokenResourceError:
             pass  # Podman responded before the upload finished, and the response has the reason
-        while not isinstance(event := await next_event(connection, stream), h11.Response):
-            if isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):
-                raise RuntimeUnavailable(f"podman did not respond to {method} {path.partition('?')[0]}")
+        response = await http.read_response()
 
         async def chunks() -> AsyncIterator[bytes]:
-            while isinstance(more := await next_event(connection, stream), h11.Data):
-                yield bytes(more.data)
+            while data := await http.read_chunk():
+                yield data
 
-        yield event.status_code, chunks()
+        yield response.status_code, chunks()
 
 
 async def ping(socket_path: str) -> None:
@@ -125,39 +125,28 @@ def error_message(data: bytes) -> str:
 @contextlib.asynccontextmanager
 async def open_request(
     socket_path: str, method: str, path: str, query: Mapping[str, str], body: Any, *, upgrade: bool
-) -> AsyncIterator[tuple[h11.Connection, trio.SocketStream]]:
-    async with _connect(socket_path) as stream:
-        connection = h11.Connection(h11.CLIENT)
+) -> AsyncIterator[tuple[int, PodmanConnection]]:
+    """Send a request, and yield the status and the connection with its unread body."""
+    async with _connect(socket_path) as http:
         data = msgspec.json.encode(body) if body is not None else b""
         headers = [("Host", "podman"), ("Content-Type", "application/json"), ("Content-Length", str(len(data)))]
         headers += [("Connection", "Upgrade"), ("Upgrade", "tcp")] if upgrade else [("Connection", "close")]
         target = f"{API_PREFIX}{path}" + (f"?{urlencode(query)}" if query else "")
-        parts = [connection.send(h11.Request(method=method, target=target, headers=headers))]
-        parts += [connection.send(h11.Data(data=data)), connection.send(h11.EndOfMessage())]
         try:
-            await stream.send_all(b"".join(part for part in parts if part))
+            await http.send_request(h11.Request(method=method, target=target, headers=headers), data)
         except trio.BrokenResourceError as error:
             raise RuntimeUnavailable(f"podman closed the connection at {socket_path}") from error
-        yield connection, stream
+        yield (await http.read_response()).status_code, http
 
 
 @contextlib.asynccontextmanager
-async def _connect(socket_path: str) -> AsyncIterator[trio.SocketStream]:
+async def _connect(socket_path: str) -> AsyncIterator[PodmanConnection]:
     try:
         stream = await trio.open_unix_socket(socket_path)
     except OSError as error:
         raise RuntimeUnavailable(f"podman is not responding at {socket_path}: {error}") from error
     async with stream:
-        yield stream
-
-
-async def next_event(connection: h11.Connection, stream: trio.SocketStream) -> Any:
-    try:
-        while (event := connection.next_event()) is h11.NEED_DATA:
-            connection.receive_data(await stream.receive_some(READ_BYTES))
-    except (h11.RemoteProtocolError, trio.BrokenResourceError) as error:
-        raise RuntimeUnavailable(f"podman's response was interrupted: {error}") from error
-    return event
+        yield PodmanConnection(stream)
 
 
 class PodmanClient:

@@ -19,7 +19,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-import h11
 import msgspec
 import trio
 
@@ -33,7 +32,7 @@ from orchestr8.worker.runtime.base import (
     RuntimeFailed,
     RuntimeUnavailable,
 )
-from orchestr8.worker.runtime.client import READ_BYTES, error_message, next_event, open_request, poll_pauses, request
+from orchestr8.worker.runtime.client import error_message, open_request, poll_pauses, request
 from orchestr8.worker.runtime.logs import follow_output
 from orchestr8.worker.runtime.processes import process_age_seconds
 
@@ -79,7 +78,7 @@ class PodmanStreams:
             data, self._early = self._early, b""
             if not data:
                 try:
-                    data = await self._stream.receive_some(READ_BYTES)
+                    data = await self._stream.receive_some(64 * limits.KIB)
                 except trio.BrokenResourceError:
                     data = b""
             if not data:
@@ -149,17 +148,11 @@ async def create_exec(socket_path: str, container_id: str, spec: ExecSpec) -> st
 @contextlib.asynccontextmanager
 async def start_exec(socket_path: str, session_id: str, tty: bool) -> AsyncIterator[PodmanExec]:
     """Start the session's command. This must not be cancelled halfway: see exec_owner.py."""
-    start = {"Detach": False, "Tty": tty}
-    async with open_request(socket_path, "POST", f"/exec/{session_id}/start", {}, start, upgrade=True) as (
-        connection,
-        stream,
-    ):
-        event = await next_event(connection, stream)
-        if isinstance(event, h11.Response) and event.status_code not in (101, 200):
-            rest = await next_event(connection, stream)
-            raise RuntimeFailed(error_message(bytes(rest.data) if isinstance(rest, h11.Data) else b"exec failed"))
-        early, _ = connection.trailing_data
-        yield PodmanExec(socket_path, session_id, stream, early, tty)
+    path, start = f"/exec/{session_id}/start", {"Detach": False, "Tty": tty}
+    async with open_request(socket_path, "POST", path, {}, start, upgrade=True) as (status, http):
+        if status not in (101, 200):
+            raise RuntimeFailed(error_message(await http.read_chunk() or b"exec failed"))
+        yield PodmanExec(socket_path, session_id, http.stream, http.state.trailing_data[0], tty)
 
 
 @contextlib.asynccontextmanager
@@ -171,14 +164,11 @@ async def open_attach(socket_path: str, container_id: str, *, stdin: bool, tty: 
     path = f"/containers/{container_id}"
     # Disable the detach keys, so that all input reaches the process.
     query = {"stream": "true", "stdin": str(stdin).lower(), "stdout": "true", "stderr": "true", "detachKeys": ""}
-    async with open_request(socket_path, "POST", f"{path}/attach", query, None, upgrade=True) as (connection, stream):
-        event = await next_event(connection, stream)
-        if isinstance(event, h11.Response) and event.status_code not in (101, 200):
-            rest = await next_event(connection, stream)
-            message = error_message(bytes(rest.data) if isinstance(rest, h11.Data) else b"attach failed")
-            raise ContainerNotFound(message) if event.status_code == 404 else RuntimeFailed(message)
-        early, _ = connection.trailing_data
-        yield PodmanStreams(socket_path, path, stream, early, tty)
+    async with open_request(socket_path, "POST", f"{path}/attach", query, None, upgrade=True) as (status, http):
+        if status not in (101, 200):
+            message = error_message(await http.read_chunk() or b"attach failed")
+            raise ContainerNotFound(message) if status == 404 else RuntimeFailed(message)
+        yield PodmanStreams(socket_path, path, http.stream, http.state.trailing_data[0], tty)
 
 
 class OutputFrames:

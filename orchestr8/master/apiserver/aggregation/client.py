@@ -24,9 +24,10 @@ from orchestr8.master.apiserver.aggregation.requests import identity_headers
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Headers, HttpError, Relay, Request
 from orchestr8.master.apiserver.pod_connections import connect_to_service, start_tls
-from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified_tls
+from orchestr8.master.apiserver.verbs.proxy.exchange import exchange
 from orchestr8.master.apiserver.verbs.proxy.headers import pod_request_headers, quote_path
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
+from orchestr8.outbound.async_http import unverified_tls
 from orchestr8.pki import front_proxy, tls_contexts
 from orchestr8.pki.ca import Authority
 from orchestr8.pki.files import TlsIdentity

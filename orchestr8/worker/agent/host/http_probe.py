@@ -15,12 +15,15 @@ import h11
 import msgspec
 import trio
 
+from orchestr8.outbound.async_http import HttpClientConnection, unverified_tls
+from orchestr8.outbound.proxies import DEFAULT_PORTS
+from orchestr8.util.names import host_port
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
 
 _BODY_BYTES_MAX = 10 * 1024
 _REQUESTS_MAX = 10
 _REDIRECTS = (301, 302, 303, 307, 308)
-_PORTS = {"http": 80, "https": 443}
+_tls_context = functools.cache(unverified_tls)  # a probe checks that a server responds, not its identity
 
 
 async def get(request: HttpRequest) -> tuple[int, str]:
@@ -56,7 +59,7 @@ def _follow_redirect(request: HttpRequest, location: str) -> HttpRequest | None:
         url = urlsplit(urljoin(_url(request), location))
         if url.hostname != request.host.lower():
             return None
-        port = url.port or _PORTS[url.scheme]
+        port = url.port or DEFAULT_PORTS[url.scheme]
     except (ValueError, KeyError) as error:
         raise ProbeFailed(f'Get "{_url(request)}": cannot follow the redirect to {location[:200]!r}') from error
     # Keep the probe's custom Host header only for a relative redirect.
@@ -64,15 +67,6 @@ def _follow_redirect(request: HttpRequest, location: str) -> HttpRequest | None:
     headers = tuple(pair for pair in request.headers if not (absolute and pair[0].lower() == "host"))
     path = (url.path or "/") + (f"?{url.query}" if url.query else "")
     return msgspec.structs.replace(request, scheme=url.scheme, port=port, path=path, headers=headers)
-
-
-@functools.cache
-def _tls_context() -> ssl.SSLContext:
-    """Return a TLS context without verification: a probe checks that a server responds, not its identity."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
 
 
 async def _send_request(request: HttpRequest) -> tuple[int, str, str]:
@@ -91,30 +85,16 @@ async def _send_request(request: HttpRequest) -> tuple[int, str, str]:
 
 
 async def _exchange(stream: trio.abc.Stream, request: HttpRequest) -> tuple[int, str, str]:
-    headers = {"Host": _authority(request), "User-Agent": "kube-probe/1.34", "Accept": "*/*"}
+    headers = {"Host": host_port(request.host, request.port), "User-Agent": "kube-probe/1.34", "Accept": "*/*"}
     headers |= {name.title(): value for name, value in request.headers} | {"Connection": "close"}
-    connection = h11.Connection(h11.CLIENT)
+    http = HttpClientConnection(stream.send_all, stream.receive_some, read_bytes=16 * 1024)
     target = quote(request.path, safe=string.punctuation)  # preserves existing escapes
     lines = [(name.encode(), value.encode()) for name, value in headers.items()]
-    data = connection.send(h11.Request(method="GET", target=target, headers=lines))
-    await stream.send_all((data or b"") + (connection.send(h11.EndOfMessage()) or b""))
-    status, location, body = 0, b"", bytearray()
-    while len(body) < _BODY_BYTES_MAX:
-        event = connection.next_event()
-        if event is h11.NEED_DATA:
-            connection.receive_data(bytes(await stream.receive_some(16 * 1024)))
-        elif isinstance(event, h11.InformationalResponse | h11.Response):
-            status, location = event.status_code, dict(event.headers).get(b"location", b"")
-        elif isinstance(event, h11.Data):
-            body += event.data
-        else:  # end of message, or PAUSED after a protocol switch
-            break
-    return status, location.decode(errors="replace"), body.decode(errors="replace")
-
-
-def _authority(request: HttpRequest) -> str:
-    return f"[{request.host}]:{request.port}" if ":" in request.host else f"{request.host}:{request.port}"
+    await http.send_request(h11.Request(method="GET", target=target, headers=lines))
+    response = await http.read_response()
+    location, body = dict(response.headers).get(b"location", b""), await http.read_body(_BODY_BYTES_MAX)
+    return response.status_code, location.decode(errors="replace"), body.decode(errors="replace")
 
 
 def _url(request: HttpRequest) -> str:
-    return f"{request.scheme}://{_authority(request)}/{request.path.removeprefix('/')}"
+    return f"{request.scheme}://{host_port(request.host, request.port)}/{request.path.removeprefix('/')}"

@@ -5,7 +5,6 @@ If the server switches protocols, as for a WebSocket, bytes are copied in both d
 
 from __future__ import annotations
 
-import ssl
 from contextlib import suppress
 
 import h11
@@ -17,18 +16,10 @@ from orchestr8.master.apiserver.messages import ClientGone, ClientSocket, Relay
 from orchestr8.master.apiserver.verbs.proxy import headers as proxy_headers
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
 from orchestr8.master.apiserver.verbs.proxy.html_links import HtmlLinkRewriter
-from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
+from orchestr8.outbound.async_http import HttpClientConnection
 
 _READ_BYTES = 64 * limits.KIB
 _HTML_CHUNK_BYTES = 4 * limits.KIB  # about a millisecond of rewriting, after which other tasks can run
-
-
-def unverified_tls() -> ssl.SSLContext:
-    """Return a context that accepts any certificate, as Kubernetes does: the path to the pod is inside the cluster."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
 
 
 async def exchange(
@@ -38,14 +29,14 @@ async def exchange(
 
     Raises ClientGone, or Orchestr8Error, BrokenResourceError or RemoteProtocolError if the pod fails.
     """
-    http = h11.Connection(h11.CLIENT, max_incomplete_event_size=limits.HTTP_HEADER_BYTES)
-    parts = [http.send(head), http.send(h11.Data(data=body)) if body else b"", http.send(h11.EndOfMessage())]
+    http = HttpClientConnection(stream.send_all, stream.receive_some, header_bytes=limits.HTTP_HEADER_BYTES)
+    request = http.encode_request(head, body)  # h11 must know the request before it reads the response
     failure: Exception | None = None
 
     async def send_request() -> None:
         # The pod may have responded even if the send fails, so leave error handling to the reader.
         with suppress(Orchestr8Error, trio.BrokenResourceError):
-            await stream.send_all(b"".join(part for part in parts if part))
+            await stream.send_all(request)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(send_request)
@@ -77,42 +68,27 @@ async def _copy_both_ways(stream: trio.abc.Stream, early: bytes, client: ClientS
 
 
 async def _relay_response(
-    stream: trio.abc.Stream, http: h11.Connection, relay: Relay, addresses: AddressRewriter | None
+    stream: trio.abc.Stream, http: HttpClientConnection, relay: Relay, addresses: AddressRewriter | None
 ) -> None:
+    response = await http.read_response()
+    status = response.status_code
+    headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in response.headers]
+    if status == 101:
+        assert relay.switch is not None  # h11 only accepts a 101 if the client requested an upgrade
+        agreed = (("connection", "Upgrade"), *(each for each in headers if each[0] == "upgrade"))
+        client = await relay.switch((*agreed, *proxy_headers.client_response_headers(headers, None, rewritten=False)))
+        await _copy_both_ways(stream, http.state.trailing_data[0], client)
+        return
     rewriter: HtmlLinkRewriter | None = None
-    while True:
-        match event := http.next_event():
-            case h11.NEED_DATA:
-                http.receive_data(bytes(await stream.receive_some(_READ_BYTES)))
-            case h11.InformationalResponse(status_code=101):
-                assert relay.switch is not None  # h11 only accepts a 101 if the client requested an upgrade
-                headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
-                agreed = (("connection", "Upgrade"), *(each for each in headers if each[0] == "upgrade"))
-                client = await relay.switch(
-                    (*agreed, *proxy_headers.client_response_headers(headers, None, rewritten=False))
-                )
-                await _copy_both_ways(stream, http.trailing_data[0], client)
-                return
-            case h11.Response():
-                headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
-                rewriter = (
-                    HtmlLinkRewriter(addresses.to_client_address)
-                    if addresses is not None and proxy_headers.is_readable_html(event.status_code, dict(headers))
-                    else None
-                )
-                await relay.begin(
-                    event.status_code,
-                    proxy_headers.client_response_headers(headers, addresses, rewritten=rewriter is not None),
-                )
-            case h11.Data() if rewriter is not None:
-                for start in range(0, len(event.data), _HTML_CHUNK_BYTES):
-                    if data := rewriter.feed(bytes(event.data[start : start + _HTML_CHUNK_BYTES])):
-                        await relay.send(data)
-            case h11.Data():
-                await relay.send(bytes(event.data))
-            case h11.EndOfMessage():
-                if rewriter is not None and (data := rewriter.finish()):
-                    await relay.send(data)
-                return
-            case h11.ConnectionClosed():
-                raise unavailable("it closed the connection")
+    if addresses is not None and proxy_headers.is_readable_html(status, dict(headers)):
+        rewriter = HtmlLinkRewriter(addresses.to_client_address)
+    await relay.begin(status, proxy_headers.client_response_headers(headers, addresses, rewritten=rewriter is not None))
+    while chunk := await http.read_chunk():
+        if rewriter is None:
+            await relay.send(chunk)
+            continue
+        for start in range(0, len(chunk), _HTML_CHUNK_BYTES):
+            if data := rewriter.feed(chunk[start : start + _HTML_CHUNK_BYTES]):
+                await relay.send(data)
+    if rewriter is not None and (data := rewriter.finish()):
+        await relay.send(data)

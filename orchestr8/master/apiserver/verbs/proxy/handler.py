@@ -28,7 +28,7 @@ from orchestr8.master.apiserver.pod_connections import PodStream, start_tls
 from orchestr8.master.apiserver.routes import ResourceTarget, split_proxy_path
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.proxy import headers as proxy_headers
-from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified_tls
+from orchestr8.master.apiserver.verbs.proxy.exchange import exchange
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
 from orchestr8.master.apiserver.verbs.proxy.nodes import node_response
 from orchestr8.master.apiserver.verbs.proxy.targets import (
@@ -39,6 +39,7 @@ from orchestr8.master.apiserver.verbs.proxy.targets import (
     service_pod_ports,
     unavailable,
 )
+from orchestr8.outbound.async_http import unverified_tls
 
 
 class ProxyHandler:
