@@ -10,7 +10,6 @@ from __future__ import annotations
 import datetime as dt
 import hashlib
 import hmac
-import http.client
 import xml.etree.ElementTree as ElementTree
 from collections.abc import Mapping
 from pathlib import Path
@@ -19,7 +18,7 @@ from urllib.parse import quote, urlsplit
 
 from orchestr8.backup.protocols import TargetFailed
 from orchestr8.config import S3Credentials
-from orchestr8.outbound.connections import proxy_for_url, send_request
+from orchestr8.outbound.blocking_http import REQUEST_ERRORS, proxy_for_url, send_request
 
 _ALGORITHM = "AWS4-HMAC-SHA256"
 _SERVICE = "s3"
@@ -152,7 +151,7 @@ class S3Target:
                 timeout_seconds=_TIMEOUT_SECONDS,
                 response_bytes=_RESPONSE_BYTES,
             )
-        except (OSError, http.client.HTTPException) as error:
+        except REQUEST_ERRORS as error:
             raise TargetFailed(f"{self.address}: {error or type(error).__name__}") from error
         if response.status >= 300:
             raise TargetFailed(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 import re
 import tempfile
 import urllib.error
@@ -13,6 +12,7 @@ from pathlib import Path
 from urllib.parse import quote, urlsplit
 
 from orchestr8.cli.failures import NOT_FOUND, UNREACHABLE, Failure
+from orchestr8.outbound.blocking_http import REQUEST_ERRORS
 from orchestr8.release import file, tree
 from orchestr8.release.manifest import VERSION_PATTERN, BadRelease
 
@@ -67,7 +67,7 @@ def _download(url: str, path: Path) -> None:
         error.close()
         code = NOT_FOUND if error.code == 404 else UNREACHABLE
         raise Failure(f"{url}: {error.code} {error.reason}", exit_code=code) from error
-    except (OSError, ValueError, http.client.HTTPException) as error:
+    except (*REQUEST_ERRORS, ValueError) as error:
         reason = getattr(error, "reason", error)
         raise Failure(
             f"cannot download {url}: {reason}", "check the URL, or specify the path of a local file", UNREACHABLE

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 import sys
 from collections.abc import Iterable
 from pathlib import Path
@@ -57,9 +56,11 @@ def _files(source: str, recursive: bool) -> list[Path]:
 def _download(url: str) -> bytes:
     from urllib import request  # imported late: it takes longer to load than most commands take to run
 
+    from orchestr8.outbound.blocking_http import REQUEST_ERRORS
+
     try:
         with request.urlopen(url, timeout=_DOWNLOAD_SECONDS) as response:
             data: bytes = response.read(FILE_BYTES + 1)
-    except (OSError, http.client.HTTPException, ValueError) as error:
+    except (*REQUEST_ERRORS, ValueError) as error:
         raise ManifestError(url, f"download failed: {getattr(error, 'reason', '') or error}") from error
     return data

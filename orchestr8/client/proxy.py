@@ -1,6 +1,8 @@
 """Blocking tunnels through the proxy in a kubeconfig's ``proxy-url``.
 
 Sources: RFC 9110 (CONNECT), RFC 1928 (SOCKS5) and RFC 1929 (its passwords). The proxy resolves the server's name.
+The daemons' CONNECT (outbound/connections.py) is separate: it needs trio, parses responses more strictly, and must not
+quote the proxy's address or response in errors.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A minimal blocking HTTP/1.1 client over TLS, without pipelining (RFC 9112).
 
-http.client is avoided because it imports the email package, which would be an eighth of the run time of
-`orchestr8 get`. A malformed or truncated response raises OSError, like a broken connection.
+The CLI does not use outbound/blocking_http.py, because http.client imports the email package, which would be an eighth
+of the run time of `orchestr8 get`. A malformed or truncated response raises OSError, like a broken connection.
 """
 
 from __future__ import annotations

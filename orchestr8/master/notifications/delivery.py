@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import http.client
 import os
 import smtplib
 import socket
@@ -23,14 +22,16 @@ from orchestr8 import limits
 from orchestr8.errors import Unavailable
 from orchestr8.master.notifications.channels import HTTP, HTTPS, SMTP, SMTPS, Settings, blocked_address_message
 from orchestr8.master.policy.address_guard import AddressGuard, AddressRefused, resolve
+from orchestr8.outbound.blocking_http import REQUEST_ERRORS, InvalidHttp, send_request
 from orchestr8.outbound.connections import connect_to_proxy, open_tunnel, proxy_for
-from orchestr8.outbound.proxies import HttpProxy, ProxyError
+from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, ProxyError
 from orchestr8.util.names import host_port
 from orchestr8.version import VERSION
 
 Deliver = Callable[[Settings, bytes, AddressGuard | None], Awaitable[None]]
 _CONNECT_SECONDS = 5  # per IP address
 _REPLY_BYTES = 64 * limits.KIB
+_HEADERS = {"Content-Type": "application/json", "User-Agent": f"orchestr8/{VERSION}"}
 
 
 async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None) -> None:
@@ -58,7 +59,7 @@ async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None
         raise Unavailable(blocked_address_message(str(refusal))) from refusal
     except trio.TooSlowError as error:
         raise Unavailable(f"the server did not respond within {limits.NOTIFICATION_SECONDS} s") from error
-    except (OSError, ValueError, http.client.HTTPException) as error:  # ValueError: invalid hostname
+    except (*REQUEST_ERRORS, ValueError) as error:  # ValueError: invalid hostname
         raise Unavailable(_describe_error(error)) from error
 
 
@@ -103,19 +104,15 @@ def _tls_context(settings: Settings) -> ssl.SSLContext:
 
 def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, body: bytes) -> None:
     """POST the message. With a ``forwarder``, the connection goes to that proxy instead of the server."""
-    address = settings.address
-    client = http.client.HTTPConnection(address.host, address.port)
-    client.default_port = 443 if address.scheme == HTTPS else 80
-    client.sock = connection
-    target, headers = address.path, {"Content-Type": "application/json", "User-Agent": f"orchestr8/{VERSION}"}
-    if forwarder is not None:
-        target = f"http://{host_port(address.host, address.port).removesuffix(':80')}{address.path}"
-        headers |= forwarder.headers
-    client.request("POST", target, body, headers)
-    with client.getresponse() as response:
-        if not 200 <= response.status < 300:
-            hint = ", and redirects are not followed" if 300 <= response.status < 400 else ""
-            raise Unavailable(f"the server responded with status {response.status}{hint}")
+    address, seconds = settings.address, limits.NOTIFICATION_SECONDS
+    server = host_port(address.host, address.port).removesuffix(f":{DEFAULT_PORTS[address.scheme]}")
+    url = f"{address.scheme}://{server}{address.path}"
+    response, _ = send_request(
+        "POST", url, body, _HEADERS, proxy=forwarder, sock=connection, timeout_seconds=seconds, response_bytes=0
+    )
+    if not 200 <= response.status < 300:
+        hint = ", and redirects are not followed" if 300 <= response.status < 400 else ""
+        raise Unavailable(f"the server responded with status {response.status}{hint}")
 
 
 def _send_mail(connection: socket.socket, settings: Settings, message: bytes) -> None:
@@ -188,7 +185,7 @@ def _describe_error(error: Exception) -> str:
             )
         case smtplib.SMTPResponseException(smtp_code=code) if code >= 400:
             return f"the server responded with code {code}"
-        case smtplib.SMTPException() | http.client.HTTPException():
+        case smtplib.SMTPException() | InvalidHttp():
             return "the server closed the connection, or uses another protocol on this port"
         case ValueError():
             return "the hostname is invalid"

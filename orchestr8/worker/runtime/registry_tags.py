@@ -17,7 +17,7 @@ import urllib.request
 import msgspec
 
 from orchestr8.api.images.names import Reference
-from orchestr8.outbound.connections import UrllibProxyHandler
+from orchestr8.outbound.blocking_http import REQUEST_ERRORS, UrllibProxyHandler
 from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials, RegistryTrust
 
 _MANIFESTS = (
@@ -48,7 +48,7 @@ def tag_digest(reference: Reference, trust: RegistryTrust, login: PullCredential
         except urllib.error.HTTPError as error:
             error.close()
             raise ImagePullFailed(f"{reference.registry} returned status {error.code}") from error
-        except (OSError, http.client.HTTPException, ValueError, msgspec.MsgspecError) as error:
+        except (*REQUEST_ERRORS, ValueError, msgspec.MsgspecError) as error:
             failures.append(str(getattr(error, "reason", error)))
     raise ImagePullFailed(f"cannot query {reference.registry}: {failures[-1]}")
 

@@ -7,7 +7,6 @@ Source: RFC 8555, sections 6.5 (nonces), 7.1 to 7.5 (resources), 8.3 (HTTP chall
 from __future__ import annotations
 
 import datetime as dt
-import http.client
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from email.utils import parsedate_to_datetime
@@ -18,7 +17,7 @@ import msgspec
 import trio
 
 from orchestr8.errors import Orchestr8Error, RemoteProtocolError, Unavailable
-from orchestr8.outbound.connections import proxy_for_url, send_request
+from orchestr8.outbound.blocking_http import REQUEST_ERRORS, proxy_for_url, send_request
 from orchestr8.pki.acme import AccountKey, certificate_request
 from orchestr8.pki.ca import base64url
 from orchestr8.version import VERSION
@@ -282,8 +281,7 @@ class WebClient(Protocol):
 async def web_request(
     method: str, url: str, body: bytes | None = None, headers: Mapping[str, str] = {}, *, trust: str | None = None
 ) -> WebResponse:
-    send: Callable[[], WebResponse] = lambda: _send(method, url, body, headers, trust)  # noqa: E731
-    return await trio.to_thread.run_sync(send, abandon_on_cancel=True)
+    return await trio.to_thread.run_sync(_send, method, url, body, headers, trust, abandon_on_cancel=True)
 
 
 def _send(method: str, url: str, body: bytes | None, headers: Mapping[str, str], trust: str | None) -> WebResponse:
@@ -302,5 +300,5 @@ def _send(method: str, url: str, body: bytes | None, headers: Mapping[str, str],
             response_bytes=_BODY_BYTES_MAX,
         )
         return WebResponse(response.status, {name.lower(): value for name, value in response.getheaders()}, data)
-    except (OSError, http.client.HTTPException) as error:
+    except REQUEST_ERRORS as error:
         raise Unavailable(f"{url}: {error or type(error).__name__}") from error
