@@ -9,6 +9,7 @@ from __future__ import annotations
 import builtins
 import functools
 import json
+import re
 import sys
 import time
 import zlib
@@ -34,7 +35,8 @@ _LAST_SERVER_SECONDS = 60
 _PAGE_SIZE = 500
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
-_UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
+_UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "": 1}
+_DURATION_PART = r"(\d++\.?\d*+|\.\d++)([smhd]|\Z)"
 
 
 class ResourceRef(NamedTuple):
@@ -330,16 +332,10 @@ class reporting_errors:
 
 
 def duration_seconds(text: str) -> float:
-    """Parse a duration such as ``90``, ``90s``, ``5m`` or ``1h30m``. Raises Failure with exit code 2."""
-    total, number = 0.0, ""
-    for char in text:
-        if char.isdigit() or char == ".":
-            number += char
-        elif char in _UNITS and number:
-            total, number = total + float(number) * _UNITS[char], ""
-        else:
-            raise Failure(f"{text!r} is not a duration: write 90s, 5m or 1h30m", exit_code=2)
-    return total + float(number or 0)
+    """Parse ``90``, ``5m`` or ``1d12h``: unlike the API, options accept days and bare seconds. Raises Failure."""
+    if not re.fullmatch(f"(?:{_DURATION_PART})*", text):
+        raise Failure(f"{text!r} is not a duration: write 90s, 5m or 1h30m", exit_code=2)
+    return sum((float(number) * _UNITS[unit] for number, unit in re.findall(_DURATION_PART, text)), 0.0)
 
 
 def split_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:

@@ -20,13 +20,14 @@ import msgspec
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.pruning import HEAD, schema_of_field
 from orchestr8.api.encoding import canonical
+from orchestr8.api.machinery.durations import split_duration
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.util.addresses import parse_address
 
 _MAC = re.compile(r"[0-9A-Fa-f]{2}([:-][0-9A-Fa-f]{2}){5,7}")
 _UUID = re.compile(r"[0-9A-Fa-f]{8}-?([0-9A-Fa-f]{4}-?){3}[0-9A-Fa-f]{12}")
-_DURATION = re.compile(r"[-+]?(0|([0-9]+(\.[0-9]*)?(ns|us|µs|ms|s|m|h))+)")
+_NOT_IN_DURATIONS = re.compile(r"μ|(?<![0-9])\.")  # the Greek letter mu, and ".5" without its zero
 _DATE_TIME = re.compile(r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d:\d\d(\.\d+)?([Zz]|[-+]\d\d:\d\d)")
 _EMAIL = re.compile(r"[^@\s]{1,64}@[^@\s]{1,255}")
 _MAX_FORMAT_CHARS = 2_048  # longer strings cannot match any of these formats
@@ -89,7 +90,7 @@ _STRING_FORMATS: dict[str, Callable[[str], bool]] = {
     "date": _is_date,
     "date-time": _is_date_time,
     "datetime": _is_date_time,
-    "duration": _full_match(_DURATION),
+    "duration": lambda text: split_duration(text) is not None and not _NOT_IN_DURATIONS.search(text),
     "email": _full_match(_EMAIL),
     "hostname": lambda text: not syntax.subdomain(text.lower()),
     "ipv4": _is_address(4),

@@ -11,16 +11,15 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from orchestr8.api.cel.library.numbers import quotient
 from orchestr8.api.cel.library.table import Functions
 from orchestr8.api.cel.values import INT_MAX, INT_MIN, Duration, Timestamp, checked_int
+from orchestr8.api.machinery.durations import UNIT_NANOS, split_duration
 
 _SECOND = 10**9
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 _FIRST_SECOND, _LAST_SECOND = -62_135_596_800, 253_402_300_799
 _TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:[.,](\d+))?(Z|[+-]\d\d:\d\d)", re.ASCII)
 _OFFSET = re.compile(r"([+-]?)(\d\d?):(\d\d)", re.ASCII)
-_UNITS = {"ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": _SECOND, "m": 60 * _SECOND}
-_UNITS["h"] = 3_600 * _SECOND
-_PART = re.compile(rf"([0-9]{{1,30}}+(?:\.[0-9]{{0,30}}+)?|\.[0-9]{{1,30}}+)({'|'.join(_UNITS)})")
-_DURATION = re.compile(rf"[+-]?(?:0|(?:{_PART.pattern}){{1,30}})")
+_LONG_NUMBER = re.compile(r"[0-9]{31}")
+_MAX_DURATION_PARTS = 30
 _FIELDS: dict[str, Callable[[dt.datetime], int]] = {
     "getFullYear": lambda time: time.year,
     "getMonth": lambda time: time.month - 1,
@@ -48,8 +47,9 @@ def parse_timestamp(text: str) -> Timestamp:
 
 
 def parse_duration(text: str) -> Duration:
-    if _DURATION.fullmatch(text):
-        nanos = sum(int(Fraction(number) * _UNITS[unit]) for number, unit in _PART.findall(text))
+    parts = split_duration(text)
+    if parts is not None and len(parts) <= _MAX_DURATION_PARTS and not _LONG_NUMBER.search(text):
+        nanos = sum(int(Fraction(number) * UNIT_NANOS[unit]) for number, unit in parts)
         if INT_MIN <= (signed := -nanos if text[0] == "-" else nanos) <= INT_MAX:
             return Duration(signed)
     raise ValueError(f"type conversion error from 'string' to '{Duration.TYPE}'")
@@ -120,8 +120,8 @@ FUNCTIONS: Functions = {
     "_-_(duration, duration) duration": lambda one, other: Duration(checked_int(one.nanos - other.nanos)),
     "_-_(timestamp, timestamp) duration": lambda one, other: Duration(checked_int(one.nanos - other.nanos)),
     **{f"<timestamp>.{name}({zone}) int": _field(read) for name, read in _FIELDS.items() for zone in ("", "string")},
-    "<duration>.getHours() int": lambda duration: quotient(duration.nanos, _UNITS["h"]),
-    "<duration>.getMinutes() int": lambda duration: quotient(duration.nanos, _UNITS["m"]),
+    "<duration>.getHours() int": lambda duration: quotient(duration.nanos, UNIT_NANOS["h"]),
+    "<duration>.getMinutes() int": lambda duration: quotient(duration.nanos, UNIT_NANOS["m"]),
     "<duration>.getSeconds() int": lambda duration: quotient(duration.nanos, _SECOND),
-    "<duration>.getMilliseconds() int": lambda duration: quotient(duration.nanos, _UNITS["ms"]),
+    "<duration>.getMilliseconds() int": lambda duration: quotient(duration.nanos, UNIT_NANOS["ms"]),
 }
