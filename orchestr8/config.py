@@ -21,6 +21,7 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.errors import ConfigError
+from orchestr8.util.digits import is_whole_number
 from orchestr8.util.names import host_name, host_port
 from orchestr8.util.settings_sources import ENVIRONMENT_PREFIX, Settings, load, read_file
 
@@ -282,7 +283,7 @@ def systemd_environment(environ: Mapping[str, str] = os.environ) -> SystemdEnvir
     is_for_this_process = environ.get("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())
     return SystemdEnvironment(
         notify_socket=environ.get("NOTIFY_SOCKET", ""),
-        watchdog_seconds=int(microseconds) / 1e6 if is_for_this_process and microseconds.isdigit() else 0.0,
+        watchdog_seconds=int(microseconds) / 1e6 if is_for_this_process and is_whole_number(microseconds) else 0.0,
         journal="JOURNAL_STREAM" in environ,
         sockets=_inherited_sockets(environ),
     )
@@ -291,7 +292,7 @@ def systemd_environment(environ: Mapping[str, str] = os.environ) -> SystemdEnvir
 def _inherited_sockets(environ: Mapping[str, str]) -> dict[str, int]:
     """Return the sockets that systemd passed to this process. Their descriptors start at 3: sd_listen_fds(3)."""
     count = environ.get("LISTEN_FDS", "")
-    if environ.get("LISTEN_PID") != str(os.getpid()) or not count.isdigit():
+    if environ.get("LISTEN_PID") != str(os.getpid()) or not is_whole_number(count):
         return {}
     names = environ.get("LISTEN_FDNAMES", "").split(":")
     return {name: _FIRST_LISTEN_FD + index for index, name in enumerate(names[: int(count)]) if name}
@@ -312,7 +313,7 @@ def _check_master(settings: MasterSettings) -> None:
         raise ConfigError(f"master.name is {master.name!r}, which [members] does not list (it has {known})")
     for name, address in settings.members.items():
         host, _, port = address.rpartition(":")
-        if not host or not port.isdigit():
+        if not host or not is_whole_number(port):
             raise ConfigError(f"members.{name} is {address!r}: write host:port, for example 10.0.0.11:7443")
         if ":" in host and not host.startswith("["):
             raise ConfigError(f"members.{name} is {address!r}: write an IPv6 address in brackets, [fd00::11]:7443")
@@ -330,7 +331,7 @@ def _check_master(settings: MasterSettings) -> None:
     if not 1 <= backup.keep <= 1000:
         raise ConfigError(f"backup.keep is {backup.keep}: specify how many backups to keep, 1 to 1000")
     first, _, last = network.node_port_range.partition("-")
-    if not (first.isdigit() and last.isdigit() and 1 <= int(first) <= int(last) <= 65535):
+    if not (is_whole_number(first) and is_whole_number(last) and 1 <= int(first) <= int(last) <= 65535):
         raise ConfigError(f"network.node_port_range is {network.node_port_range!r}: write 30000-32767")
 
 

@@ -23,6 +23,7 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc import tls_errors
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer
 from orchestr8.rpc.tls import TlsStream
+from orchestr8.util.digits import is_whole_number
 from orchestr8.util.names import host_port
 
 _log = get_logger()
@@ -209,7 +210,7 @@ def peer_of(stream: TlsStream, address: str) -> RpcPeer:
 def split_address(address: str) -> tuple[str, int]:
     """Split ``host:port`` or ``[v6]:port`` into host and port. Raise ConfigError if it is neither."""
     host, _, port = address.rpartition(":")
-    if not host or not port.isdigit() or int(port) > 65535:
+    if not host or not is_whole_number(port) or int(port) > 65535:
         raise ConfigError(f"{address!r} is not a valid address: write host:port, for example 10.0.0.11:7443")
     return host.strip("[]"), int(port)
 

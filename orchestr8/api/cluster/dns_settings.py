@@ -8,6 +8,7 @@ from orchestr8.api.fields import ApiStruct, about, always
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.util.addresses import parse_address
+from orchestr8.util.digits import is_whole_number
 
 NameServer = tuple[str, int]  # address, port
 _PORT = 53
@@ -52,7 +53,7 @@ def parse_server(text: str) -> NameServer | None:
         parse_address(host)
     except ValueError:
         return None
-    return (host, int(port)) if port.isdigit() and 1 <= int(port) <= 65535 else None
+    return (host, int(port)) if is_whole_number(port) and 1 <= int(port) <= 65535 else None
 
 
 OWN_DOMAIN = "cluster.local"

@@ -21,6 +21,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, NotFound
 from orchestr8.raft.core.quorum import is_majority
+from orchestr8.util.digits import is_whole_number
 
 INVITED = "?"  # id of a member that may join with an empty disk but has not joined yet
 
@@ -190,7 +191,7 @@ def automatic_change(
 
 def checked_address(address: str) -> str:
     host, _, port = address.rpartition(":")
-    if not host or not port.isdigit() or not 0 < int(port) < 65536 or len(address) > 255:
+    if not host or not is_whole_number(port) or not 0 < int(port) < 65536 or len(address) > 255:
         raise BadRequest(f"invalid address {address!r}: write host:port, for example 10.0.0.14:7443")
     return address
 

@@ -21,6 +21,7 @@ import yaml
 from orchestr8.api.devices.node_devices import device_name
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
+from orchestr8.util.digits import is_whole_number
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.devices import HostDevices
@@ -210,7 +211,7 @@ def _parse_pattern(resource: str, text: str) -> DevicePattern:
         raise ConfigError(
             f"worker.devices[{resource!r}]: invalid pattern {text!r}: use a path under /dev, such as /dev/ttyUSB*"
         )
-    if equals and not (shares.isdigit() and 1 <= int(shares) <= SHARES_MAX):
+    if equals and not (is_whole_number(shares) and 1 <= int(shares) <= SHARES_MAX):
         raise ConfigError(
             f"worker.devices[{resource!r}]: invalid pattern {text!r}: = must be followed by a number from 1 to "
             f"{SHARES_MAX}"

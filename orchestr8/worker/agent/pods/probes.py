@@ -17,6 +17,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, PodStatus, Probe
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error
+from orchestr8.util.digits import is_whole_number
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
 from orchestr8.worker.agent.pods.observed import ProbeState
 from orchestr8.worker.agent.pods.status import CONTAINER_ID_PREFIX
@@ -233,7 +234,7 @@ def port_number(container: Container, port: int | str) -> int:
     """Resolve a port number or name. Raises ProbeErrored if the container has no port with that name."""
     if isinstance(port, int):
         return port
-    if port.isdigit():
+    if is_whole_number(port):
         return int(port)
     named = next((declared.container_port for declared in container.ports if declared.name == port), None)
     if named is None:

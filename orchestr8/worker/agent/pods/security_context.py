@@ -15,6 +15,7 @@ import msgspec
 from orchestr8.api.cluster.ingress_settings import CADDY_IMAGE, HAPROXY_IMAGE
 from orchestr8.api.cluster.security_settings import ContainerDefaults
 from orchestr8.api.pods.pod import AppArmorProfile, Capabilities, Container, Pod, SeccompProfile, SecurityContext
+from orchestr8.util.digits import is_whole_number
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.runtime.isolation import UNCONFINED, ContainerSecurity
 
@@ -142,7 +143,7 @@ def _user(pod: Pod, container: Container, image_user: str) -> str:
     group = _effective_field(pod, container, "run_as_group")
     if _effective_field(pod, container, "run_as_non_root"):
         name = str(user) if user is not None else image_user.partition(":")[0] or "0"
-        if not name.isdigit():
+        if not is_whole_number(name):
             raise ConfigMissing(f"runAsNonRoot is set and the image's user {name!r} is not numeric: set runAsUser")
         if int(name) == 0:
             raise ConfigMissing("runAsNonRoot is set and the container would run as root: set runAsUser")
