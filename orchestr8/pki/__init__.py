@@ -1,0 +1,1 @@
+"""Certificates, keys and tokens: the cluster CA, joining, kubeconfigs and encryption keys."""

@@ -2,7 +2,7 @@
 
 ``old`` is the previous value at the same position. Unchanged values are not validated again, so an object stays
 writable after its schema becomes stricter. Patterns are RE2 and are evaluated by ``matches`` in linear time. CEL rules
-are evaluated in rules.py. Source: the Kubernetes API reference (JSONSchemaProps) and "Validation ratcheting".
+are evaluated in cel_rules.py. Source: the Kubernetes API reference (JSONSchemaProps) and "Validation ratcheting".
 """
 
 from __future__ import annotations

@@ -142,7 +142,7 @@ class ApiDeps:
     - ``quota_locks`` holds a lock for each namespace in which a write is charging quotas or disruption budgets.
     - ``audit`` is None if audit logging is disabled.
     - ``routes`` serve /orchestr8/v1/NAME and do their own authorization (own_routes.py).
-    - ``admin_routes`` also serve /orchestr8/v1/NAME, but only after RBAC has allowed the path (paths.py).
+    - ``admin_routes`` also serve /orchestr8/v1/NAME, but only after RBAC has allowed the path (non_resource_paths.py).
     - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
     """
 

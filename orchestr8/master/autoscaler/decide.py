@@ -257,7 +257,10 @@ def limit_scaling(
     history: ScalingHistory,
     now: float,
 ) -> ScalingStep:
-    """Limit a proposal. ``up`` and ``down`` are rules with defaults applied (``autoscaling_rules.scaling_rules``)."""
+    """Limit a proposal.
+
+    ``up`` and ``down`` are rules with defaults applied (``autoscaling_validation.scaling_rules``).
+    """
     stabilized = _stabilized(current, proposal, up, down, history, now)
     able = _READY
     if stabilized != proposal:

@@ -2,8 +2,8 @@
 
 A controller is three pure functions. ``decide`` reads all the state relevant to one key and returns a Plan. It keeps no
 state, so a missed change can delay the result but cannot make it wrong. ``affected`` maps a change to keys, and
-``all_keys`` lists every key for the initial sync and the periodic resync. registry.py lists the controllers, and
-loop.py executes their plans.
+``all_keys`` lists every key for the initial sync and the periodic resync. master/controller_registry.py lists the
+controllers, and loop.py executes their plans.
 """
 
 from __future__ import annotations

@@ -1,0 +1,1 @@
+"""The master's side of worker sessions: registration, heartbeats, assignments and status reports."""

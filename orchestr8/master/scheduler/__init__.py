@@ -1,0 +1,1 @@
+"""The scheduler, which filters and scores nodes for pending pods, and preempts other pods if none fits."""

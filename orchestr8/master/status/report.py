@@ -1,8 +1,8 @@
 """Build the output of `orchestr8 status` from one master's state. Pure, so it also works without a quorum.
 
-``problems`` is the single list of things that an operator must fix (master/problems/). ``warnings`` and ``alarms`` are
-the same problems as text; alarms concern the integrity of the data. Unencrypted traffic between nodes is reported as a
-fact, not as a problem.
+``problems`` is the single list of things that an operator must fix (master/status/problems/). ``warnings`` and
+``alarms`` are the same problems as text; alarms concern the integrity of the data. Unencrypted traffic between nodes is
+reported as a fact, not as a problem.
 """
 
 from __future__ import annotations

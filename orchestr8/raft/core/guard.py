@@ -23,7 +23,8 @@ from typing import Protocol
 from orchestr8.errors import Diverged
 from orchestr8.raft.core.messages import Message
 
-# founding.py looks for this prefix in the reason stored on disk to decide whether to keep a log. Do not change it.
+# membership/founding.py looks for this prefix in the reason stored on disk to decide whether to keep a log. Do not
+# change it.
 OVERRULED = "acknowledged writes are only in this log"
 
 

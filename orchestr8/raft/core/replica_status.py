@@ -185,7 +185,7 @@ class ReplicaStatus:
 
 
 def next_idle_heartbeat(now: float) -> float:
-    """Return the time of an idle leader's next heartbeat, aligned to a multiple of the period (wakeup.py)."""
+    """Return the time of an idle leader's next heartbeat, aligned to a multiple of the period (util/wakeup.py)."""
     period_seconds = limits.APPEND_PERIOD_IDLE_SECONDS
     return ((now + 2 * _EPSILON_SECONDS) // period_seconds + 1) * period_seconds - _EPSILON_SECONDS
 

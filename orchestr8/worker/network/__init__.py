@@ -1,0 +1,1 @@
+"""The node's pod network: addresses, links, the overlay, Services and network policies."""

@@ -1,0 +1,1 @@
+"""The container runtime interface (base.py) and its implementation with Podman."""

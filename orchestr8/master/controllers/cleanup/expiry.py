@@ -1,6 +1,6 @@
 """Delete expired Events, finished pods and certificate signing requests. Pure.
 
-Each class is one controller, listed in registry.py.
+Each class is one controller, listed in master/controller_registry.py.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Create the objects that every cluster starts with, and re-create them if they are deleted. Pure.
 
-Each class is one controller, listed in registry.py.
+Each class is one controller, listed in master/controller_registry.py.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Render a rule as an HAProxy backend, with its filters and weighted servers. Pure; raises ``Unfit``.
+"""Render a rule as an HAProxy backend, with its filters and weighted servers. Pure; raises InvalidProxyValue.
 
 Traffic is normally split by HAProxy's server weights. If a share has its own filters or gets a static response, a
 random number is drawn per request instead, because filters run before HAProxy selects a server.

@@ -1,4 +1,4 @@
-"""Render a rule's request and response filters as HAProxy backend lines. Pure; raises ``Unfit``."""
+"""Render a rule's request and response filters as HAProxy backend lines. Pure; raises InvalidProxyValue."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def site_lines(when: str, name: str, variable: str, sites: Sequence[Site], files
 
 
 def conditions(match: Match) -> list[str]:
-    """Return the ACL conditions that a request must meet. Raises ``Unfit``."""
+    """Return the ACL conditions that a request must meet. Raises InvalidProxyValue."""
     if match.path_type == "Regex":
         found = [f"var(txn.path) -m reg {quoting.regex(match.path)}"]
     else:
@@ -81,7 +81,7 @@ class Matches:
         self._lines: list[str] = []
 
     def add(self, site: int, rank: int, match: Match, backend: str) -> None:
-        """Route the requests that ``match`` selects to ``backend``. Raises ``Unfit``."""
+        """Route the requests that ``match`` selects to ``backend``. Raises InvalidProxyValue."""
         is_plain = match.path_type != "Regex" and not (match.method or match.headers or match.query)
         if is_plain and quoting.is_map_key(key := f"{site}{_key(match)}"):
             # The longest key wins in the map, so skip a key that is below a higher-ranked prefix.

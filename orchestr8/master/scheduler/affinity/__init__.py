@@ -1,0 +1,1 @@
+"""Inter-pod affinity, anti-affinity and topology spread constraints."""

@@ -1,9 +1,9 @@
 """Check whether a node can satisfy a pod's ResourceClaims, and build the writes for placing the pod there. Pure.
 
 The units of a node's extended resources are also published as devices, and no unit may be allocated both ways. Units
-allocated to claims are subtracted from the node's extended resources (cluster.py), and its worker skips them. Only the
-worker knows which units it assigned as an extended resource, so claims get no unit of a resource that is in use that
-way.
+allocated to claims are subtracted from the node's extended resources (scheduler/info.py), and its worker skips them.
+Only the worker knows which units it assigned as an extended resource, so claims get no unit of a resource that is in
+use that way.
 """
 
 from __future__ import annotations

@@ -1,0 +1,1 @@
+"""Eviction of pods when the node runs low on resources or a pod exceeds its storage limit."""

@@ -1,0 +1,1 @@
+"""Pulling, loading and garbage collection of container images."""

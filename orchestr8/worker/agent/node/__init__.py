@@ -1,0 +1,1 @@
+"""The agent's node-wide tasks: status, capacity, usage, networking and shutdown."""

@@ -1,0 +1,1 @@
+"""The network between the pods of different nodes: direct routes, VXLAN or WireGuard."""
