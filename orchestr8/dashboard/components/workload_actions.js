@@ -137,7 +137,7 @@ async function rollBack(workload, number) {
     const chosen = choice.value;
     const view = await difference(workload, chosen);
     if (chosen === choice.value)
-      fill(shown, view, command(`orchestr8 rollback ${named(workload)} --to-revision ${chosen}`));
+      fill(shown, view, command(`orchestr8 rollout undo ${named(workload)} --to-revision ${chosen}`));
   }
   await load();
   const run = async () => {

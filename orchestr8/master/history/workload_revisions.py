@@ -1,4 +1,4 @@
-"""List the revisions of a Deployment, StatefulSet or DaemonSet, for `orchestr8 rollback` and the dashboard.
+"""List the revisions of a Deployment, StatefulSet or DaemonSet, for `orchestr8 rollout undo` and the dashboard.
 
 GET /orchestr8/v1/revisions/NS/PLURAL/NAME      the current revision, then rollback targets, newest healthy first
 GET /orchestr8/v1/revisions/NS/PLURAL/NAME/N    the current template and that of N as YAML, and the rollback patch

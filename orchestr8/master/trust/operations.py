@@ -44,7 +44,9 @@ _QUORUM_SECONDS = 2.0
 _ATTEMPTS = 5
 _LONGEST_OVERLAP_SECONDS = 60 * 86_400  # masters renew their certificates after this long
 _IRREVOCABLE_PREFIXES = {
-    "system:master:": "a master has the CA's key: run `orchestr8 master remove`, then `orchestr8 cert rotate-ca`",
+    "system:master:": (
+        "a master has the CA's key: run `orchestr8 master remove`, then `orchestr8 certificate rotate-ca`"
+    ),
     "system:serviceaccount:": "a ServiceAccount uses tokens, which become invalid when it is deleted",
 }
 
@@ -73,7 +75,7 @@ class CertificateOperations:
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response:
         """Handle a request. ``rest`` is the path after ``certificates``.
 
-        Raise Forbidden, NotFound, BadRequest, Conflict and the store's errors.
+        Raises Forbidden, NotFound, BadRequest, Conflict and the store's errors.
         """
         if not is_admin(identity, self._keeper.store.view()):
             raise Forbidden(f'User "{identity.user}" may not see or change certificates: only administrators may')
@@ -141,7 +143,7 @@ class CertificateOperations:
             now, running = keeper.clock.now(), stored.rotation
             if running is None or not rotation.is_running(running):
                 if params.finish:
-                    raise Conflict("no rotation is running: `orchestr8 cert rotate-ca` starts one")
+                    raise Conflict("no rotation is running: `orchestr8 certificate rotate-ca` starts one")
                 running = rotation.requested(running, keeper.trust.authorities, now)
             if (seconds := 0 if params.finish else params.overlap_seconds) is not None:
                 running = msgspec.structs.replace(running, drop_at=now + dt.timedelta(seconds=seconds))

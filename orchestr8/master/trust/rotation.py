@@ -57,11 +57,11 @@ def restored(stored: Rotation | None, own: Authorities, now: dt.datetime) -> Rot
 
 
 def without(rotation: Rotation, names: Collection[str], hosts: Sequence[Participant]) -> Rotation:
-    """Return a rotation that does not wait for these hosts. Raise BadRequest or Conflict."""
+    """Return a rotation that does not wait for these hosts. Raises BadRequest or Conflict."""
     for name in names:
         named = [each for each in hosts if each.name == name]
         if not named:
-            raise BadRequest(f"--shut-out: there is no master or node {name!r}: see `orchestr8 cert status`")
+            raise BadRequest(f"--shut-out: there is no master or node {name!r}: see `orchestr8 certificate status`")
         if all(each.is_present and each.title not in rotation.problems for each in named):
             raise Conflict(f"--shut-out: {name} takes part in the rotation and need not be shut out")
     return replace(rotation, shut_out=tuple(sorted({*rotation.shut_out, *names})))

@@ -23,11 +23,11 @@ def certificate_problems(
             reason="CARotating",
             cause=f"the cluster's CA is being rotated: {rotation.describe(running, hosts)}",
             hurts="cluster",
-            remedy="orchestr8 cert status  # lists the users who need a new kubeconfig",
+            remedy="orchestr8 certificate status  # lists the users who need a new kubeconfig",
             since=running.started_at,
         )
     # From this point on, new kubeconfigs expire early, together with their CA.
     elif (expires := own.newest.certificate.not_valid_after_utc) - now < PERSON_LIFE:
         cause = f"the cluster's CA, and with it every certificate, expires on {expires:%Y-%m-%d}"
-        remedy = "orchestr8 cert rotate-ca"
+        remedy = "orchestr8 certificate rotate-ca"
         yield Problem(reason="CAEnds", cause=cause, hurts="cluster", remedy=remedy, since=expires - PERSON_LIFE)
