@@ -183,7 +183,7 @@ def home_kubeconfigs() -> list[Path]:
 def load_master(
     path: Path | None = None, *, flags: Mapping[str, Any] | None = None, environ: Mapping[str, str] = os.environ
 ) -> MasterSettings:
-    """Load the settings of a master. Raise ConfigError.
+    """Load the settings of a master. Raises ConfigError.
 
     ``flags`` has the form ``{"master.name": "m1"}``. None values are ignored.
     """
@@ -231,7 +231,7 @@ def load_worker(
 
 
 def s3_credentials(backup: BackupSection, environ: Mapping[str, str] = os.environ) -> S3Credentials:
-    """Return the credentials for S3 targets. Raise ConfigError.
+    """Return the credentials for S3 targets. Raises ConfigError.
 
     They come from ORCHESTR8_S3_ACCESS_KEY_ID and ORCHESTR8_S3_SECRET_ACCESS_KEY (and _SESSION_TOKEN), or else from the
     file ``backup.credentials``. That file is TOML with the same names in lower case, and must be readable only by its

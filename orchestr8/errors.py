@@ -72,7 +72,7 @@ class NotLeader(Unavailable):
 
 
 class OutcomeUnknown(Orchestr8Error):
-    """A command may or may not have been applied. Only a retry with the same request id is safe."""
+    """A command may or may not have been applied. Only a retry with the same request ID is safe."""
 
     code = "OutcomeUnknown"
 

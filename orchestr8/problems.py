@@ -84,7 +84,10 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class RecentStatus(msgspec.Struct, frozen=True):
-    """A cached status of a master, taken ``at`` a recent time, with its problems by ID. Many readers share it."""
+    """A master's cached status, with its problems by ID and the time ``at`` which it was taken.
+
+    Many readers share it.
+    """
 
     at: dt.datetime
     status: Mapping[str, Any]

@@ -75,7 +75,7 @@ class Verified(msgspec.Struct, frozen=True, kw_only=True):
 def write(path: Path, key: RecoveryKey, header: Header, contents: Contents, chunks: Iterable[bytes]) -> None:
     """Write the backup. The file appears under its name only when it is complete and durable.
 
-    Raise OSError, in which case no file is left behind.
+    Raises OSError, in which case no file is left behind.
     """
     records = _records(msgspec.msgpack.encode(contents), chunks)
     parts = encryption.seal(key.secret, bytes.fromhex(header.salt), msgspec.json.encode(header), records)
@@ -83,13 +83,13 @@ def write(path: Path, key: RecoveryKey, header: Header, contents: Contents, chun
 
 
 def read_header(path: Path) -> Header:
-    """Return the header, which needs no key and is not verified. Raise CorruptState or OSError."""
+    """Return the header, which needs no key and is not verified. Raises CorruptState or OSError."""
     with path.open("rb") as file:
         return _header(file, path.name)
 
 
 def check(path: Path) -> Header:
-    """Verify the file's checksum, which needs no key. Raise CorruptState or OSError."""
+    """Verify the file's checksum, which needs no key. Raises CorruptState or OSError."""
     with path.open("rb") as file:
         encryption.header(file, path.name)  # first, so that a file of another type is not reported as damaged
         encryption.check(file, path.name)
@@ -97,7 +97,7 @@ def check(path: Path) -> Header:
 
 
 def verify(path: Path, keys: Sequence[RecoveryKey]) -> Verified:
-    """Load the backup into a separate state and compare digests. Raise CorruptState, BadRequest or OSError."""
+    """Load the backup into a separate state and compare digests. Raises CorruptState, BadRequest or OSError."""
     return load(path, keys)[0]
 
 

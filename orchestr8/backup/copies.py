@@ -78,7 +78,7 @@ def _read_chunks(file: Path) -> Iterator[bytes]:
 def open_target(address: str, subdirectory: str, settings: BackupSection) -> CopyTarget:
     """Return the target. ``subdirectory`` is the subdirectory of this cluster and master, such as ``1f3a.../m1``.
 
-    Raise ConfigError.
+    Raises ConfigError.
     """
     url = urlsplit(address)
     if url.scheme == "file":

@@ -40,7 +40,7 @@ def create_backup(
     rng: random.Random,
     spare: str = "",
 ) -> Path:
-    """Write the file, and prune the oldest backups beyond ``location.settings.keep``. Raise OSError.
+    """Write the file, and prune the oldest backups beyond ``location.settings.keep``. Raises OSError.
 
     The backup named ``spare`` is never pruned.
     """

@@ -86,7 +86,7 @@ class BackupDirectory:
         return [self._entry(name) for name in reversed(self.names())]
 
     def find(self, name: str) -> Path:
-        """Return the path of a backup. ``name`` is a file name or "latest". Raise NotFound.
+        """Return the path of a backup. ``name`` is a file name or "latest". Raises NotFound.
 
         "latest" skips backups that were created just before a restore. Otherwise repeating a restore would bring back
         the state that it was meant to replace.
@@ -108,7 +108,7 @@ class BackupDirectory:
     def check_free_space(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
         """Yield the chunks of a new backup, which is expected to be as large as the newest one.
 
-        Raise OSError before it uses space that the master's log may need. Both are usually on the same disk, and a
+        Raises OSError before it uses space that the master's log may need. Both are usually on the same disk, and a
         master that cannot write its log cannot acknowledge writes.
         """
         expected = sum((self.path / name).stat().st_size for name in self.names()[-1:])
@@ -131,7 +131,7 @@ class BackupDirectory:
     def receive(self, upload: str, offset: int, data: bytes) -> int:
         """Append a chunk to an upload and return its new length. An ``offset`` of 0 restarts the upload.
 
-        Raise Conflict or BadRequest.
+        Raises Conflict or BadRequest.
         """
         path = self._upload(upload)
         if offset == 0:

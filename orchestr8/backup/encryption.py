@@ -84,7 +84,7 @@ def check(file: BinaryIO, name: str) -> None:
 def unseal(secret: bytes, salt: bytes, file: BinaryIO, name: str) -> Iterator[bytes]:
     """Yield the decrypted body in segments. The body is known to be complete only after the last segment.
 
-    Raise CorruptState if the key is wrong or the file was modified.
+    Raises CorruptState if the key is wrong or the file was modified.
     """
     end = _size(file) - _CHECKSUM_BYTES
     header_bytes = header(file, name)

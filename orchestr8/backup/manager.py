@@ -159,7 +159,7 @@ class BackupManager:
     async def create(self, reason: str, spare: str = "") -> BackupEntry:
         """Back up every write that was acknowledged before this call. The old backup ``spare`` is not pruned.
 
-        Raise Unavailable if there is no quorum or no key, or if the file cannot be written.
+        Raises Unavailable if there is no quorum or no key, or if the file cannot be written.
         """
         async with self._one_at_a_time:
             with trio.move_on_after(_BARRIER_SECONDS) as deadline:
@@ -185,7 +185,7 @@ class BackupManager:
         return await self.create(backup_directory.BEFORE_RESTORE, spare)
 
     async def verify(self, name: str) -> Verified:
-        """Verify a backup by loading it into a separate state. Raise NotFound, CorruptState or BadRequest."""
+        """Verify a backup by loading it into a separate state. Raises NotFound, CorruptState or BadRequest."""
         path = await trio.to_thread.run_sync(self.folder.find, name)
         problem = ""
         try:

@@ -67,7 +67,7 @@ async def restore_into_new_cluster(
     """Restore the backup in ``file`` as a new cluster whose only voter is ``name``.
 
     ``directory`` is the master's state directory, which must not be in use. ``address`` is this master's ``host:port``,
-    or None to use the address in the backup. With ``force``, existing data is moved aside. Raise Conflict, BadRequest,
+    or None to use the address in the backup. With ``force``, existing data is moved aside. Raises Conflict, BadRequest,
     CorruptState or OSError, in which case ``directory`` is unchanged.
     """
     if not force and await trio.to_thread.run_sync(holds_data, directory):
@@ -91,7 +91,7 @@ async def restore_into_new_cluster(
 
 
 def addresses(verified: Verified, name: str, address: str | None) -> dict[str, str]:
-    """Return the addresses of all masters, ``name`` first. Raise BadRequest."""
+    """Return the addresses of all masters, ``name`` first. Raises BadRequest."""
     backup_members = verified.contents.members
     own_address = address or backup_members.get(name)
     if own_address is None:

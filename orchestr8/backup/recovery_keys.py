@@ -67,7 +67,7 @@ def new(source: random.Random) -> RecoveryKey:
 def parse(text: str) -> RecoveryKey:
     """Parse a key in upper or lower case, with or without dashes and spaces.
 
-    Raise BadRequest, whose message does not quote the text.
+    Raises BadRequest, whose message does not quote the text.
     """
     letters = "".join(text.upper().replace("-", " ").split())
     if not letters.startswith(_PREFIX):
@@ -83,7 +83,7 @@ def parse(text: str) -> RecoveryKey:
 
 
 def load(pki: Path) -> tuple[RecoveryKey, ...]:
-    """Return this host's keys, the encrypting key first, or none without a file. Raise CorruptState. Blocks."""
+    """Return this host's keys, the encrypting key first, or none without a file. Raises CorruptState. Blocks."""
     try:
         lines = (pki / FILE).read_text().split("\n")
     except FileNotFoundError:
@@ -201,7 +201,7 @@ class RecoveryKeySync:
         self._started_at = clock.monotonic_seconds()
 
     async def key(self) -> RecoveryKey:
-        """Return the cluster's key. Raise Unavailable if there is none after a short wait."""
+        """Return the cluster's key. Raises Unavailable if there is none after a short wait."""
         with trio.move_on_after(_KEY_SECONDS):
             await self._settled.wait()
         if not self.keys:

@@ -112,7 +112,7 @@ async def put_in_place(
 ) -> tuple[int, BackupEntry]:
     """Stage and swap in the dump. Return the revision after the swap, and the backup of the previous state.
 
-    A change of leader discards the staged chunks, so the whole procedure is retried a few times. Raise Conflict or
+    A change of leader discards the staged chunks, so the whole procedure is retried a few times. Raises Conflict or
     Unavailable if nothing was changed, and OutcomeUnknown otherwise.
     """
     for _ in range(_ATTEMPTS - 1):

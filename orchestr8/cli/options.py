@@ -1,4 +1,4 @@
-"""Parsing of the options that select a cluster, and of NAME=VALUE arguments.
+"""Parse the options that select a cluster, and NAME=VALUE arguments.
 
 The cluster options may come before or after the command: `orchestr8 -n shop get pods`. kubectl's spellings are accepted
 too: ``-o=json``, ``--wait=false``, ``--all-namespaces=true``.

@@ -27,7 +27,7 @@ from orchestr8.util.clock import Clock
 
 METHOD = "host.check"
 _FIRST_MESSAGE_SECONDS = 8.0
-_RESPONSE_SECONDS = 45.0  # an API request times out after 60
+_RESPONSE_SECONDS = 45.0  # an API request times out after 60 s
 
 
 class _ClockReading(msgspec.Struct, frozen=True):

@@ -89,7 +89,7 @@ _SUBJECTS = {
 class ControllerSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The settings that controllers take from config.MasterSettings. They are the same on every master.
 
-    ``trust``: the cluster's CAs.
+    ``trust`` holds the cluster's CAs.
     """
 
     cluster_cidr: str = "10.70.0.0/16"

@@ -68,7 +68,7 @@ def certificate_request(key_pem: bytes, hosts: Sequence[str]) -> bytes:
 
 
 def validity(chain_pem: bytes) -> tuple[dt.datetime, dt.datetime]:
-    """Return the validity period of the first certificate in a chain. Raise CorruptState."""
+    """Return the validity period of the first certificate in a chain. Raises CorruptState."""
     try:
         leaf = x509.load_pem_x509_certificates(chain_pem)[0]
     except (ValueError, IndexError) as error:

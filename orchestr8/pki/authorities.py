@@ -112,7 +112,7 @@ def encode(authorities: Authorities) -> bytes:
 
 
 def decode(data: bytes) -> Authorities:
-    """Decode the output of ``encode``. Raise CorruptState."""
+    """Decode the output of ``encode``. Raises CorruptState."""
     try:
         encoded = msgspec.json.decode(data, type=_Encoded)
         current, *incoming = (ca.load(certificate.encode(), key.encode()) for certificate, key in encoded.pairs)
@@ -123,7 +123,7 @@ def decode(data: bytes) -> Authorities:
 
 
 def load(directory: Path) -> Authorities | None:
-    """Return this host's authorities, or None if it is not a master. Raise CorruptState. This call blocks."""
+    """Return this host's authorities, or None if it is not a master. Raises CorruptState. This call blocks."""
     if (directory / files.AUTHORITIES).exists():
         return decode((directory / files.AUTHORITIES).read_bytes())
     first = files.load_authority(directory)

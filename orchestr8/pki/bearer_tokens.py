@@ -50,7 +50,7 @@ def sign_claims(authority: Authority, claims: Any) -> str:
 
 
 def read_claims(ca: Certificate, text: str, shape: type[Claims]) -> Claims:
-    """Return the claims of a token that this cluster signed. Raise Unauthenticated for any other text."""
+    """Return the claims of a token that this cluster signed. Raises Unauthenticated for any other text."""
     signed, _, signature = text.rpartition(".")
     key = ca.public_key()
     try:
@@ -70,7 +70,7 @@ def read_claims(ca: Certificate, text: str, shape: type[Claims]) -> Claims:
 
 
 def read_signed(cas: tuple[Certificate, ...], text: str, shape: type[Claims]) -> tuple[Claims, Certificate]:
-    """Return the claims of a token and the CA in ``cas`` that signed it. Raise Unauthenticated if none did."""
+    """Return the claims of a token and the CA in ``cas`` that signed it. Raises Unauthenticated if none did."""
     for ca in cas:
         with suppress(Unauthenticated):
             return read_claims(ca, text, shape), ca
@@ -197,7 +197,7 @@ def sign(authority: Authority, bearer: BearerToken, now: dt.datetime, lifetime: 
 
 
 def verify(cas: tuple[Certificate, ...], text: str, now: dt.datetime) -> BearerToken:
-    """Return the identity in a token. Raise Unauthenticated unless one of ``cas`` signed it and it is valid now."""
+    """Return the identity in a token. Raises Unauthenticated unless one of ``cas`` signed it and it is valid now."""
     signed = _remembered.get(text)
     # compare by identity: hashing or comparing certificates would cost more than everything else here
     if signed is None or signed[0] is not cas:
@@ -221,7 +221,7 @@ _remembered: dict[str, tuple[tuple[Certificate, ...], BearerToken, int, int]] = 
 
 
 def pods_seen() -> set[str]:
-    """Return the uids of the pods whose tokens this process has verified recently."""
+    """Return the UIDs of the pods whose tokens this process has verified recently."""
     accounts = (bearer.account for _, bearer, _, _ in _remembered.values())
     return {account.pod.uid for account in accounts if account is not None and account.pod is not None}
 

@@ -70,7 +70,7 @@ class MasterDirectory(Protocol):
     async def admit(self, name: str, address: str, *, held: bool) -> Mapping[str, str]:
         """Add master ``name`` if it is unknown, and return all addresses including the new one.
 
-        Raise Conflict, BadRequest or Unavailable.
+        Raises Conflict, BadRequest or Unavailable.
         """
         ...
 

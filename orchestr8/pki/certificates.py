@@ -136,7 +136,7 @@ class SigningRequest:
 
 
 def read_request(csr_pem: bytes) -> SigningRequest:
-    """Parse a CSR. Raise BadRequest unless it has an EC P-256 key and a valid signature."""
+    """Parse a CSR. Raises BadRequest unless it has an EC P-256 key and a valid signature."""
     try:
         request = x509.load_pem_x509_csr(csr_pem)
         valid = request.is_signature_valid
@@ -194,7 +194,7 @@ def read(certificate_pem: bytes) -> CertificateInfo:
 
 
 def as_peer(certificate_pem: bytes) -> PeerCertificate:
-    """Return a certificate's fields as the other end of a connection sees them. Raise CorruptState."""
+    """Return a certificate's fields as the other end of a connection sees them. Raises CorruptState."""
     certificate = certificate_from_pem(certificate_pem)
     return PeerCertificate(
         common_name(certificate.subject),

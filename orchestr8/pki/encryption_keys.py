@@ -63,12 +63,12 @@ class EncryptionKeys:
         return len(self._keys) > 1
 
     def ensure_generation(self, generation: int) -> None:
-        """Create a key unless ``generation`` has been reached. Raise OSError, in which case nothing is changed."""
+        """Create a key unless ``generation`` has been reached. Raises OSError, in which case nothing is changed."""
         if generation > self.generation:
             self._save((_key(generation, self._random.randbytes(_KEY_BYTES)), *self._keys))
 
     def remove_older(self) -> None:
-        """Remove all but the newest key. Call this once no file needs the others. Raise OSError."""
+        """Remove all but the newest key. Call this once no file needs the others. Raises OSError."""
         if self.has_older:
             self._save(self._keys[:1])
 
@@ -85,7 +85,7 @@ class EncryptionKeys:
         return _HEADER.unpack(header)[1] == self._keys[0].id if header and self._keys else not header and not self._keys
 
     def crypt(self, header: bytes, offset: int, data: bytes) -> bytes:
-        """Encrypt or decrypt the bytes at ``offset`` after the header. Raise CorruptState if the key is missing."""
+        """Encrypt or decrypt the bytes at ``offset`` after the header. Raises CorruptState if the key is missing."""
         return self.key_stream(header, offset)(data)
 
     def key_stream(self, header: bytes, offset: int) -> Callable[[bytes], bytes]:
@@ -110,7 +110,7 @@ class EncryptionKeys:
         return header + self.crypt(header, 0, data)
 
     def decrypt(self, content: bytes) -> bytes:
-        """Reverse ``encrypt``. An unencrypted file is returned unchanged. Raise CorruptState."""
+        """Reverse ``encrypt``. An unencrypted file is returned unchanged. Raises CorruptState."""
         header = self.parse_header(content[: _HEADER.size])
         return self.crypt(header, 0, content[len(header) :])
 

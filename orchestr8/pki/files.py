@@ -35,7 +35,7 @@ def save_authority(directory: Path, authority: ca.Authority) -> None:
 
 
 def load_authority(directory: Path) -> ca.Authority | None:
-    """Return the server CA, or None if this host has none. Raise CorruptState if the files are invalid."""
+    """Return the server CA, or None if this host has none. Raises CorruptState if the files are invalid."""
     key, certificate = directory / "ca.key", directory / "ca.crt"
     if not (key.exists() and certificate.exists()):
         return None

@@ -58,7 +58,7 @@ class JoinResult:
 async def join_as_worker(addresses: Sequence[str], token: JoinToken, name: str) -> JoinResult:
     """Join through the first reachable master in ``addresses`` (RPC ``host:port``).
 
-    Raise Unauthenticated, Conflict, TooManyRequests or Unavailable.
+    Raises Unauthenticated, Conflict, TooManyRequests or Unavailable.
     """
     return await _join(addresses, token, "worker", name, certificates.node(name))
 

@@ -98,7 +98,7 @@ def stored(token: JoinToken, *, role: str, uses: int, expires: dt.datetime, name
 
 
 def spend(stored_token: Secret | None, secret: str, role: str, now: dt.datetime, name: str = "") -> Secret | None:
-    """Consume one use of a token. Return the Secret to write, or None to delete it. Raise Unauthenticated.
+    """Consume one use of a token. Return the Secret to write, or None to delete it. Raises Unauthenticated.
 
     Without the correct secret, the error does not reveal whether the token exists.
     """

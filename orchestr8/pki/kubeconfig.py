@@ -171,7 +171,7 @@ def merge_into_file(
     ``overwrite``, the whole file is replaced. An entry with one of the CAs in ``lineage`` belongs to our cluster from
     before a CA rotation, and is replaced.
 
-    Raise ConfigError if the file must not or cannot safely be changed, and OSError if it cannot be written.
+    Raises ConfigError if the file must not or cannot safely be changed, and OSError if it cannot be written.
     """
     path = path.resolve()  # write to a symlink's target, so that the link is preserved
     if overwrite or not path.exists() or not path.read_bytes().strip():
@@ -199,7 +199,7 @@ def merge_into_file(
 
 
 def find_in_file(path: Path, ours: Document) -> MergedKubeconfig | None:
-    """Describe our cluster in an existing file, or return None if it is not set up there. Raise ConfigError."""
+    """Describe our cluster in an existing file, or return None if it is not set up there. Raises ConfigError."""
     path = path.resolve()
     document = _parse(path, _read_text(path))
     context, current = renamed(document, ours)["current-context"], _current_context(path, document)

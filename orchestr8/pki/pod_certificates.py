@@ -35,7 +35,7 @@ def check_trust_bundle(pem: str) -> None:
 
 
 def requested_key(stub: bytes) -> CertificatePublicKeyTypes:
-    """Return the key of a DER request. Raise BadRequest unless the key has an allowed type and signed the request."""
+    """Return the key of a DER request. Raises BadRequest unless the key has an allowed type and signed the request."""
     try:
         request = x509.load_der_x509_csr(stub)
         key, is_signed = request.public_key(), request.is_signature_valid
@@ -67,7 +67,7 @@ def new_key_and_stub(key_type: str) -> tuple[bytes, bytes]:
 
 
 def issued_period(chain: str, stub: bytes) -> tuple[dt.datetime, dt.datetime]:
-    """Return the validity period of a chain's first certificate. Raise BadRequest if it is for another key."""
+    """Return the validity period of a chain's first certificate. Raises BadRequest if it is for another key."""
     leaf = _certificates(chain)[0]
     try:
         is_for_key = leaf.public_key() == requested_key(stub)

@@ -40,7 +40,7 @@ def merged(one: Revocations, other: Revocations, now: dt.datetime) -> dict[str, 
 
 
 def load(directory: Path) -> dict[str, int]:
-    """Return the revocations stored on this master. Raise CorruptState. This call blocks."""
+    """Return the revocations stored on this master. Raises CorruptState. This call blocks."""
     path = directory / files.REVOCATIONS
     try:
         return msgspec.json.decode(path.read_bytes(), type=dict[str, int])

@@ -53,7 +53,7 @@ def read(pem: bytes) -> x509.CertificateSigningRequest:
 def check(signer: str, pem: bytes, usages: Collection[str]) -> None:
     """Check the request against the signer's rules.
 
-    Raise BadRequest for an invalid request, or Forbidden with the rule that it violates.
+    Raises BadRequest for an invalid request, or Forbidden with the rule that it violates.
     """
     request = read(pem)
     names, groups = _subject_values(request, NameOID.COMMON_NAME), _subject_values(request, NameOID.ORGANIZATION_NAME)

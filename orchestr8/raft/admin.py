@@ -75,7 +75,7 @@ class RaftAdmin:
     async def progress(self) -> dict[str, FollowerProgress]:
         """Return the progress of every master by name.
 
-        Raise Unavailable or OutcomeUnknown if no leader responds, and NotFound if the leader runs an older version.
+        Raises Unavailable or OutcomeUnknown if no leader responds, and NotFound if the leader runs an older version.
         """
         if self._driver.replica.leads:
             return self._local_progress()
@@ -102,7 +102,7 @@ class RaftAdmin:
     async def transfer_leadership(self, to: str) -> str:
         """Transfer leadership and return the new leader.
 
-        Raise Conflict or NotFound if ``to`` cannot become leader, Unavailable if it did not take over, and
+        Raises Conflict or NotFound if ``to`` cannot become leader, Unavailable if it did not take over, and
         OutcomeUnknown if the leader's response was lost.
         """
         before = await self._wait_for_leader()
@@ -196,7 +196,7 @@ class WritePauses:
 
     @property
     def paused_for(self) -> Collection[str]:
-        """Return the ids of the restores that are blocking user writes on this leader."""
+        """Return the IDs of the restores that are blocking user writes on this leader."""
         if self._until:
             now = trio.current_time()
             self._until = {name: until for name, until in self._until.items() if until > now}
@@ -205,7 +205,7 @@ class WritePauses:
     async def begin(self, restore_id: str) -> None:
         """Pause user writes, and return when all earlier writes are applied.
 
-        The id must start with write_refusals.PAUSING. Raise Unavailable or OutcomeUnknown.
+        The ID must start with write_refusals.PAUSING. Raises Unavailable or OutcomeUnknown.
         """
         await self._send_to_leader(_PauseRequest(restore_id, limits.RESTORE_PAUSE_SECONDS))
 

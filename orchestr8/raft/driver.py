@@ -185,7 +185,7 @@ class Driver:
         """Run the replica forever.
 
         If fsync fails or the state diverges from the majority's, mark the files as untrusted for the next start and
-        raise ReopenStore. Raise SyncFailed if even the mark cannot be written.
+        raise ReopenStore. Raises SyncFailed if even the mark cannot be written.
         """
         try:
             await self._run()

@@ -3,7 +3,7 @@
 ``LocalProposer`` proposes writes and confirms reads on the leader, both for local callers and for other masters.
 ``LeaderForwarder`` batches a follower's pending writes into calls to the leader, with a few calls in flight at a time.
 A call is abandoned when its target is no longer the leader. Nothing here retries: the caller learns that the outcome
-is unknown, and retries with the same request id (store.py).
+is unknown, and retries with the same request ID (store.py).
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class LocalProposer:
     async def commit(self, command: bytes, limit: TimeLimit = NO_LIMIT) -> tuple[int, Result]:
         """Return the index of the entry and the command's result.
 
-        Raise NotLeader (not applied), OutcomeUnknown (leadership was lost) or trio.TooSlowError.
+        Raises NotLeader (not applied), OutcomeUnknown (leadership was lost) or trio.TooSlowError.
         """
         if (refusal := self.refusal(command)) is not None:
             return 0, refusal
@@ -77,7 +77,7 @@ class LocalProposer:
                 raise NotLeader(f"{self._node_id} is not the leader", self._driver.replica.leader)
 
     async def read_index(self, limit: TimeLimit = NO_LIMIT) -> int:
-        """Return the index to apply before a linearizable read. Raise NotLeader or trio.TooSlowError."""
+        """Return the index to apply before a linearizable read. Raises NotLeader or trio.TooSlowError."""
         answer: Answer[int | None] = Answer()
         self._driver.replica.read(answer.set)
         self._driver.wake()
@@ -89,7 +89,7 @@ class LocalProposer:
     async def serve_propose(self, peer: RpcPeer, params: Any) -> Any:
         """Commit the commands that another master forwards.
 
-        Raise NotLeader, TooManyRequests or BadRequest, in which case none of the commands was accepted.
+        Raises NotLeader, TooManyRequests or BadRequest, in which case none of the commands was accepted.
         """
         self._transport.check_is_member(peer)
         commands = msgspec.convert(params, ForwardedCommands).commands
@@ -194,7 +194,7 @@ class LeaderForwarder:
     async def propose(self, command: bytes, limit: TimeLimit) -> tuple[int, Result]:
         """Return the index and result of a command.
 
-        Raise Unavailable (not applied), OutcomeUnknown or trio.TooSlowError.
+        Raises Unavailable (not applied), OutcomeUnknown or trio.TooSlowError.
         """
         waiting = _QueuedCommand(command, Answer())
         self._queue.append(waiting)
@@ -205,7 +205,7 @@ class LeaderForwarder:
         return answer
 
     async def read_index(self, limit: TimeLimit = NO_LIMIT) -> int:
-        """Return the index to apply before a linearizable read. Raise Unavailable or trio.TooSlowError.
+        """Return the index to apply before a linearizable read. Raises Unavailable or trio.TooSlowError.
 
         A reader cannot share a request that is already in flight, because the response could predate a write that the
         reader has already seen acknowledged.
@@ -219,7 +219,7 @@ class LeaderForwarder:
         return index
 
     async def call_leader(self, method: str, params: Any) -> Any:
-        """Call one method of the leader. Raise Unavailable or OutcomeUnknown."""
+        """Call one method of the leader. Raises Unavailable or OutcomeUnknown."""
         leader = self._leader()
         connection = self._transport.connection(leader) if leader is not None else None
         if leader is None or connection is None:
@@ -228,7 +228,7 @@ class LeaderForwarder:
             self._calls[scope] = leader
             try:
                 return await connection.call(method, params)
-            except Forbidden as error:  # the leader rejects this master, which is no longer a member, not the caller
+            except Forbidden as error:  # the caller is not at fault: this master is no longer a member
                 raise Unavailable(f"{leader} rejects requests that this master forwards: {error.message}") from error
             finally:
                 del self._calls[scope]

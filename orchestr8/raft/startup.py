@@ -59,7 +59,7 @@ async def open_store(
     The RPC methods for other masters are added to ``service``, which the caller must serve at this master's address.
     With a ``clock``, transactions are timestamped.
 
-    Raise CorruptState if the files in ``disk`` are damaged and no other master has a copy, and ConfigError if they
+    Raises CorruptState if the files in ``disk`` are damaged and no other master has a copy, and ConfigError if they
     belong to another master or the settings do not list this master. The block itself can fail with ReopenStore (see
     rejoin.run_and_reopen), or with any error that stops the replica, such as a violated invariant.
     """
@@ -157,7 +157,7 @@ async def _rejoin_if_needed(
 ) -> None:
     """Rejoin the cluster if this master has lost its data or the cluster has moved to a new epoch.
 
-    Raise ReopenStore once the directory is prepared for the next start.
+    Raises ReopenStore once the directory is prepared for the next start.
     """
     me = settings.node_id
     own_address = settings.members[me]

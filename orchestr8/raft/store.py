@@ -2,7 +2,7 @@
 
 A write is sent to the leader, in this process or over RPC, and returns when it is applied locally. Transient failures
 (no leader, a change of leader, a lost connection) are retried until the caller's time limit expires (timeouts.py), and
-the request id makes the retries safe. The error then tells the caller whether the write may still take effect
+the request ID makes the retries safe. The error then tells the caller whether the write may still take effect
 (OutcomeUnknown) or not (Unavailable).
 """
 
@@ -99,7 +99,7 @@ class ReplicatedStore:
         """Commit ``txn`` and return its result once it is applied locally.
 
         The deadline is that of the caller's cancel scope, up to limits.RPC_CALL_SECONDS_MAX. A transaction without a
-        request id is not retried if it may have been applied.
+        request ID is not retried if it may have been applied.
 
         Raise the error with which the state machine rejected it (Conflict, AlreadyExists, NotFound, Invalid,
         LimitExceeded), TooManyRequests immediately if limits.PROPOSALS_IN_FLIGHT writes are in progress, Unavailable if
@@ -163,7 +163,7 @@ class ReplicatedStore:
         raise self._no_leader_error("nothing was done")
 
     async def _wait_until_applied(self, index: int, limit: TimeLimit) -> None:
-        """Wait until the entry at ``index`` is applied locally. Raise trio.TooSlowError."""
+        """Wait until the entry at ``index`` is applied locally. Raises trio.TooSlowError."""
         if self._driver.applied.reached < index:
             applied = Answer[None]()
             self._driver.applied.call_at(index, partial(applied.set, None))
@@ -189,7 +189,7 @@ class ReplicatedStore:
     async def read_barrier(self) -> int:
         """Wait until ``view`` includes every write that any master acknowledged before this call.
 
-        Return the revision reached. Raise Unavailable if no leader confirmed the read by the caller's deadline.
+        Return the revision reached. Raises Unavailable if no leader confirmed the read by the caller's deadline.
         """
         limit, replica = callers_limit(), self._driver.replica
         try:
@@ -221,7 +221,7 @@ class ReplicatedStore:
 
     # -- leadership --------------------------------------------------------------------------------------------
     async def while_leading(self, work: Callable[[Leadership], Awaitable[None]]) -> None:
-        """Run ``work`` each time this master becomes leader, and cancel it when leadership is lost. Never return."""
+        """Run ``work`` each time this master becomes leader, and cancel it when leadership is lost. Never returns."""
         await self._leadership.while_leading(work)
 
     @property
@@ -379,7 +379,7 @@ class ReplicatedStore:
         return replica.leads or (replica.leader is not None and has_recent_contact)
 
     async def _wait_for_leader_other_than(self, leader: str | None, limit: TimeLimit) -> None:
-        """Wait briefly before the next attempt, unless there is already a new leader. Raise trio.TooSlowError."""
+        """Wait briefly before the next attempt, unless there is already a new leader. Raises trio.TooSlowError."""
         if self._driver.replica.leader in (None, leader):
             await self._wait_for_change(limit)
 

@@ -79,7 +79,7 @@ class Waits:
         self._next = math.inf
 
     async def wait(self, answer: Answer[T], limit: TimeLimit) -> T:
-        """Return the answer's value. Raise trio.TooSlowError if the limit expires first."""
+        """Return the answer's value. Raises trio.TooSlowError if the limit expires first."""
         due, wake = limit.patient_until, answer.wake
         while not answer.is_set:
             self._due[wake] = due

@@ -35,7 +35,7 @@ def refusal(
     """Return the rejection of an encoded command, or None if it may be proposed.
 
     ``suspended`` is the reason to reject all writes and ``full`` the reason to reject growth, or "". ``level`` is the
-    state's feature level, and ``missing`` explains why it cannot be raised. ``paused_for`` has the ids of the restores
+    state's feature level, and ``missing`` explains why it cannot be raised. ``paused_for`` has the IDs of the restores
     that are blocking user writes.
     """
     if not suspended and not full and level == kinds.LEVEL and not paused_for and not _may_pause(command):

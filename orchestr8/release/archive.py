@@ -65,7 +65,7 @@ def join_parts(parts: Iterable[Tarball]) -> Tarball:
 
 
 def unpack(archive: Tarball, directory: Path) -> None:
-    """Unpack into an empty directory, world-readable regardless of the umask. Raise BadRelease or OSError."""
+    """Unpack into an empty directory, world-readable regardless of the umask. Raises BadRelease or OSError."""
     remaining_bytes = archive.tree_bytes
     directories = {directory}
     try:
@@ -86,7 +86,7 @@ def unpack(archive: Tarball, directory: Path) -> None:
 
 
 def reuse_tree(source: Path, target: Path, tree_bytes: int, *, without: str) -> bool:
-    """Fill an empty directory from an unpacked tree, except for the top-level file ``without``. Raise OSError.
+    """Fill an empty directory from an unpacked tree, except for the top-level file ``without``. Raises OSError.
 
     Return False and do nothing if another user could modify the files, or if their sizes do not add up to
     ``tree_bytes``, for example because a cache cleaner has deleted some.

@@ -44,7 +44,7 @@ class Release:
     content: bytes
 
     def unpack(self, folder: Path, unpacked: Path | None = None) -> None:
-        """Unpack the tree into an empty directory, and add the release file itself. Raise BadRelease or OSError.
+        """Unpack the tree into an empty directory, and add the release file itself. Raises BadRelease or OSError.
 
         ``unpacked`` is an existing tree of this release that the program is running from. Its files are reused if it is
         intact.
@@ -56,7 +56,7 @@ class Release:
 
 
 def read_manifest(path: Path) -> ReleaseManifest:
-    """Return the file's manifest without verifying it. Raise BadRelease or OSError."""
+    """Return the file's manifest without verifying it. Raises BadRelease or OSError."""
     with path.open("rb") as file:
         return _parse_manifest(_read_head(file, str(path)), str(path))
 
@@ -64,7 +64,7 @@ def read_manifest(path: Path) -> ReleaseManifest:
 def verify(file: BinaryIO, keys: Sequence[bytes], name: str) -> ReleaseManifest:
     """Return the manifest if one of the keys signed it and the whole file matches it.
 
-    The file is read in chunks from its start. ``name`` is used in messages. Raise BadRelease or OSError.
+    The file is read in chunks from its start. ``name`` is used in messages. Raises BadRelease or OSError.
     """
     head = _read_head(file, name)
     if not is_signed(head[1], base64.b64decode(head[3]), keys):
@@ -84,7 +84,7 @@ def verify(file: BinaryIO, keys: Sequence[bytes], name: str) -> ReleaseManifest:
 
 
 def load(path: Path, keys: Sequence[bytes]) -> Release:
-    """Read the file into memory and verify that copy. Raise BadRelease or OSError."""
+    """Read the file into memory and verify that copy. Raises BadRelease or OSError."""
     with path.open("rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     return Release(verify(io.BytesIO(content), keys, str(path)), content)

@@ -30,7 +30,7 @@ class SigningKey:
 
     @classmethod
     def read(cls, path: Path) -> SigningKey:
-        """Read the key from a file. Raise ConfigError or OSError."""
+        """Read the key from a file. Raises ConfigError or OSError."""
         try:
             key = serialization.load_pem_private_key(_read(path), None)
         except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -59,7 +59,7 @@ class SigningKey:
 
 
 def trusted_keys(host_keys: Path = HOST_KEYS) -> list[bytes]:
-    """Return the public keys in the running program's tree and in ``host_keys``. Raise ConfigError or OSError."""
+    """Return the public keys in the running program's tree and in ``host_keys``. Raises ConfigError or OSError."""
     running = tree.running_tree()
     directories = [*([running / tree.TRUSTED_KEYS] if running else []), host_keys]
     files = [

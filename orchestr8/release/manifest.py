@@ -36,7 +36,7 @@ class ReleaseManifest(msgspec.Struct, frozen=True, kw_only=True):
     stub_sha256: _Sha256
     archive_bytes: Annotated[int, msgspec.Meta(gt=0, le=MAX_ARCHIVE_BYTES)]
     archive_sha256: _Sha256
-    tree_bytes: Annotated[int, msgspec.Meta(ge=0, le=MAX_TREE_BYTES)]  # of all files in the archive
+    tree_bytes: Annotated[int, msgspec.Meta(ge=0, le=MAX_TREE_BYTES)]  # the total for all files in the archive
 
 
 def version_order(version: str) -> tuple[int, ...]:

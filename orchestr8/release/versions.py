@@ -56,7 +56,7 @@ class Versions:
         return sorted((name for name in sorted(names) if re.match(VERSION_PATTERN, name)), key=version_order)
 
     def file_of(self, version: str) -> Path:
-        """Return the release file of an installed version. Raise NotFound."""
+        """Return the release file of an installed version. Raises NotFound."""
         if version not in self.placed():
             raise NotFound(f"version {version!r} is not in {self.folder}: install its file first")
         return self.folder / version / tree.FILE
@@ -64,7 +64,7 @@ class Versions:
     def place(self, release: Release, unpacked: Path | None = None) -> Path:
         """Unpack the release unless it is already installed, and return its tree. This does not switch versions.
 
-        For ``unpacked``, see ``Release.unpack``. Raise BadRelease or StorageFull, or Conflict if a different build of
+        For ``unpacked``, see ``Release.unpack``. Raises BadRelease or StorageFull, or Conflict if a different build of
         the same version is active.
         """
         check_architecture(release.manifest, own_architecture())
@@ -92,7 +92,7 @@ class Versions:
     def switch(self, version: str) -> None:
         """Make an installed version current, and the current version previous. This is idempotent.
 
-        Raise NotFound.
+        Raises NotFound.
         """
         with self._changing():
             self.file_of(version)
@@ -103,7 +103,7 @@ class Versions:
             _link(self.command, str(self.folder / _CURRENT / tree.COMMAND))
 
     def switch_back(self) -> str:
-        """Swap the current and previous versions, and return the version that is now active. Raise NotFound."""
+        """Swap the current and previous versions, and return the version that is now active. Raises NotFound."""
         previous = self.previous()
         if previous is None:
             raise NotFound(

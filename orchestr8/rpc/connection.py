@@ -55,7 +55,7 @@ class RpcConnection:
         """Call a method and return its result, or raise its error.
 
         The deadline is that of the caller's cancel scope, up to RPC_CALL_SECONDS_MAX, after which DeadlineExceeded is
-        raised. Raise Unavailable if the connection closed before the call was sent, and OutcomeUnknown if it closed
+        raised. Raises Unavailable if the connection closed before the call was sent, and OutcomeUnknown if it closed
         before the response arrived.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -304,7 +304,7 @@ async def open_connection(
 async def connect(network: Network, address: str, service: RpcService | None = None) -> AsyncIterator[RpcConnection]:
     """Connect to ``host:port`` for the duration of the block. The peer may call the methods of ``service``.
 
-    Raise Unavailable if the address is unreachable, and Unauthenticated if the peer does not belong to this cluster.
+    Raises Unavailable if the address is unreachable, and Unauthenticated if the peer does not belong to this cluster.
     The connection is not reopened after it closes: calls then raise Unavailable and ``wait_closed`` returns.
     """
     transport, peer = await network.dial(address)

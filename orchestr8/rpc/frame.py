@@ -1,7 +1,7 @@
 """The frames of the RPC protocol, their encoding, and the events that they produce. Pure.
 
 A frame is a 4-byte big-endian length followed by one msgpack value, the list ``[kind, id, ...]``. Extra trailing items
-are ignored, so that newer peers can add fields. protocol.py explains the ids.
+are ignored, so that newer peers can add fields. protocol.py explains the IDs.
 
     CALL id method params seconds    start a call
     STREAM id method params          start a stream, which is a call that also carries messages
@@ -147,7 +147,7 @@ _packer = msgpack.Packer(use_bin_type=True)
 def encode(value: Any, frame_bytes: int = limits.RPC_FRAME_BYTES) -> bytes:
     """Return ``value`` as one frame.
 
-    Raise LimitExceeded if the frame is too large, and LocalProtocolError if msgpack cannot encode the value.
+    Raises LimitExceeded if the frame is too large, and LocalProtocolError if msgpack cannot encode the value.
     """
     try:
         body: bytes = _packer.pack(value)
@@ -175,7 +175,7 @@ class FrameDecoder:
     def feed(self, data: bytes | bytearray) -> list[tuple[Any, int]]:
         """Return the values that ``data`` completes, each with the size of its frame in bytes.
 
-        Raise RemoteProtocolError.
+        Raises RemoteProtocolError.
         """
         self._buffer += data
         values: list[tuple[Any, int]] = []
@@ -289,7 +289,7 @@ def encode_error(error: Orchestr8Error) -> list[Any]:
 
 
 def decode_error(code: Any, message: Any, details: Any) -> Orchestr8Error:
-    """Return the error that a peer sent. Raise RemoteProtocolError if the parts do not form an error."""
+    """Return the error that a peer sent. Raises RemoteProtocolError if the parts do not form an error."""
     if not (isinstance(code, str) and isinstance(message, str) and isinstance(details, Mapping)):
         raise RemoteProtocolError("an error needs a code, a message and a map of details")
     cls = BY_CODE.get(code)

@@ -38,7 +38,7 @@ class Network(Protocol):
     async def dial(self, address: str) -> tuple[trio.abc.Stream, RpcPeer]:
         """Open a byte stream to ``host:port``.
 
-        Raise Unavailable, or Unauthenticated if the peer's identity cannot be verified.
+        Raises Unavailable, or Unauthenticated if the peer's identity cannot be verified.
         """
         ...
 
@@ -207,7 +207,7 @@ def peer_of(stream: TlsStream, address: str) -> RpcPeer:
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Split ``host:port`` or ``[v6]:port`` into host and port. Raise ConfigError if it is neither."""
+    """Split ``host:port`` or ``[v6]:port`` into host and port. Raises ConfigError if it is neither."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdigit() or int(port) > 65535:
         raise ConfigError(f"{address!r} is not a valid address: write host:port, for example 10.0.0.11:7443")
@@ -222,7 +222,7 @@ _PORT_SETTINGS = "master.api_port, master.rpc_port"
 async def listen(host: str, port: int, *, backlog: int | None = None) -> list[trio.SocketListener]:
     """Listen on ``host`` and ``port``. As in Kubernetes' API server, 0.0.0.0 means all IPv4 and IPv6 addresses.
 
-    Raise ConfigError, which names the port and explains how to find the program that is using it.
+    Raises ConfigError, which names the port and explains how to find the program that is using it.
     """
     try:
         return await trio.open_tcp_listeners(port, host=None if host == "0.0.0.0" else host, backlog=backlog)

@@ -76,7 +76,7 @@ async def _probe_icmp(family: socket.AddressFamily, ip: str, responded: trio.Eve
 
 
 def _icmp_socket(family: socket.AddressFamily, protocol: int) -> trio.socket.SocketType:
-    """Open a raw or a datagram ICMP socket. Raise OSError if neither is permitted."""
+    """Open a raw or a datagram ICMP socket. Raises OSError if neither is permitted."""
     try:
         return trio.socket.socket(family, socket.SOCK_RAW, protocol)
     except PermissionError:

@@ -2,9 +2,9 @@
 
 Received bytes become events, and method calls become bytes to send. frame.py lists the frames.
 
-The id in a frame is positive if the frame's sender opened the call or stream, and negative if the receiver opened it,
+The ID in a frame is positive if the frame's sender opened the call or stream, and negative if the receiver opened it,
 so neither side needs to know which of them dialled. Ids always increase. A frame for an id that was never opened is a
-protocol error. A frame for an id that is already closed is dropped, because it was in flight when the id was closed.
+protocol error. A frame for an id that is already closed is dropped, because it was in flight when the ID was closed.
 """
 
 from __future__ import annotations
@@ -146,7 +146,7 @@ class RpcProtocol:
     def tick(self) -> None:
         """Send a ping if the peer has been silent. Call this every RPC_KEEPALIVE_SECONDS.
 
-        Raise RemoteProtocolError if the peer has been silent for too long.
+        Raises RemoteProtocolError if the peer has been silent for too long.
         """
         if self._received_since_tick:
             self._received_since_tick = False
@@ -186,7 +186,7 @@ class RpcProtocol:
     # -- receiving ------------------------------------------------------------------------------------------
 
     def receive(self, data: bytes | bytearray) -> list[Event]:
-        """Return the events in ``data``. Raise RemoteProtocolError; then call ``goodbye`` and close the connection."""
+        """Return the events in ``data``. Raises RemoteProtocolError; then call ``goodbye`` and close the connection."""
         self._received_since_tick = True
         events: list[Event] = []
         for frame, size in self._decoder.feed(data):
@@ -196,7 +196,7 @@ class RpcProtocol:
         return events
 
     def receive_end(self) -> None:
-        """Handle the end of the byte stream. Raise RemoteProtocolError if it ended in the middle of a frame."""
+        """Handle the end of the byte stream. Raises RemoteProtocolError if it ended in the middle of a frame."""
         if self._decoder.inside_frame:
             raise RemoteProtocolError("the connection ended inside a frame")
 

@@ -92,7 +92,7 @@ class RpcService:
     def include(self, other: RpcService) -> None:
         """Add the methods and streams of ``other``, keeping their roles.
 
-        Raise ValueError if a name is already registered.
+        Raises ValueError if a name is already registered.
         """
         duplicates = sorted(self._roles.keys() & other._roles.keys())
         if duplicates:

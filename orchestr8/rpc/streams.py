@@ -86,7 +86,7 @@ class Stream:
             self._wake_writer()
 
     async def receive(self) -> Any:
-        """Return the next message. Raise trio.EndOfChannel after the last one, or the error that ended the stream."""
+        """Return the next message. Raises trio.EndOfChannel after the last one, or the error that ended the stream."""
         await trio.lowlevel.checkpoint_if_cancelled()
         self._is_processing = False
         while not self._unread:

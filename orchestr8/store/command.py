@@ -128,7 +128,7 @@ def encode_batch(commands: Sequence[Command]) -> bytes:
 
 
 def encode_command(command: Command) -> bytes:
-    """Encode one command as an element of a batch. Raise LimitExceeded if it is too large."""
+    """Encode one command as an element of a batch. Raises LimitExceeded if it is too large."""
     encoded = encode_batch([command])[len(_ARRAY_OF_ONE) :]
     if len(encoded) > limits.TXN_BYTES:
         raise LimitExceeded(f"the transaction has {len(encoded)} bytes; the limit is {limits.TXN_BYTES}")

@@ -1,8 +1,8 @@
-"""The result of a decider: conditional writes, events for the user, and when to run again.
+"""The result of a reconcile: conditional writes, events for the user, and when to run again.
 
-A decider is a pure function of (desired, observed, now). Its writes carry the objects that it has read. The calling
-controller turns their resource versions into preconditions, fills in uids and timestamps, and proposes the transaction.
-If a precondition no longer holds, the plan changes nothing and the decider runs again on the newer view.
+A controller's ``decide`` is a pure function of (desired, observed, now). Its writes carry the objects that it has read.
+The calling controller turns their resource versions into preconditions, fills in UIDs and timestamps, and proposes the
+transaction. If a precondition no longer holds, the plan changes nothing and ``decide`` runs again on the newer view.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from orchestr8.api.meta import Object
 class Create(msgspec.Struct, frozen=True):
     """Create ``obj``, which has a ``name`` or ``generateName``.
 
-    The uid, creation time and generation are filled in when the plan is applied.
+    The UID, creation time and generation are filled in when the plan is applied.
     """
 
     obj: Object
@@ -35,7 +35,7 @@ class Update(msgspec.Struct, frozen=True):
 
 
 class UpdateStatus(msgspec.Struct, frozen=True):
-    """Like Update, for a decider that changed only ``status``."""
+    """Like Update, for a change to only ``status``."""
 
     obj: Object
 
@@ -74,7 +74,7 @@ Write = UpdateQuota | Create | Update | UpdateStatus | Remove
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """Everything that a decider returns.
+    """The result of a controller's ``decide``.
 
     ``wake_at`` is when to run again even if nothing changes. ``reasons`` explain the plan to users, one line each.
     """

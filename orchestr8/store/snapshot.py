@@ -71,7 +71,7 @@ def write(
     requests: Sequence[tuple[str, Result]],
     staged: tuple[str, Sequence[bytes]] | None = None,
 ) -> Iterator[bytes]:
-    """Yield the chunks lazily. ``staged`` is the id and the chunks of a restore in progress."""
+    """Yield the chunks lazily. ``staged`` is the ID and the chunks of a restore in progress."""
     checksum = _checksum()
     count = 0
     for part in _parts(head, objects, requests, staged):
@@ -109,7 +109,7 @@ class DumpReader:
         self.count = 0
 
     def feed(self, chunk: bytes) -> None:
-        """Decode the next chunk. Raise CorruptState, after which the reader must not be used again."""
+        """Decode the next chunk. Raises CorruptState, after which the reader must not be used again."""
         if self._end is not None:
             raise CorruptState(f"snapshot has data after its end: {_REMEDY}")
         part = _decode(chunk, self.count)

@@ -43,7 +43,7 @@ class StagedRestore:
         self._chunks_digest = hashlib.blake2b(restore_id.encode(), digest_size=16)
 
     def add(self, number: int, chunk: bytes) -> None:
-        """Add the next chunk. Raise Conflict, LimitExceeded or CorruptState, after which this object is unusable."""
+        """Add the next chunk. Raises Conflict, LimitExceeded or CorruptState, after which this object is unusable."""
         if number != len(self.chunks):
             raise Conflict(
                 f"restore {self.restore_id} waits for chunk {len(self.chunks)}, not {number}: start it again"
@@ -58,7 +58,7 @@ class StagedRestore:
         self._chunks_digest.update(len(chunk).to_bytes(8, "big") + chunk)
 
     def finish(self, swap: SwapState) -> DumpHead:
-        """Return the header of the staged dump. Raise CorruptState unless it matches what ``swap`` announces."""
+        """Return the header of the staged dump. Raises CorruptState unless it matches what ``swap`` announces."""
         if swap.chunks != len(self.chunks):
             raise CorruptState(f"restore {self.restore_id}: {len(self.chunks)} of {swap.chunks} chunks are here")
         head = self._reader.finish()
@@ -90,7 +90,7 @@ def add(
 ) -> StagedRestore:
     """Add a chunk and return the staged restore. Chunk 0 starts a new restore.
 
-    Raise Conflict and the errors of ``StagedRestore.add``.
+    Raises Conflict and the errors of ``StagedRestore.add``.
     """
     if stage.number == 0:
         staging = StagedRestore(stage.restore_id, decoded, known)

@@ -5,7 +5,7 @@ again at every start. A transaction is validated as a whole before its first wri
 its own revision.
 
 A client whose connection broke cannot know whether its write was applied, so it retries. The state therefore remembers
-the results of recent commands by request id. A retry gets the original result and is not applied again. These results,
+the results of recent commands by request ID. A retry gets the original result and is not applied again. These results,
 including their error messages, are covered by the state's digest. Rewording an error that a command can produce would
 make masters of different versions diverge.
 
@@ -242,7 +242,7 @@ class State:
         return view
 
     def since(self, revision: int, at_most: int = limits.HISTORY_CHANGES) -> list[Change]:
-        """Return the first changes after ``revision``, oldest first. Raise Expired."""
+        """Return the first changes after ``revision``, oldest first. Raises Expired."""
         return self._history.since(revision, at_most)
 
     def digest(self) -> str:
@@ -292,7 +292,7 @@ class State:
 
     @classmethod
     def load(cls, chunks: Iterable[bytes]) -> State:
-        """Return the state that ``dump`` wrote. Raise CorruptState for damaged, missing or unexpected chunks."""
+        """Return the state that ``dump`` wrote. Raises CorruptState for damaged, missing or unexpected chunks."""
         loader = StateLoader()
         for chunk in chunks:
             loader.feed(chunk)
@@ -308,7 +308,7 @@ class State:
     def begin_new_history(self) -> None:
         """Prepare a recovered or restored state to be the initial state of a new log.
 
-        The results of claims are dropped, because their request ids contain terms that the new log may reuse.
+        The results of claims are dropped, because their request IDs contain terms that the new log may reuse.
         """
         self._expire_history()
         self._results = OrderedDict((id, result) for id, result in self._results.items() if not result.claim)
@@ -335,11 +335,11 @@ class StateLoader:
         )
 
     def feed(self, chunk: bytes) -> None:
-        """Decode the next chunk. Raise CorruptState."""
+        """Decode the next chunk. Raises CorruptState."""
         self._reader.feed(chunk)
 
     def finish(self) -> State:
-        """Return the state. Raise CorruptState if chunks are missing or the digest does not match."""
+        """Return the state. Raises CorruptState if chunks are missing or the digest does not match."""
         head, state = self._reader.finish(), self._state
         state.revision, state.claim, state.leader, state.level = head.revision, head.claim, head.leader, head.level
         state._history = ChangeHistory(head.revision)

@@ -69,7 +69,7 @@ class ChangeHistory:
     def since(self, revision: int, at_most: int = limits.HISTORY_CHANGES) -> list[Change]:
         """Return the first changes after ``revision``, oldest first.
 
-        Raise Expired if some of them are no longer in the history, or if ``revision`` is in the future.
+        Raises Expired if some of them are no longer in the history, or if ``revision`` is in the future.
         """
         changes = self.newest_first(revision)
         if self.newest - revision > at_most:
@@ -192,7 +192,7 @@ class View:
         return self._history.oldest
 
     def changes_since(self, revision: int, at_most: int) -> builtins.list[Change]:
-        """Return the first changes after ``revision``, oldest first. Raise Expired."""
+        """Return the first changes after ``revision``, oldest first. Raises Expired."""
         return self._history.since(revision, at_most)
 
     def copy_index(self) -> ObjectIndex:
@@ -200,7 +200,7 @@ class View:
         return self._index.copy()
 
     def at(self, revision: int) -> View:
-        """Return the state as it was at ``revision``. Raise Expired when the history does not reach back that far."""
+        """Return the state as it was at ``revision``. Raises Expired when the history does not reach back that far."""
         if revision == self.revision:
             return self
         undone: dict[Key, StoredObject | None] = {}

@@ -80,11 +80,11 @@ class Inbox:
         self._one_at_a_time = trio.CapacityLimiter(1)
 
     async def answer(self, question: Question) -> Any:
-        """Return the response as msgpack values. Raise StorageFull, Conflict, NotFound or LimitExceeded."""
+        """Return the response as msgpack values. Raises StorageFull, Conflict, NotFound or LimitExceeded."""
         return await trio.to_thread.run_sync(self._answer, question, limiter=self._one_at_a_time)
 
     async def verify(self, version: str) -> ReleaseManifest:
-        """Verify the received file and return its manifest. Raise BadRelease, NotFound or ConfigError."""
+        """Verify the received file and return its manifest. Raises BadRelease, NotFound or ConfigError."""
         return await trio.to_thread.run_sync(self._verify, version, limiter=self._one_at_a_time)
 
     async def discard(self) -> None:

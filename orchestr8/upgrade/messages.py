@@ -43,7 +43,7 @@ class RootRequest(msgspec.Struct, frozen=True, tag="request"):
     """A request to root on the host, which executes it once per ``id``.
 
     ``prepare`` verifies and unpacks the received file. ``switch`` restarts the roles with that version, and rolls back
-    unless a ``confirm`` with the same id arrives within ``seconds``.
+    unless a ``confirm`` with the same ID arrives within ``seconds``.
     """
 
     id: Annotated[str, msgspec.Meta(max_length=200)]

@@ -189,7 +189,7 @@ def _error_message(error: Orchestr8Error | OSError) -> str:
 
 
 def _read_regular_file(path: Path, at_most_bytes: int) -> bytes:
-    """Safely read a file that another user created. Raise OSError or Conflict.
+    """Safely read a file that another user created. Raises OSError or Conflict.
 
     Only root can change the directories that lead to the role's directory, so only the file itself needs checking.
     """

@@ -13,12 +13,12 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 def parse_address(text: str) -> Address:
-    """Parse an IP address. Raise ValueError."""
+    """Parse an IP address. Raises ValueError."""
     return ipaddress.ip_address(_without_zone(text))
 
 
 def parse_network(text: str, *, strict: bool = True) -> Network:
-    """Parse a network in CIDR notation. Raise ValueError."""
+    """Parse a network in CIDR notation. Raises ValueError."""
     return ipaddress.ip_network(_without_zone(text), strict=strict)
 
 

@@ -39,7 +39,7 @@ def load(
     defaults: Mapping[str, Mapping[str, Any]],
     required: bool,
 ) -> Settings:
-    """Return the merged settings of all sources. Raise ConfigError.
+    """Return the merged settings of all sources. Raises ConfigError.
 
     ``defaults`` has the host-specific defaults. If ``required`` is set, the file must exist.
     """
@@ -74,7 +74,7 @@ def _files(path: Path) -> Iterator[Path]:
 
 
 def read_file(file: Path) -> dict[str, Any]:
-    """Return the sections of a TOML file. Raise ConfigError with the line number and a suggested fix."""
+    """Return the sections of a TOML file. Raises ConfigError with the line number and a suggested fix."""
     try:
         text = text_files.decode(file.read_bytes())
     except ValueError as error:

@@ -22,7 +22,7 @@ _COMMON_MISTAKES = (
 
 
 def decode(data: bytes) -> str:
-    r"""Return the text of a file with ``\n`` line endings. Raise ValueError with a suggested fix.
+    r"""Return the text of a file with ``\n`` line endings. Raises ValueError with a suggested fix.
 
     Byte-order marks are removed at the start of every line, because files that were concatenated on Windows have them
     in the middle.

@@ -33,7 +33,7 @@ _MIN_TIME = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
 class FieldManager(msgspec.Struct, frozen=True, kw_only=True):
-    """Who writes an object, how and when. ``api_version`` is the version that the writer uses."""
+    """The manager, operation and time of a write. ``api_version`` is the version that the writer uses."""
 
     manager: str
     operation: Literal["Apply", "Update"] = "Update"

@@ -1,4 +1,4 @@
-"""Printing of tables, JSON, YAML and progress.
+"""Print tables, JSON, YAML and progress.
 
 Results go to stdout and messages to stderr. Colours and updating lines are used only on a terminal; elsewhere, each
 update is printed on its own line.
@@ -191,7 +191,7 @@ class ProgressLine:
 
 
 def _cell(value: Any) -> str:
-    """Return a cell's text without control characters, even for a pipe, which may lead to ``less``."""
+    """Return a cell's text without control characters, even for a pipe, because ``less`` may display it."""
     return "<none>" if value is None else sanitized(str(value).replace("\n", " "))
 
 

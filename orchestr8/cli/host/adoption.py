@@ -36,7 +36,7 @@ def was_created_by_up(settings: config.MasterSettings, data_dir: Path) -> bool:
         return True
     if settings.members or files.load_authority(data_dir / "pki") is None:
         return False
-    # The first release's `up` left no record. Unlike `master init` and `join`, it wrote no settings either.
+    # In 0.1.0, `up` left no record. Unlike `master init` and `join`, it wrote no settings either.
     has_worker = files.load_identity(data_dir.with_name("worker") / "pki") is not None
     return not config.load_worker().worker.masters and (has_worker or not (data_dir / "raft").exists())
 

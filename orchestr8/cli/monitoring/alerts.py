@@ -1,7 +1,7 @@
 """The Prometheus alert rules. Pure.
 
 Every master reports the same problems, and object metrics move with the leadership. Those rules therefore drop the
-``instance`` label. Otherwise one fault would fire three alerts, or restart after an election.
+``instance`` label. Otherwise one fault would fire three alerts, and an election would reset the alert's timer.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ def with_change_options(command: F) -> F:
         is_flag=False,
         flag_value="client",
         default="none",
-        help="Do not change anything: client prints what would be sent, and server also validates it.",
+        help="Change nothing. 'client' prints what would be sent; 'server' also validates it.",
     )
     @functools.wraps(command)
     def run(*args: Any, output_format: OutputFormat | None, dry_run: str, **options: Any) -> Any:

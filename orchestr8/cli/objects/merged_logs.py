@@ -1,4 +1,4 @@
-"""Printing of the log stream that a master merges from many pods (master/logs/)."""
+"""Print the log stream that a master merges from many pods (master/logs/)."""
 
 from __future__ import annotations
 

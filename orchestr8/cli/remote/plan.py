@@ -1,4 +1,4 @@
-"""Planning of the steps that bring hosts from their observed state to the desired state. Pure.
+"""Plan the steps that bring hosts from their observed state to the desired state. Pure.
 
 A plan omits what is already done, so a command can be repeated, even after failing halfway. All obstacles are reported
 together, as one Conflict, before the first step.
@@ -104,7 +104,7 @@ def plan_growth(
         for role in host.wanted.roles
         if role in host.roles and host.roles[role].unfinished == setup_marker.JOIN
     ]
-    missing = [(host, role) for role in ("master", "worker") for host in hosts if _lacks(host, role)]
+    missing = [(host, role) for role in ("master", "worker") for host in hosts if _lacks_role(host, role)]
     if not any(host.roles for host in hosts):
         if not missing or missing[0][1] != "master":
             raise Conflict("none of these hosts is a master: specify one with --masters")
@@ -127,7 +127,7 @@ def plan_growth(
         stopped = [step for step in stopped if (step.host, step.role) not in interrupted]
         resumed = [SshStep("join", host, role) for host, role in interrupted]
         steps = [*stopped, *resumed, *(SshStep("delete node", host, "worker") for host in lost), *_join_steps(missing)]
-    need_binary = [host for host in hosts if any(step.host is host for step in steps) and _needs_program(host, program)]
+    need_binary = [host for host in hosts if any(step.host is host for step in steps) and _needs_binary(host, program)]
     if need_binary:
         _raise_conflicts(_binary_problems(need_binary, program))
         assert program is not None
@@ -228,7 +228,7 @@ def _is_running(host: ObservedHost, role: str) -> bool:
     return role in host.roles and host.roles[role].is_running
 
 
-def _lacks(host: ObservedHost, role: str) -> bool:
+def _lacks_role(host: ObservedHost, role: str) -> bool:
     return role in host.wanted.roles and role not in host.roles
 
 
@@ -246,7 +246,7 @@ def _resume_first_master(masters: Sequence[ObservedHost], hosts: Sequence[Observ
     return []
 
 
-def _needs_program(host: ObservedHost, program: ReleaseManifest | None) -> bool:
+def _needs_binary(host: ObservedHost, program: ReleaseManifest | None) -> bool:
     """Return whether to install the binary. A member keeps its version until an upgrade, unless it is adopted."""
     if not (host.has_program and host.has_units):
         return True

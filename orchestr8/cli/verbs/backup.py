@@ -46,7 +46,9 @@ Examples:
   orchestr8 backup restore latest           # Restore the cluster from a backup
   orchestr8 backup restore ./orchestr8-20261124T023011Z-r4711.o8b
 
-If no master is left, run `orchestr8 master init --restore FILE --recovery-key-file KEY --address IP`.
+\b
+If no master is left, run:
+  orchestr8 master init --restore FILE --recovery-key-file KEY --address IP
 """
 )
 def backup() -> None:

@@ -156,7 +156,7 @@ Examples:
     type=click.Choice(tuple(_TYPES), case_sensitive=False),
     default="strategic",
     show_default=True,
-    help="strategic merges lists by key; merge replaces lists (use it for custom resources); json is a JSON Patch.",
+    help="'strategic' merges lists by key; 'merge' replaces them (for custom resources); 'json' is a JSON Patch.",
 )
 @click.option("--subresource", type=click.Choice(("status", "scale", "resize")), help="Change this subresource.")
 @with_file_selection

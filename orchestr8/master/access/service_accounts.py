@@ -1,6 +1,6 @@
 """Issue and verify ServiceAccount tokens, decide which pods get one, and deliver them to nodes.
 
-Any master can verify a token locally: the signature proves the issuer, and the uids show whether the account and the
+Any master can verify a token locally: the signature proves the issuer, and the UIDs show whether the account and the
 bound object still exist.
 
 Source: Kubernetes, "Managing Service Accounts", "Configure Service Accounts for Pods".

@@ -208,8 +208,8 @@ def _condition(
 class ScalingHistory(msgspec.Struct, frozen=True):
     """The recent history of one autoscaler. Times are monotonic seconds.
 
-    ``replicas``: the desired count at the last reconcile. ``proposals``: the metrics' recommendations. ``changes``:
-    every change of the count, including those made by other clients.
+    ``replicas`` is the desired count at the last reconcile. ``proposals`` holds the metrics' recommendations.
+    ``changes`` holds every change of the count, including those made by other clients.
     """
 
     replicas: int | None = None
@@ -239,7 +239,7 @@ def _recent(entries: tuple[tuple[float, int], ...], now: float) -> tuple[tuple[f
 class ScalingStep(msgspec.Struct, frozen=True):
     """The replica count after limits.
 
-    ``able`` and ``limited``: the reason and message of the AbleToScale and ScalingLimited conditions.
+    ``able`` and ``limited`` hold the reason and message of the AbleToScale and ScalingLimited conditions.
     """
 
     replicas: int

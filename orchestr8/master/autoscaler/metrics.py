@@ -79,7 +79,7 @@ def propose_replicas(
 ) -> MetricProposal:
     """Compute the proposal for a CPU or memory metric.
 
-    ``pods``: the workload's pods. ``current``: its desired replica count. ``usage`` is keyed by node.
+    ``pods`` holds the workload's pods. ``current`` is its desired replica count. ``usage`` is keyed by node.
     """
     source, container = metric.resource or metric.container_resource, ""
     assert source is not None  # adapters.py handles the other metric types
@@ -157,7 +157,7 @@ def _goals(
 def _group_pods(
     pods: Sequence[Pod], samples: Mapping[str, _Sample], resource: str, now: datetime
 ) -> tuple[list[str], list[str], list[str]]:
-    """Return the uids of the ready pods, the unready pods, and the pods without metrics."""
+    """Return the UIDs of the ready pods, the unready pods, and the pods without metrics."""
     steady: list[str] = []
     unready: list[str] = []
     missing: list[str] = []
@@ -186,7 +186,7 @@ def _has_settled(pod: Pod, sample: _Sample, now: datetime) -> bool:
 
 
 def _samples(usage: Mapping[str, NodeUsage], resource: str, container: str) -> dict[str, _Sample]:
-    """Return the samples by pod uid, for one ``container`` or, if that is "", for the whole pod."""
+    """Return the samples by pod UID, for one ``container`` or, if that is "", for the whole pod."""
     samples: dict[str, _Sample] = {}
     for node in usage.values():
         for pod in node.pods:

@@ -31,9 +31,10 @@ class Moment(msgspec.Struct, frozen=True):
 class Controller(msgspec.Struct, frozen=True):
     """The functions of one controller and the kinds that it watches.
 
-    ``kinds``: the watched kinds, or None for all. ``pause_seconds``: the minimum interval between reconciles of one
-    key, which batches a burst of changes into few writes; the first reconcile is never delayed. ``subjects``: the kinds
-    of its keys, if it ignores keys without an object. It is skipped while the cluster has no objects of these kinds.
+    ``kinds`` holds the watched kinds, or None for all. ``pause_seconds`` is the minimum interval between reconciles of
+    one key, which batches a burst of changes into few writes; the first reconcile is never delayed. ``subjects`` holds
+    the kinds of its keys, if it ignores keys without an object. It is skipped while the cluster has no objects of these
+    kinds.
     """
 
     name: str

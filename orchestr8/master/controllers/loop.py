@@ -2,7 +2,7 @@
 
 Each controller has its own queue and task, so a blocked controller does not delay the others. A round takes the keys
 that are due, reconciles them against one view without yielding, and then proposes their transactions concurrently. A
-transaction is retried with the same request id until its outcome is known, so a later reconcile never duplicates work
+transaction is retried with the same request ID until its outcome is known, so a later reconcile never duplicates work
 that is still in progress. If the transaction is rejected, the key is requeued with backoff.
 
 A missed change only causes a delay, because every controller resyncs all its keys every FULL_PASS_SECONDS. An

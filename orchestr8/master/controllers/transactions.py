@@ -74,7 +74,7 @@ def transactions(
 ) -> list[Txn]:
     """Return the transactions in the order in which they must be proposed.
 
-    ``subject``: the reconciled key. ``eviction_seconds``: the cluster setting, applied to new pods.
+    ``subject`` is the reconciled key. ``eviction_seconds`` is the cluster setting, applied to new pods.
     """
     guard = view.stored(*subject)
     first: tuple[Compare, ...] = (Compare(subject, guard.revision),) if guard is not None else ()

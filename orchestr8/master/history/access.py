@@ -1,4 +1,4 @@
-"""Resolve the kinds of history entries, and authorise access: reading an entry requires `get` on its object. Pure.
+"""Resolve the kinds of history entries, and authorize access: reading an entry requires `get` on its object. Pure.
 
 A namespace that was deleted and re-created may belong to different users. Entries from the earlier namespace are
 therefore shown only to users who have the permission in all namespaces.

@@ -13,7 +13,7 @@ from orchestr8.api.meta import Object
 from orchestr8.util.exposition import Exposition, Labels, label_pairs
 
 Value = float | dt.datetime | None
-MAX_SAMPLES_PER_OBJECT = 2_000  # stops one object (ports times addresses, say) from producing millions of samples
+MAX_SAMPLES_PER_OBJECT = 2_000  # Endpoints with many ports and addresses could otherwise produce millions
 _QUANTITY_CHARS = 64
 _CONDITION_STATUSES = ("true", "false", "unknown")
 _INVALID_NAME_CHARS = re.compile(r"[^a-zA-Z0-9_]")

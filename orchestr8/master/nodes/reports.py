@@ -1,6 +1,6 @@
 """Validate a node's reports about its pods, volumes and events, and turn them into writes. Pure.
 
-A node may only report on pods that are bound to it. Pods are matched by uid, so a report about a pod that was replaced
+A node may only report on pods that are bound to it. Pods are matched by UID, so a report about a pod that was replaced
 under the same name is rejected; a mirror pod is matched by its static pod's uid. A late report cannot restart a
 finished pod. Rejections are returned rather than raised, so one bad report does not block the rest of the batch.
 

@@ -27,9 +27,9 @@ _NAME_CHARS = 400  # together with _OPEN_MAX, keeps a record within the size lim
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
     """The content of one notification, with problems keyed by ID.
 
-    ``untold``: the number of further open problems that do not fit in the record.
+    ``untold`` is the number of further open problems that do not fit in the record.
 
-    ``failed_since``: when deliveries to the channel started failing, if they failed before this notification.
+    ``failed_since`` is when deliveries to the channel started failing, if they failed before this notification.
     """
 
     opened: Mapping[str, Problem] = {}

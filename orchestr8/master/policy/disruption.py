@@ -86,8 +86,8 @@ def spend_disruption(view: View, pod: Pod, now: datetime) -> tuple[PodDisruption
 class EvictionAllowance(msgspec.Struct):
     """The evictions that all budgets currently allow.
 
-    ``budgets_of_pod``: the budgets that select each pod, by (namespace, name). ``evictions_allowed``: the number of
-    evictions that each budget allows.
+    ``budgets_of_pod`` holds the budgets that select each pod, by (namespace, name). ``evictions_allowed`` is the number
+    of evictions that each budget allows.
     """
 
     budgets_of_pod: dict[tuple[str, str], tuple[str, ...]] = {}

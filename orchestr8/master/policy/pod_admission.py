@@ -63,13 +63,13 @@ def rejection_reason(template: PodTemplateSpec, namespace: str, view: View) -> s
 def rejects_unsupported(view: View) -> bool:
     """Return whether admission rejects features that no node supports.
 
-    It does in a hardened cluster, and while the previous version is present, because that version relies on it.
+    It does in a hardened cluster, and while any host may run 0.1.0, because that version relies on it.
     """
     return cluster_settings.cluster_settings(view).spec.security.defaults == HARDENED or has_previous_version(view)
 
 
 def has_previous_version(view: View) -> bool:
-    """Return whether the cluster has a worker, or may have a master, that runs the previous version."""
+    """Return whether the cluster has a worker, or may have a master, that runs version 0.1.0."""
     versions = (node.status.node_info.kubelet_version for node in view.list(Node) if node.status.node_info)
     return view.level < kinds.LEVEL or _PREVIOUS_VERSION in versions
 

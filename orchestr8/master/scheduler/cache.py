@@ -240,7 +240,7 @@ class SchedulerCache:
     ) -> AffinityEvaluator | None:
         """Return an evaluator for the inter-pod constraints on ``pod``, or None if there are none.
 
-        ``constraints``: the pod's effective constraints, if the caller already has them.
+        ``constraints`` holds the pod's effective constraints, if the caller already has them.
         """
         constraints = constraints or self.affinity.effective_constraints(pod)
         return (

@@ -50,8 +50,8 @@ _HeapKey = str | tuple[str | None, ...]
 class Placement(msgspec.Struct, frozen=True):
     """The assignment of a pod to a node.
 
-    ``score``: the node's score in the units of scores.py, excluding zone and domain scores. ``devices``: the writes for
-    the pod's ResourceClaims.
+    ``score`` is the node's score in the units of scores.py, excluding zone and domain scores. ``devices`` holds the
+    writes for the pod's ResourceClaims.
     """
 
     pod: PodInfo
@@ -63,8 +63,8 @@ class Placement(msgspec.Struct, frozen=True):
 class SchedulingPlan(msgspec.Struct, frozen=True):
     """The result of one round.
 
-    ``unschedulable``: each remaining pod with its failure, which pods of one family share. ``nominations``: the nodes
-    on which lower-priority pods are preempted.
+    ``unschedulable`` lists each remaining pod with its failure, which pods of one family share. ``nominations`` holds
+    the nodes on which lower-priority pods are preempted.
     """
 
     placements: tuple[Placement, ...]

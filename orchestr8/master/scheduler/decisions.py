@@ -48,8 +48,8 @@ class SchedulingDecision(msgspec.Struct, frozen=True):
     """The scheduler's decision for one pod.
 
     With a ``node_name`` the pod is bound to that node. Otherwise it stays pending, with ``reason`` (Unschedulable or
-    SchedulingGated) and ``message``. ``nominated_node``: the node on which ``victims`` are preempted. ``devices``: the
-    writes for its ResourceClaims, guarded by the revisions that they were computed from.
+    SchedulingGated) and ``message``. ``nominated_node`` is the node on which ``victims`` are preempted. ``devices``
+    holds the writes for its ResourceClaims, guarded by the revisions that they were computed from.
     """
 
     pod: PodInfo
@@ -90,7 +90,7 @@ def transaction_step(
 ) -> TransactionStep | None:
     """Return the step that applies the decision, or None if it is obsolete or changes nothing.
 
-    ``reserved``: the volumes that other steps of the same transaction have reserved.
+    ``reserved`` holds the volumes that other steps of the same transaction have reserved.
     """
     pod = view.get(Pod, decision.pod.namespace, decision.pod.name)
     if pod is None or pod.metadata.uid != decision.pod.uid or pod.spec.node_name or pod.metadata.deletion_timestamp:

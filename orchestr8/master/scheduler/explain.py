@@ -33,7 +33,8 @@ _NO_NODES = "no nodes available to schedule pods: no worker has joined yet (orch
 class FitFailure(msgspec.Struct, frozen=True):
     """The reason why a pod fits on no node.
 
-    ``message`` follows kube-scheduler's wording. ``retry_events``: the events that can change a failed filter's result.
+    ``message`` follows kube-scheduler's wording. ``retry_events`` holds the events that can change a failed filter's
+    result.
     """
 
     message: str
@@ -43,7 +44,8 @@ class FitFailure(msgspec.Struct, frozen=True):
 class NodeResult(msgspec.Struct, frozen=True, rename="camel"):
     """The results of all filters for one node.
 
-    ``scores``: weighted points, where 100 is the maximum of a score with weight 1. Empty if the pod does not fit.
+    ``scores`` holds weighted points, where 100 is the maximum of a score with weight 1. It is empty if the pod does not
+    fit.
     """
 
     node: str
@@ -59,8 +61,8 @@ class NodeResult(msgspec.Struct, frozen=True, rename="camel"):
 class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     """The scheduling explanation for one pod.
 
-    ``state``: Pending, Gated, Bound or Finished. ``nodes``: feasible nodes by descending score, then the rest by name.
-    ``preemption``: whether preemption can help; empty if there are no lower-priority pods.
+    ``state`` is Pending, Gated, Bound or Finished. ``nodes`` lists the feasible nodes by descending score, then the
+    rest by name. ``preemption`` says whether preemption can help, and is empty if there are no lower-priority pods.
     """
 
     namespace: str

@@ -38,8 +38,8 @@ class PodFamilies:
     ) -> PodInfo:
         """Return the pod's ``PodInfo``.
 
-        ``before``: the same pod's previous info, if its spec and owner are unchanged; its family is reused. ``volumes``
-        and ``devices``: the requirements of its claims.
+        ``before`` is the same pod's previous info, if its spec and owner are unchanged; its family is reused.
+        ``volumes`` and ``devices`` are the requirements of its claims.
         """
         meta, spec, node_name = pod.metadata, pod.spec, pod.spec.node_name or ""
         created = meta.creation_timestamp

@@ -43,7 +43,8 @@ class FilterResult(msgspec.Struct, frozen=True):
 class StaticFilter(Protocol):
     """A filter that depends only on the Node object.
 
-    ``passes_unrestricted``: an unrestricted node (info.py) passes for every pod, so the filter can be skipped.
+    If ``passes_unrestricted`` is set, the filter is skipped for ready, uncordoned and untainted nodes, which always
+    pass.
     """
 
     retry_events: ClusterEvent

@@ -38,10 +38,10 @@ SchedulingOrder = tuple[int, bool, int, str, str]
 class UnboundClaim(msgspec.Struct, frozen=True):
     """The ways in which an unbound claim can get a volume.
 
-    ``existing_volumes``: the node selector terms of each matching free volume, or None for any node.
-    ``new_volume_bytes``: the size of a new local volume, subject to ``topologies``, or 0 if none can be provisioned.
-    ``is_provisioned_externally``: an external provisioner creates the volume, which does not use the node's disk.
-    ``nodes_with_capacity``: the nodes for which that provisioner has capacity, if it publishes this.
+    ``existing_volumes`` holds the node selector terms of each matching free volume, or None for any node.
+    ``new_volume_bytes`` is the size of a new local volume, subject to ``topologies``, or 0 if none can be provisioned.
+    ``is_provisioned_externally`` means that an external provisioner creates the volume, which does not use the node's
+    disk. ``nodes_with_capacity`` holds the nodes for which that provisioner has capacity, if it publishes this.
     """
 
     existing_volumes: tuple[tuple[NodeSelectorTerm, ...] | None, ...] = ()
@@ -54,8 +54,9 @@ class UnboundClaim(msgspec.Struct, frozen=True):
 class VolumeRequirements(msgspec.Struct, frozen=True):
     """The requirements that a pod's claims place on a node.
 
-    ``blockers``: reasons why no node is currently feasible. ``volume_node_terms``: for each volume, terms of which one
-    must match. ``required_drivers``: the drivers of ``csi_volumes`` that must be installed on the node.
+    ``blockers`` lists reasons why no node is currently feasible. ``volume_node_terms`` holds each volume's node
+    selector terms, one of which must match. ``required_drivers`` holds the drivers of ``csi_volumes`` that must be
+    installed on the node.
     """
 
     blockers: tuple[str, ...] = ()
@@ -136,10 +137,10 @@ class PodFamily:
 class PodInfo(msgspec.Struct, frozen=True):
     """The scheduler's summary of one pod.
 
-    ``created_seconds``: Unix time. ``is_pending``: it is waiting for this scheduler. ``occupies_node``: it is bound and
-    has not finished. ``may_preempt``: its preemptionPolicy allows preemption. ``nominated_node``: the node on which
-    pods are preempted for it. ``constraints``: its inter-pod constraints. ``labels``: matched by other pods'
-    constraints.
+    ``created_seconds`` is a Unix time. The pod ``is_pending`` while it waits for this scheduler, and ``occupies_node``
+    while it is bound and has not finished. ``may_preempt`` reflects its preemptionPolicy. ``nominated_node`` is the
+    node on which pods are preempted for it. ``constraints`` holds its inter-pod constraints. ``labels`` are matched by
+    other pods' constraints.
     """
 
     namespace: str
@@ -171,9 +172,9 @@ class PodInfo(msgspec.Struct, frozen=True):
 class NodeInfo(msgspec.Struct, frozen=True, eq=False):
     """The scheduler's summary of one node.
 
-    A changed node gets a new ``NodeInfo``, so identity serves as its version. ``is_unrestricted``: ready, uncordoned
-    and untainted, which is the common case. ``disk_bytes``: the disk capacity for volumes, of which
-    ``free_volume_bytes`` are unallocated. ``volume_limits``: per CSI driver on the node.
+    A changed node gets a new ``NodeInfo``, so identity serves as its version. A node ``is_unrestricted`` if it is
+    ready, uncordoned and untainted, which is the common case. ``disk_bytes`` is the disk capacity for volumes, of which
+    ``free_volume_bytes`` are unallocated. ``volume_limits`` holds the limit of each CSI driver on the node.
     """
 
     name: str
@@ -258,8 +259,8 @@ NOTHING_ALLOCATED = NodeAllocation()
 def node_info(node: Node, promised_bytes: int = 0, claimed: Mapping[str, int] | None = None) -> NodeInfo:
     """Return the node's ``NodeInfo``. Resources that the node does not report count as zero.
 
-    ``promised_bytes``: the disk space allocated to volumes. ``claimed``: the units of each extended resource that are
-    allocated to ResourceClaims.
+    ``promised_bytes`` is the disk space allocated to volumes. ``claimed`` counts the units of each extended resource
+    that are allocated to ResourceClaims.
     """
     allocatable, claimed = node.status.allocatable or node.status.capacity, claimed or {}
     ready = condition_status(node, "Ready")

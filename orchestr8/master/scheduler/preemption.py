@@ -77,7 +77,7 @@ class Preemption:
     def nominate(self, pod: PodInfo, constraints: EffectiveConstraints | None) -> Nomination | None:
         """Return the cheapest nomination, or None if preemption cannot help or the round's limit is reached.
 
-        ``constraints``: the constraints between this pod and others.
+        ``constraints`` holds the constraints between this pod and others.
         """
         family = pod.family
         if not pod.may_preempt or self._nominations >= NOMINATIONS_MAX or not self.has_lower_priority_pods(pod):

@@ -31,7 +31,7 @@ _IMAGE_CEILING_BYTES = 1_000 * _MIB  # per container; larger images are capped a
 class StaticScore(Protocol):
     """A score that depends only on the Node object.
 
-    ``unrestricted_rating``: the constant score of every unrestricted node (info.py), or None if it must be computed.
+    ``unrestricted_rating`` is the constant score of every unrestricted node (info.py), or None if it must be computed.
     """
 
     name: str

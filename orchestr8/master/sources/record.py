@@ -48,7 +48,10 @@ class SourceFailure(Exception):
 
 
 class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What to fetch. An empty ``branch`` means the default branch. ``secret`` is in the source's namespace."""
+    """The repository and files to fetch.
+
+    An empty ``branch`` means the default branch. ``secret`` is in the source's namespace.
+    """
 
     url: Text
     branch: Text = ""

@@ -69,7 +69,7 @@ def cluster_status(
 
     ``progress`` is the leader's report on the other masters, or None if the leader was unreachable. If ``now`` is
     omitted, nothing counts as old. ``measured`` holds the problems that cannot be derived from the state, such as clock
-    skew and backup failures. ``first_seen`` gives the start time, by id, of problems that have none of their own; a
+    skew and backup failures. ``first_seen`` gives the start time, by ID, of problems that have none of their own; a
     problem missing from it is new.
     """
     stored_nodes, cluster_settings = view.list(Node), settings.cluster_settings(view)

@@ -62,7 +62,7 @@ class MasterProgress(msgspec.Struct, frozen=True, kw_only=True):
     """A master's progress in a rotation, and the clients that it has seen.
 
     ``newest`` is the fingerprint of its newest CA, ``at`` is its Unix time, and ``problem`` is the reason why it cannot
-    proceed. ``clients`` are the certificates that its API has accepted, and ``pods`` are the uids of the pods whose
+    proceed. ``clients`` are the certificates that its API has accepted, and ``pods`` are the UIDs of the pods whose
     tokens it has verified.
     """
 
@@ -126,7 +126,7 @@ class TrustKeeper:
             await trio.sleep_until(next_tick(_CONTACT_SECONDS))
 
     async def adopt(self, newer: Authorities) -> None:
-        """Switch to ``newer`` unless this master is already further. Raise OSError, in which case nothing changes."""
+        """Switch to ``newer`` unless this master is already further. Raises OSError, in which case nothing changes."""
         async with self._adopting:
             if newer.version <= self.trust.authorities.version:
                 return

@@ -24,7 +24,7 @@ class MasterTls:
     """The ``trust``, the RPC ``network`` and the ``api`` TLS context of the master ``name``."""
 
     def __init__(self, directory: Path, name: str, addresses: Sequence[str], clock: Clock) -> None:
-        """Load the files in ``directory``. Raise ConfigError if the master was never set up. This call blocks."""
+        """Load the files in ``directory``. Raises ConfigError if the master was never set up. This call blocks."""
         own = authorities.load(directory)
         if own is None:
             raise ConfigError(
@@ -54,7 +54,7 @@ class MasterTls:
         await join.renew_when_due(self._identity, renew, self._clock, rng)
 
     async def use_authorities(self, wanted: Authorities) -> None:
-        """Save the authorities, and use them for new connections. Raise OSError."""
+        """Save the authorities, and use them for new connections. Raises OSError."""
         async with self._writing:
             newest = max(wanted, self._authorities, key=lambda each: each.version)
             self._identity = await trio.to_thread.run_sync(self._save_and_renew, newest)

@@ -50,7 +50,7 @@ class Stopwatches:
 
 
 async def drive_upgrades(store: ReplicatedStore, hosts: ClusterHosts, names: NameGenerator) -> None:
-    """Drive upgrades whenever this master is the leader. Never return."""
+    """Drive upgrades whenever this master is the leader. Never returns."""
     await store.while_leading(lambda leadership: _Driver(leadership, store, hosts, names).run())
 
 
@@ -69,7 +69,7 @@ class _Driver:
         self._refusals: dict[Target, tuple[str, str]] = {}  # the id of the rejected request, and the reason
 
     async def run(self) -> None:
-        """Drive each upgrade that is started. Never return."""
+        """Drive each upgrade that is started. Never returns."""
         newest = 0
         async with trio.open_nursery() as nursery:
             while True:

@@ -66,7 +66,7 @@ class ClusterHosts:
             offset += len(data)
 
     async def observe(self, is_asked: Callable[[Target], bool] = lambda target: True) -> Observation:
-        """Return the current observation of the cluster, without durations. Raise Unavailable without a leader."""
+        """Return the current observation of the cluster, without durations. Raises Unavailable without a leader."""
         reports: dict[Target, HostReport] = {}
 
         async def ask(target: Target) -> None:

@@ -37,7 +37,7 @@ class Target(NamedTuple):
 class HostStep(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The progress of one target: Waiting, Copying, Prepared, Switching and Done, or else Failed or Away.
 
-    ``request`` is the id of the last request to its host. ``node`` is the worker that restarts with this master.
+    ``request`` is the ID of the last request to its host. ``node`` is the worker that restarts with this master.
     """
 
     role: str

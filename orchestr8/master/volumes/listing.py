@@ -29,7 +29,7 @@ HOLD_SECONDS = 30
 class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """One volume in the list.
 
-    ``used_bytes`` is None if its node did not report it. ``pods``: the pods that currently use it.
+    ``used_bytes`` is None if its node did not report it. ``pods`` holds the pods that currently use it.
     """
 
     volume: str
@@ -48,8 +48,8 @@ class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """One node's disk capacity for volumes, and how much of it is allocated.
 
-    ``problem``: why the node did not respond. ``strays``: the sizes of directories whose volumes do not belong on this
-    node.
+    ``problem`` explains why the node did not respond. ``strays`` holds the sizes of directories whose volumes do not
+    belong on this node.
     """
 
     node: str

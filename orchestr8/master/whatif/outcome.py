@@ -84,10 +84,10 @@ class ObjectOutcome(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class TrialFindings:
-    """Observations collected during a simulation. Pods are identified by uid.
+    """Observations collected during a simulation. Pods are identified by UID.
 
-    ``evicted``: pods that a future drain command would evict. ``held``: pods that should leave their nodes but may be
-    stuck. ``paralysis``: the reason why no pod would be replaced.
+    ``evicted`` holds the pods that a future drain command would evict. ``held`` lists the pods that should leave their
+    nodes but may be stuck. ``paralysis`` explains why no pod would be replaced.
     """
 
     objects: list[ObjectOutcome] = field(default_factory=list)
@@ -103,8 +103,9 @@ class TrialFindings:
 class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a simulation, with the most serious items first.
 
-    ``harmful``: something would not run, not be reachable or be rejected. ``complete``: the simulation settled within
-    the limits. ``partial``: the caller cannot read all pods. ``refusals``: workloads whose pods would be rejected.
+    The result is ``harmful`` if something would stop running, become unreachable or be rejected. It is ``complete`` if
+    the simulation settled within the limits, and ``partial`` if the caller cannot read all pods. ``refusals`` lists the
+    workloads whose pods would be rejected.
     """
 
     summary: str
@@ -195,7 +196,7 @@ def _replacements(trial: Trial, findings: TrialFindings) -> Iterator[tuple[str, 
 
 
 def _find_in(view: View, pod: Pod) -> Pod | None:
-    """Return the view's version of the pod, if the uid matches."""
+    """Return the view's version of the pod, if the UID matches."""
     found = view.get(Pod, pod.metadata.namespace, pod.metadata.name)
     return found if found is not None and found.metadata.uid == pod.metadata.uid else None
 

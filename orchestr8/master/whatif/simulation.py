@@ -71,8 +71,9 @@ class _TrialClock(Clock):
 class Trial:
     """A simulation: the copy of the state, which is the store of ``deps``, and the changes observed in it.
 
-    ``before``: the original state. ``pods``: the latest version of each changed pod, by uid, in order of first change.
-    ``fewest_endpoints``: the minimum per Service. ``refusals``: why workloads' pods were rejected.
+    ``before`` is the original state. ``pods`` holds the latest version of each changed pod, by UID, in order of first
+    change. ``fewest_endpoints`` holds each Service's lowest endpoint count. ``refusals`` explains why workloads' pods
+    were rejected.
     """
 
     def __init__(self, real: ApiDeps, cluster_cidr: str) -> None:
@@ -158,7 +159,7 @@ class Trial:
         self._count_endpoints()
 
     async def settle(self, rest_seconds: float = REST_SECONDS) -> None:
-        """Run until nothing has changed for ``rest_seconds``. Raises TooMuchWork."""
+        """Run until nothing has changed for ``rest_seconds``. Raises TrialLimitExceeded."""
         quiet_seconds = 0.0
         while True:
             revision = self.revision

@@ -66,7 +66,7 @@ class Replica(ReplicaStatus):
         self.connected: set[str] = set()
         self.last_heard_at: dict[str, float] = {}  # the time of each peer's last message
         self.disk_full = False
-        self.audit_digests: deque[tuple[int, str]] = deque(maxlen=_DIGESTS_KEPT)  # index and digest, see raft/health/audit.py
+        self.audit_digests: deque[tuple[int, str]] = deque(maxlen=_DIGESTS_KEPT)  # (index, digest); health/audit.py
         self.core = pysyncobj_core.RaftCore(
             me,
             journal,

@@ -29,7 +29,7 @@ def block(offset: int, payload: bytes) -> bytes:
 def read(name: str, content: bytes) -> tuple[list[bytes], int]:
     """Return the payloads of the valid blocks and the offset at which they end.
 
-    Raise CorruptState if durable data is damaged.
+    Raises CorruptState if durable data is damaged.
     """
     payloads, offset = [], 0
     while (payload := _read_block(content, offset)) is not None:

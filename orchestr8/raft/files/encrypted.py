@@ -160,7 +160,7 @@ class EncryptedDisk:
     async def reencrypt(self) -> bool:
         """Re-encrypt outdated files with the newest key. They must no longer be appended to.
 
-        Return False if a file that is still being written uses an older key. Raise OSError, for example if there is no
+        Return False if a file that is still being written uses an older key. Raises OSError, for example if there is no
         space for a second copy; the remaining files are then unchanged.
         """
         for name in await self.outdated():

@@ -268,7 +268,7 @@ class RecoveredJournal:
 
 
 def recover(files: Sequence[tuple[str, bytes]]) -> RecoveredJournal:
-    """Replay ``files``, the name and content of each segment from oldest to newest. Raise CorruptState."""
+    """Replay ``files``, the name and content of each segment from oldest to newest. Raises CorruptState."""
     journal = Journal()
     torn = None
     for position, (name, content) in enumerate(files):

@@ -47,7 +47,7 @@ class RecoveredMaster:
 async def recover(disk: Disk, me: str, members: Members) -> RecoveredMaster:
     """Read the files of master ``me``. ``members`` is the initial membership, used on a first start.
 
-    Raise CorruptState, or ConfigError if the files belong to another master.
+    Raises CorruptState, or ConfigError if the files belong to another master.
     """
     try:
         return await _recover(disk, me, members)
@@ -135,7 +135,7 @@ async def _load_snapshot(disk: Disk, names: list[str]) -> tuple[snapshot.Snapsho
 async def read_snapshot(disk: Disk, name: str, base: State | None = None) -> tuple[snapshot.SnapshotHead, State]:
     """Read a snapshot, yielding to other tasks after each chunk so that a running master keeps serving.
 
-    ``base`` is the state that the snapshot will replace. Raise CorruptState.
+    ``base`` is the state that the snapshot will replace. Raises CorruptState.
     """
     reader, loader, offset = snapshot.SnapshotReader(name), StateLoader(base), 0
     while data := await disk.read(name, offset, limits.SNAPSHOT_CHUNK_BYTES):

@@ -59,7 +59,7 @@ class SnapshotReader:
         self._has_magic = self._ended = False
 
     def feed(self, piece: bytes) -> Iterator[bytes]:
-        """Yield the chunks that ``piece`` completes. Consume them all before the next call. Raise CorruptState."""
+        """Yield the chunks that ``piece`` completes. Consume them all before the next call. Raises CorruptState."""
         self._buffer += piece
         for block in self._blocks():
             if self._head is None:
@@ -102,7 +102,7 @@ class SnapshotReader:
 
 
 def decode(name: str, content: bytes) -> tuple[SnapshotHead, Iterator[bytes]]:
-    """Return the header and the verified chunks for State.load. Raise CorruptState."""
+    """Return the header and the verified chunks for State.load. Raises CorruptState."""
     reader = SnapshotReader(name)
     chunks = list(reader.feed(content))
     return reader.finish(), iter(chunks)

@@ -72,7 +72,7 @@ def new_id(random: Random) -> str:
 
 
 async def read(disk: Disk) -> Founding | None:
-    """Return the founding record, or None if the directory is new or predates the record. Raise CorruptState."""
+    """Return the founding record, or None if the directory is new or predates the record. Raises CorruptState."""
     if FOUNDING not in await disk.names():
         return None
     return await _read(disk, FOUNDING)
@@ -83,7 +83,7 @@ async def write(disk: Disk, founding: Founding) -> None:
 
 
 async def mark_untrusted(disk: Disk, reason: str) -> None:
-    """Mark the files as untrusted, so that the next start discards them. Raise OSError.
+    """Mark the files as untrusted, so that the next start discards them. Raises OSError.
 
     They may be missing votes or entries that this master has acknowledged.
     """
@@ -93,7 +93,7 @@ async def mark_untrusted(disk: Disk, reason: str) -> None:
 async def prepare(disk: Disk, founding: Founding, state: State | None = None) -> None:
     """Prepare the reinitialisation that the next ``complete`` performs.
 
-    The directory will then contain ``state``, or wait for the leader's state if ``state`` is None. Raise OSError, in
+    The directory will then contain ``state``, or wait for the leader's state if ``state`` is None. Raises OSError, in
     which case the current data is unchanged.
     """
     for name in await disk.names():

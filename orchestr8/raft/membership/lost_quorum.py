@@ -37,7 +37,7 @@ class SurvivingCopy:
 async def read_surviving_copy(disk: Disk, me: str, addresses: Mapping[str, str]) -> SurvivingCopy:
     """Read the data of master ``me`` without discarding any. ``addresses`` lists the masters in the settings.
 
-    Raise CorruptState for damaged files, ConfigError if the directory is empty or belongs to another master, and
+    Raises CorruptState for damaged files, ConfigError if the directory is empty or belongs to another master, and
     Conflict if this master was replaced.
     """
     recovered = await recover(disk, me, founding_members(addresses))
@@ -62,7 +62,7 @@ async def read_surviving_copy(disk: Disk, me: str, addresses: Mapping[str, str])
 def check_lost(copy: SurvivingCopy, lost: Collection[str]) -> None:
     """Check that the cluster really has no quorum without the ``lost`` members.
 
-    Raise NotFound for a name that is not a member, and Conflict if the remaining voters are a majority.
+    Raises NotFound for a name that is not a member, and Conflict if the remaining voters are a majority.
     """
     unknown = sorted(set(lost) - (copy.members.members.keys() - {copy.me}))
     if unknown:
@@ -81,7 +81,7 @@ async def continue_as_only_voter(
 ) -> Members:
     """Atomically make this master the only voter and invite the members that are not ``lost``.
 
-    ``disk`` must not be the object that ``copy`` was read with. Raise OSError and the errors of ``check_lost``.
+    ``disk`` must not be the object that ``copy`` was read with. Raises OSError and the errors of ``check_lost``.
     """
     check_lost(copy, lost)
     invited = {

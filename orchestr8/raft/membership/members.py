@@ -131,7 +131,7 @@ class ReplicationState:
 def apply_change(current: Members, change: MemberChange, replication: ReplicationState) -> Members:
     """Return the membership after the change, or ``current`` itself if there is nothing to change.
 
-    Raise NotFound, AlreadyExists or BadRequest, or Conflict if the change would lose the quorum or is premature.
+    Raises NotFound, AlreadyExists or BadRequest, or Conflict if the change would lose the quorum or is premature.
     """
     match change:
         case AddMember(name, address, held):

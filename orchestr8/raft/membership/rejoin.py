@@ -50,7 +50,7 @@ async def run_and_reopen(serve: Callable[[], Awaitable[None]]) -> None:
 
 
 class ReplacementRequest(msgspec.Struct, frozen=True):
-    """Request to be replaced with incarnation ``id``. The requester chooses the id, so a retry is idempotent."""
+    """Request to be replaced with incarnation ``id``. The requester chooses the ID, so a retry is idempotent."""
 
     id: str
     address: str
@@ -98,7 +98,7 @@ async def request_replacement(network: Network, address: str, own_address: str, 
 
 
 async def retry_replacement(network: Network, others: Mapping[str, str], own_address: str, random: Random) -> Founding:
-    """Try each master in turn until one has replaced this master. Raise Forbidden if it is no longer a member."""
+    """Try each master in turn until one has replaced this master. Raises Forbidden if it is no longer a member."""
     id = new_id(random)
     backoff = random.uniform(*_BACKOFF_SECONDS)
     last_reason = ""

@@ -33,7 +33,7 @@ class Replacement(msgspec.Struct, frozen=True):
 
 
 async def save_replacement(disk: Disk, replacement: Replacement) -> None:
-    """Write the record durably. Raise OSError."""
+    """Write the record durably. Raises OSError."""
     await disk.replace(REPLACED, [msgspec.json.encode(replacement)])
 
 

@@ -75,7 +75,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     """One set of assignments.
 
     ``pending`` accumulates a full set until its last part arrives. ``undecodable`` maps each object of the last message
-    that this version cannot decode to the reason. ``static`` holds the static pods by uid; they do not come from a
+    that this version cannot decode to the reason. ``static`` holds the static pods by UID; they do not come from a
     master and are not saved.
     """
 
@@ -136,7 +136,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     # -- reading ------------------------------------------------------------------------------------------
 
     def pods(self) -> dict[str, Pod]:
-        """Return the pods to run, by uid. A static pod replaces its mirror pod and inherits the mirror's status."""
+        """Return the pods to run, by UID. A static pod replaces its mirror pod and inherits the mirror's status."""
         pods = {
             obj.metadata.uid: obj for obj in self.objects.values() if isinstance(obj, Pod) and not mirrored_uid(obj)
         }
@@ -200,7 +200,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         return node if isinstance(node, Node) else None
 
     def namespace_uid(self, name: str) -> str:
-        """Return the uid of a namespace that has a pod on this node, or "". Older masters never send it."""
+        """Return the UID of a namespace that has a pod on this node, or "". Older masters never send it."""
         namespace = self.objects.get(("Namespace", "", name))
         return "" if namespace is None else namespace.metadata.uid
 

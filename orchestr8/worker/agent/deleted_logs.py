@@ -123,7 +123,7 @@ class DeletedLogs:
     async def keep(self, pod: Pod, namespace_uid: str, attempts: Mapping[str, Sequence[RuntimeContainer]]) -> None:
         """Save the logs of a pod whose containers have exited and are about to be removed.
 
-        Older masters do not send ``namespace_uid``. Without it reads could not be authorised, so nothing is saved.
+        Older masters do not send ``namespace_uid``. Without it reads could not be authorized, so nothing is saved.
         """
         if self._is_disk_short() or not namespace_uid:
             return

@@ -221,7 +221,7 @@ class PodNetwork(Protocol):
         ...
 
     async def attached(self) -> Mapping[str, tuple[str, ...]]:
-        """Return the addresses of each pod link on this host by pod uid. A partly created link has none."""
+        """Return the addresses of each pod link on this host by pod UID. A partly created link has none."""
         ...
 
     async def sync_routes(self, routes: tuple[NodeRoute, ...], spec: OverlaySpec = DIRECT) -> OverlayReport:

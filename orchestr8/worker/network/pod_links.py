@@ -62,7 +62,7 @@ class PodLinks:
                 raise
 
     async def attached(self) -> Mapping[str, tuple[str, ...]]:
-        """Return the addresses of each link by pod uid, omitting addresses whose route is missing."""
+        """Return the addresses of each link by pod UID, omitting addresses whose route is missing."""
         addresses: dict[str, tuple[str, ...]] = {}
         for family in ("-4", "-6"):
             for route in await self._commands.ip_json(family, "route", "show"):

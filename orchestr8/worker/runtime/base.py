@@ -281,7 +281,7 @@ class Runtime(Protocol):
     async def create_sandbox(self, spec: SandboxSpec) -> Sandbox:
         """Create and start a sandbox without a network, which the caller attaches.
 
-        A second call for the same uid fails.
+        A second call for the same UID fails.
         """
         ...
 

@@ -42,7 +42,7 @@ class LogDirectories:
         (self._links / f"{_pod_name(sandbox, after)}{after}").symlink_to(log)
 
     def pod_uids(self) -> set[str]:
-        """Return the uids of the pods that have one of our directories."""
+        """Return the UIDs of the pods that have one of our directories."""
         return {_uid(directory) for directory in self._own_directories()}
 
     def remove_container(self, container_id: str) -> None:

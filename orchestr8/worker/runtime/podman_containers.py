@@ -26,7 +26,7 @@ _NOT_FOUND_MESSAGES = ("no such container", "container not known", "layer not kn
 class PodmanContainers:
     """Inspects our containers and caches the results. For ``on_end``, see ProcessWatcher.
 
-    By container ID, ``pods`` holds the pod uid (including for infra containers), ``states`` the last inspected state,
+    By container ID, ``pods`` holds the pod UID (including for infra containers), ``states`` the last inspected state,
     and ``logs`` the log path.
     """
 

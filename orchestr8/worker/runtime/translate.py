@@ -43,7 +43,7 @@ def infra_name(pod_uid: str) -> str:
 
 
 def sandbox_body(spec: SandboxSpec, infra_image: str, podman_version: str) -> dict[str, Any]:
-    """Return the request body that creates a sandbox. The name contains the pod uid, so Podman rejects duplicates.
+    """Return the request body that creates a sandbox. The name contains the pod UID, so Podman rejects duplicates.
 
     Before Podman 5, the infra container runs without a seccomp filter. It only runs catatonit, which just waits, and
     crun versions of that time spend 30 to 50 ms compiling the filter on every start. The pod's own containers keep

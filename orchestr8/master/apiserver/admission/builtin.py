@@ -126,7 +126,7 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
 def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
     """Build the updated object from the request. Like ``prepare_create``, it is safe to call again.
 
-    Raises BadRequest, or Conflict if the uid or resourceVersion differs from the stored one.
+    Raises BadRequest, or Conflict if the UID or resourceVersion differs from the stored one.
     """
     new = with_request_namespace(target, new)
     check_preconditions(target, old, new)

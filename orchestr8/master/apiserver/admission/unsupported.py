@@ -1,9 +1,9 @@
 """Warn about or reject fields that orchestr8 does not implement (api/validation/unsupported_fields.py).
 
 In Kubernetes the API accepts such fields and the node rejects what it cannot do, so by default they only cause
-warnings. Fields that would prevent the object from working are rejected in a hardened cluster, and also while the
-previous version is present. That version relies on the API to reject them: it would run a pod without its isolation, or
-supply an empty directory in place of a snapshot.
+warnings. Fields that would prevent the object from working are rejected in a hardened cluster, and also while any host
+may run 0.1.0. That version relies on the API to reject them: it would run a pod without its isolation, or supply an
+empty directory in place of a snapshot.
 """
 
 from __future__ import annotations

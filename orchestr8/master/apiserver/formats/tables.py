@@ -28,7 +28,7 @@ _BATCH_ROWS = 500  # rows to build before yielding to other tasks
 
 
 class IncludeObject(Enum):
-    """What a row contains besides its cells."""
+    """The part of the object that a row includes besides its cells."""
 
     METADATA = "Metadata"
     OBJECT = "Object"
@@ -58,7 +58,7 @@ def requested_table(request: Request) -> TableForm | None:
 
 
 def check_no_table_required(request: Request) -> None:
-    """Raise HttpError if the client only accepts tables. For responses that have no table form."""
+    """Raise HttpError if the client only accepts tables. Call this for responses that have no table form."""
     if all(map(_table_version, request.headers.get("accept", "").split(","))):
         raise HttpError(406, "NotAcceptable", "this response cannot be a table: accept application/json as well")
 

@@ -49,7 +49,7 @@ ReserveBytes = Callable[[int], None]
 
 
 class ConnectionServer(Protocol):
-    """What a connection needs from its listener (server.HttpServer)."""
+    """The interface that a connection needs from its listener (server.HttpServer)."""
 
     handler: Handler
     check_before_body: BeforeBodyCheck

@@ -45,7 +45,7 @@ _CHUNK_BYTES = 256 * limits.KIB
 class _ContinueToken(msgspec.Struct, frozen=True, array_like=True):
     """Start of the next page: after (namespace, name) at ``revision``, or in the latest state if that is 0.
 
-    ``expires_at`` is a Unix time in seconds. It is 0 in tokens from the first release, which ignores the field.
+    ``expires_at`` is a Unix time in seconds. It is 0 in tokens from 0.1.0, which ignores the field.
     """
 
     revision: int

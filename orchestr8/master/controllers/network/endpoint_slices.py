@@ -42,7 +42,7 @@ _SAME_ZONE = ("PreferClose", "PreferSameZone", "PreferSameNode")
 def slice_writes(
     service: Service, slices: list[EndpointSlice], desired: dict[Group, dict[str, Endpoint]]
 ) -> Iterator[Write]:
-    """Yield the writes that bring the existing ``slices`` to ``desired``, which maps group -> pod uid -> endpoint."""
+    """Yield the writes that bring the existing ``slices`` to ``desired``, which maps group -> pod UID -> endpoint."""
     labels = _labels(service)
     taken = {each.metadata.name for each in slices}
     # A Service without endpoints gets one empty slice, which shows that it has been reconciled.

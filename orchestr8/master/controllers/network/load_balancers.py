@@ -198,8 +198,8 @@ def _age(service: Service) -> tuple[float, str]:
 class AnnouncerNodes(msgspec.Struct, frozen=True):
     """The nodes that can currently announce addresses.
 
-    ``nodes``: name -> labels. ``recheck_seconds``: the earliest time at which one of them can exceed the heartbeat
-    timeout.
+    ``nodes`` maps names to labels. ``recheck_seconds`` is the earliest time at which one of them can exceed the
+    heartbeat timeout.
     """
 
     nodes: Mapping[str, Mapping[str, str]]

@@ -39,9 +39,9 @@ class HeartbeatTimes(Protocol):
 class HostEvidence(msgspec.Struct, frozen=True):
     """Probe results for the host of a silent node. Times are monotonic seconds.
 
-    ``answered_at``: the last response. ``unanswered_at``: the start of the last probe that got no response.
-    ``worker_was_heard``: whether any master has received a heartbeat from the worker since the masters started. The
-    defaults mean that nothing probes the host, so heartbeats alone decide.
+    ``answered_at`` is the time of the last response. ``unanswered_at`` is the start of the last probe that got no
+    response. ``worker_was_heard`` is whether any master has received a heartbeat from the worker since the masters
+    started. The defaults mean that nothing probes the host, so heartbeats alone decide.
     """
 
     answered_at: float = -math.inf
@@ -66,7 +66,7 @@ NO_HOST_EVIDENCE: HostEvidenceSource = _NoProbes()  # used when hosts are not pr
 class FailureDetector(msgspec.Struct, frozen=True):
     """Failure detector for one leadership term.
 
-    ``leading_since``: the monotonic start of the term. ``eviction_seconds``: the value from the cluster settings.
+    ``leading_since`` is the monotonic start of the term. ``eviction_seconds`` is the value from the cluster settings.
     """
 
     heartbeats: HeartbeatTimes

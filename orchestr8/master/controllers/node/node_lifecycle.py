@@ -8,7 +8,7 @@ because Podman is down, still runs its pods, so they get a much longer delay. A 
 stops receiving new pods.
 
 StatefulSet pods are deleted gracefully. Their name can be reused only after the node confirms that the pod has stopped,
-or an operator does so with the out-of-service taint (``orchestr8 node fence``) or by deleting the node.
+or after an operator confirms it with the out-of-service taint (``orchestr8 node fence``) or by deleting the node.
 
 If all or most nodes are unhealthy, the fault probably lies with the masters or the network, and the pods have nowhere
 to move. The two node health taints then evict nothing (``is_mass_failure``), but an operator's taints still do.
@@ -230,7 +230,10 @@ def _evictions(
 
 
 def _should_force_delete(node: Node, pod: Pod, silent: bool) -> bool:
-    """Return whether to delete the pod without its node's confirmation. Never if its name could then run twice."""
+    """Return whether to delete the pod without its node's confirmation.
+
+    This is never allowed if two pods with the same name could then run.
+    """
     owner = controller_of(pod)
     if owner is None or owner.kind != "StatefulSet":
         return silent

@@ -51,7 +51,7 @@ _TOLERATED_ON_HOST_NETWORK = Toleration(key=NETWORK_UNAVAILABLE_TAINT, operator=
 class NodeFit(enum.Enum):
     """Whether a node should run a daemon pod.
 
-    ``KEEP``: do not create a pod, but keep an existing one.
+    ``KEEP`` creates no pod, but keeps an existing one.
     """
 
     RUN = enum.auto()

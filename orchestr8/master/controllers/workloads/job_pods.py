@@ -31,7 +31,7 @@ _BACKOFF_SECONDS_MAX = 360
 
 
 class IndexFailures(msgspec.Struct, frozen=True):
-    """The failure counts of one index. ``ignored``: failures that the policy does not count."""
+    """The failure counts of one index. ``ignored`` counts the failures that the policy does not count."""
 
     counted: int = 0
     ignored: int = 0

@@ -73,7 +73,7 @@ def old_replicas(bounds: RolloutBounds, new: ReplicaSetSize, old: Sequence[Repli
 def proportional(bounds: RolloutBounds, shares: Sequence[int], largest_totals: Sequence[int]) -> list[int]:
     """Distribute a new total over the ReplicaSets of an unfinished rollout, in proportion to their sizes.
 
-    ``largest_totals``: the total (replicas + surge) that each share was computed from. The largest share gets the
+    ``largest_totals`` holds the total (replicas + surge) that each share was computed from. The largest share gets the
     remainder.
     """
     if bounds.replicas == 0:

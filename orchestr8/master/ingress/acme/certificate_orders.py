@@ -44,7 +44,8 @@ _RENEW_LATEST = 0.9  # upper bound, whatever the CA suggests
 class CertificateOrder(msgspec.Struct, frozen=True, kw_only=True):
     """A request for a certificate for ``hosts``, to be stored in the Secret ``namespace``/``secret``.
 
-    ``subject``: the requesting object, which gets the events. ``addresses``: its Gateway's pool addresses, if any.
+    ``subject`` is the requesting object, which gets the events. ``addresses`` holds its Gateway's pool addresses, if
+    any.
     """
 
     namespace: str

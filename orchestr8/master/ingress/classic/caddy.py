@@ -47,8 +47,8 @@ def caddy_pod(proxy_set: ProxySet, node: str) -> Pod:
 def config(view: View, *, beside_haproxy: bool) -> dict[str, Any]:
     """Return the complete Caddy configuration.
 
-    ``beside_haproxy``: other nodes enforce access control annotations, so Caddy must not serve those Ingresses
-    unprotected.
+    If ``beside_haproxy`` is set, other nodes enforce access control annotations, so Caddy must not serve those
+    Ingresses unprotected.
     """
 
     def annotated(ingress: Ingress) -> nginx.Annotated:

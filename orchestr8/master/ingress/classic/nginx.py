@@ -55,8 +55,8 @@ _CORS_SECONDS = 20 * 24 * 3600
 class Annotated(msgspec.Struct, frozen=True, kw_only=True):
     """The parsed annotations of one Ingress.
 
-    ``rule``: the filters for all its paths. ``closed``: why no path may be served. ``ignored``: messages about
-    annotations that have no effect.
+    ``rule`` holds the filters for all its paths. ``closed`` explains why no path may be served. ``ignored`` holds
+    messages about annotations that have no effect.
     """
 
     rule: Rule = Rule()

@@ -56,7 +56,10 @@ class IngressRoutes(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass
 class _Site:
-    """The merged rules for one host. ``paths``: (path, exact) -> its rule, and whether HTTP redirects to HTTPS."""
+    """The merged rules for one host.
+
+    ``paths`` maps (path, exact) to its rule and to whether HTTP redirects to HTTPS.
+    """
 
     since: str = ""
     paths: dict[tuple[str, bool], tuple[Rule, bool]] = field(default_factory=dict)

@@ -14,7 +14,10 @@ from orchestr8.store.view import View
 
 
 def path_match(path: str, *, exact: bool, regex: bool, among_regexes: bool) -> Match:
-    """Return the match for a path. ``among_regexes``: the host has regex paths, which would outrank any prefix."""
+    """Return the match for a path.
+
+    ``among_regexes`` means that the host has regex paths, which would outrank any prefix.
+    """
     if exact:
         return Match(path=path, path_type="Exact")
     if regex:  # as in nginx: a case-insensitive prefix match

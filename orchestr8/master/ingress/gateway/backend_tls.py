@@ -16,7 +16,7 @@ from orchestr8.store.view import View
 
 
 class CheckedPolicy(msgspec.Struct, kw_only=True, eq=False):
-    """A validated policy. ``tls`` is None if it is invalid. ``services``: (namespace, name) of its targets."""
+    """A validated policy. ``tls`` is None if it is invalid. ``services`` holds the (namespace, name) of each target."""
 
     resource: Parsed[BackendTlsPolicySpec]
     tls: BackendTls | None

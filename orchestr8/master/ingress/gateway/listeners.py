@@ -26,7 +26,8 @@ _TRANSPORTS = {"HTTP": "HTTP", "HTTPS": "TLS", "TLS": "TLS"}  # listeners with t
 class CheckedListener(msgspec.Struct, kw_only=True, eq=False):
     """A listener of ``owner``, a Gateway or ListenerSet, with its validation results.
 
-    ``kinds``: the route kinds that it allows. ``refusal``: why it is not accepted, which may be a ``conflict``.
+    ``kinds`` holds the route kinds that it allows. ``refusal`` explains why it is not accepted, which may be a
+    ``conflict``.
     """
 
     owner: Parsed[Any]

@@ -47,7 +47,8 @@ Part = TypeVar("Part", model.Rule, model.RuleBackend)
 class RouteRules(msgspec.Struct, frozen=True, kw_only=True):
     """The translated rules of a route.
 
-    ``dropped``: why some rules are invalid. ``refusal``: why all are. ``services``: (namespace, name) of its backends.
+    ``dropped`` explains why some rules are invalid, and ``refusal`` why all of them are. ``services`` holds the
+    (namespace, name) of each backend.
     """
 
     rules: tuple[model.Rule, ...]

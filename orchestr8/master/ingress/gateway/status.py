@@ -1,4 +1,4 @@
-"""Compute the status of GatewayClasses, Gateways, ListenerSets, routes and policies from the survey.
+"""Compute the status of GatewayClasses, Gateways, ListenerSets, routes and policies from the results of survey.py.
 
 Every status is recomputed from the full state, so it cannot become stale, and is written only if it changed. In the
 status of a route or policy, the entries of other controllers keep their content and position.
@@ -63,7 +63,7 @@ def status_writes(
     lost: Collection[str],
     now: datetime,
 ) -> list[UpdateStatus]:
-    """Return writes for the changed statuses. ``lost``: the shared Gateway's hosts that an Ingress owns."""
+    """Return writes for the changed statuses. ``lost`` holds the shared Gateway's hosts that an Ingress owns."""
     is_enabled = cluster_settings.cluster_settings(view).spec.gateway.enabled
     statuses = [*_class_statuses(view, found, now)] if is_enabled else [*_disabled_statuses(view, now)]
     for gateway in found.gateways:

@@ -37,7 +37,7 @@ READ_KINDS = objects.KINDS | {"ClusterSettings", "ConfigMap", "EndpointSlice", "
 
 
 class RouteAttachment(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of attaching a route to one of its parentRefs. ``hosts``: its hostnames on each listener."""
+    """The result of attaching a route to one of its parentRefs. ``hosts`` holds its hostnames on each listener."""
 
     reference: ParentRef
     gateway: SurveyedGateway
@@ -56,9 +56,9 @@ class SurveyedRoute(msgspec.Struct, kw_only=True, eq=False):
 class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
     """A Gateway of one of our classes.
 
-    ``listeners``: its own, then those of each allowed ListenerSet. ``outsiders``: the ListenerSets that it does not
-    allow. ``routes``: each listener's routes, oldest first, with their hostnames. ``client_certificate``: presented to
-    backends.
+    ``listeners`` holds its own listeners, then those of each allowed ListenerSet. ``outsiders`` holds the ListenerSets
+    that it does not allow. ``routes`` holds each listener's routes, oldest first, with their hostnames.
+    ``client_certificate`` is presented to backends.
     """
 
     resource: Parsed[GatewaySpec]
@@ -110,7 +110,7 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
 class Survey(msgspec.Struct, frozen=True, kw_only=True):
     """All resolved Gateway API objects, oldest first. Empty while Gateway API is disabled.
 
-    ``shared``: the Gateway that is served on the nodes' own addresses, or None if ``has_pools``.
+    ``shared`` is the Gateway that is served on the nodes' own addresses, or None if ``has_pools``.
     """
 
     gateways: list[SurveyedGateway] = []

@@ -54,7 +54,7 @@ _REPLACE_SECONDS = 2  # short, because the ports are closed meanwhile and one We
 class ProxySet(msgspec.Struct, frozen=True, kw_only=True):
     """A set of pods, named ``NAME-NODE``, that serve one configuration.
 
-    ``ready_port`` is always open. ``ports``: the name and number of each declared container port.
+    ``ready_port`` is always open. ``ports`` holds the name and number of each declared container port.
     """
 
     name: str

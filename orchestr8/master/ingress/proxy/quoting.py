@@ -2,7 +2,7 @@
 
 Each function returns text that is safe in the configuration, or raises ``InvalidProxyValue``. Inside single quotes
 HAProxy interprets only the closing quote and the end of the line. Log formats also interpret ``%``, and fetch arguments
-a backslash.
+also interpret a backslash.
 
 Source: HAProxy's configuration manual, 2.2 "Quoting and escaping".
 """

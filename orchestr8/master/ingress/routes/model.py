@@ -97,7 +97,7 @@ class Cors(_Part, frozen=True, kw_only=True):
 
 
 class BasicAuth(_Part, frozen=True, kw_only=True):
-    """HTTP basic authentication. ``users``: pairs of name and crypt(3) password hash."""
+    """HTTP basic authentication. ``users`` holds pairs of name and crypt(3) password hash."""
 
     realm: str
     users: Pairs
@@ -139,7 +139,7 @@ class Timeouts(_Part, frozen=True, kw_only=True):
 class BackendTls(_Part, frozen=True, kw_only=True):
     """TLS settings for connections to a backend.
 
-    ``authorities``: the PEM CA bundle that verifies its certificate, "" for the system CAs, or None to skip
+    ``authorities`` is the PEM CA bundle that verifies its certificate, "" for the system CAs, or None to skip
     verification.
     """
 
@@ -151,9 +151,9 @@ class BackendTls(_Part, frozen=True, kw_only=True):
 class RuleBackend(_Part, frozen=True, kw_only=True):
     """A backend that receives ``weight`` shares of a rule's requests.
 
-    ``addresses``: IP addresses and ports. ``external``: a name and port outside the cluster, which the proxy resolves.
-    With neither, the proxy responds with ``status``, and ``problem`` explains why to the route's owner. ``http2``: use
-    h2c, or h2 with ``tls``.
+    ``addresses`` holds IP addresses and ports. ``external`` is a name and port outside the cluster, which the proxy
+    resolves. With neither, the proxy responds with ``status``, and ``problem`` explains why to the route's owner.
+    ``http2`` selects h2c, or h2 with ``tls``.
     """
 
     addresses: tuple[tuple[str, int], ...] = ()
@@ -170,8 +170,8 @@ class RuleBackend(_Part, frozen=True, kw_only=True):
 class Rule(_Part, frozen=True, kw_only=True):
     """A rule that handles requests selected by any of its matches, with a ``redirect`` or its backends.
 
-    If no backend has any weight, the response is 500. ``grpc``: report the proxy's own failures as gRPC UNAVAILABLE.
-    ``namespace``: the owning namespace.
+    If no backend has any weight, the response is 500. If ``grpc`` is set, the proxy reports its own failures as gRPC
+    UNAVAILABLE. ``namespace`` is the owning namespace.
     """
 
     matches: tuple[Match, ...] = (Match(),)
@@ -192,7 +192,7 @@ class Rule(_Part, frozen=True, kw_only=True):
 class VirtualHost(_Part, frozen=True, kw_only=True):
     """The rules for a host, with those of the oldest route first.
 
-    ``default`` handles unmatched requests. ``since``: the creation time of the oldest route, in RFC 3339. A TLS
+    ``default`` handles unmatched requests. ``since`` is the creation time of the oldest route, in RFC 3339. A TLS
     listener uses only the backends of the first rule.
     """
 
@@ -213,8 +213,8 @@ class Listener(_Part, frozen=True, kw_only=True):
     """A listener for ``host`` on ``port``. ``public_port`` is the port that clients use, if it differs.
 
     HTTPS and TLS listeners can share a port. A TLS listener terminates TLS if it has certificates, and passes it
-    through otherwise. ``misdirected``: respond with 421 to requests whose SNI selected another listener. ``namespace``:
-    the owning namespace.
+    through otherwise. If ``misdirected`` is set, the proxy responds with 421 to requests whose SNI selected another
+    listener. ``namespace`` is the owning namespace.
     """
 
     port: int
@@ -231,8 +231,8 @@ class Listener(_Part, frozen=True, kw_only=True):
 class Routes(_Part, frozen=True, kw_only=True):
     """Everything that one proxy serves.
 
-    ``challenges``: ACME tokens and their responses, served on every HTTP port before any rule. ``forbidden``: CIDRs
-    that external names must not resolve to.
+    ``challenges`` holds ACME tokens and their responses, served on every HTTP port before any rule. ``forbidden`` lists
+    CIDRs that external names must not resolve to.
     """
 
     listeners: tuple[Listener, ...] = ()

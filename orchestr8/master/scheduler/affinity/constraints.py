@@ -23,7 +23,7 @@ IndexLabel = tuple[str, str] | None  # a label that every matching pod has, or N
 class PodSelector(msgspec.Struct, frozen=True, cache_hash=True):
     """A selector on pod labels and namespaces.
 
-    ``include_terminating``: terminating pods also match.
+    If ``include_terminating`` is set, terminating pods also match.
     """
 
     namespaces: frozenset[str]
@@ -64,8 +64,8 @@ class AffinityTerm(msgspec.Struct, frozen=True, cache_hash=True):
 class TopologySpread(msgspec.Struct, frozen=True, cache_hash=True):
     """One topology spread constraint.
 
-    ``is_required``: DoNotSchedule. With ``honors_node_affinity``, domains include only nodes that match the pod's node
-    selector and affinity. With ``honors_taints``, they include only nodes whose taints it tolerates.
+    ``is_required`` means DoNotSchedule. With ``honors_node_affinity``, domains include only nodes that match the pod's
+    node selector and affinity. With ``honors_taints``, they include only nodes whose taints it tolerates.
     """
 
     selector: PodSelector

@@ -18,8 +18,8 @@ from orchestr8.master.scheduler.info import NodeInfo, PodInfo
 class DomainCounts:
     """The number of pods that ``meets`` accepts in each domain of ``topology_key``.
 
-    A node without that label is in no domain. ``index_key``: a label or term that all these pods share. ``among``:
-    count only pods on these nodes, and include all their domains even if empty.
+    A node without that label is in no domain. ``index_key`` is a label or term that all these pods share. If ``among``
+    is given, only pods on these nodes count, and all their domains are included even if empty.
     """
 
     def __init__(

@@ -30,9 +30,9 @@ _Item = TypeVar("_Item", bound=Hashable)
 class EffectiveConstraints(msgspec.Struct, frozen=True, cache_hash=True):
     """The constraints between one pod and all others.
 
-    ``own``: the pod's own constraints. ``terms_of_others``: other pods' terms that match it. ``matches_own_affinity``:
-    it matches its own required affinity terms. ``matches_own_spread``: whether it matches each of its spread
-    constraints.
+    ``own`` holds the pod's own constraints. ``terms_of_others`` holds other pods' terms that match it.
+    ``matches_own_affinity`` is whether it matches its own required affinity terms. ``matches_own_spread`` is whether it
+    matches each of its spread constraints.
     """
 
     own: PodConstraints

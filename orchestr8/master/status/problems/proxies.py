@@ -37,10 +37,10 @@ _KINDS = routing.KINDS | hosts.KINDS
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     """A proxy's verdict on a configuration. ``refusal`` is "" if the proxy accepted it.
 
-    ``final``: only a new pod fixes the problem, because Caddy may keep serving on one port a configuration that it
-    rejected for the other.
+    ``final`` means that only a new pod fixes the problem, because Caddy may keep serving on one port a configuration
+    that it rejected for the other.
 
-    ``signals_denied``: the proxy serves the configuration, but cannot signal its old processes to stop.
+    ``signals_denied`` means that the proxy serves the configuration, but cannot signal its old processes to stop.
     """
 
     refusal: str = ""

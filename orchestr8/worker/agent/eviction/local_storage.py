@@ -53,7 +53,7 @@ class LocalStorageEviction:
         self._runtime = runtime
 
     async def run(self, tasks: Mapping[str, PodTask]) -> None:
-        """Periodically check the pods that have a limit. ``tasks`` maps pod uids to their tasks."""
+        """Periodically check the pods that have a limit. ``tasks`` maps pod UIDs to their tasks."""
         while True:
             await trio.sleep_until(next_tick(CHECK_SECONDS))
             for uid, task in list(tasks.items()):

@@ -77,7 +77,7 @@ class EvictionManager:
         return ranking.refusal_reason(pod, self.conditions)
 
     async def run(self, tasks: Mapping[str, PodTask]) -> None:
-        """Periodically measure the host and reclaim resources. ``tasks`` maps pod uids to their tasks."""
+        """Periodically measure the host and reclaim resources. ``tasks`` maps pod UIDs to their tasks."""
         while True:
             await self._locate_image_directory()
             await self.measure()

@@ -16,7 +16,7 @@ from orchestr8.worker.network import families
 def single_routes(assignments: Assignments, service_cidrs: tuple[str, ...]) -> list[str]:
     """Return the cluster IPs outside ``service_cidrs`` as host prefixes, excluding node and master addresses."""
     held = (text for service in assignments.services() for text in service.spec.held_cluster_ips)
-    outside = {address for text in held if (address := _if_outside(text, service_cidrs))}
+    outside = {address for text in held if (address := _address_if_outside(text, service_cidrs))}
     if not outside:
         return []
     reserved = host_reservations(assignments.settings(), assignments.nodes(), assignments.api_endpoints())
@@ -24,7 +24,7 @@ def single_routes(assignments: Assignments, service_cidrs: tuple[str, ...]) -> l
 
 
 @lru_cache(16_384)
-def _if_outside(text: str, service_cidrs: tuple[str, ...]) -> str:
+def _address_if_outside(text: str, service_cidrs: tuple[str, ...]) -> str:
     """Return the address in the kernel's notation, or "" if it is invalid or inside one of the CIDRs."""
     address = families.valid_address(text)
     return (

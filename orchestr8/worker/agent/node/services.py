@@ -25,7 +25,7 @@ from orchestr8.worker.network.services import ports
 from orchestr8.worker.network.services.endpoints import LocalNode
 
 LOAD_SECONDS = 0.05  # minimum interval between loads; batches bursts while applying each change within 0.1 s
-RESYNC_SECONDS = 10.0  # rules that were flushed, say by a firewall restart, are restored within this time
+RESYNC_SECONDS = 10.0  # rules that were flushed, for example by a firewall restart, are restored within this time
 _RETRY_SECONDS = 1.0
 _API_PORT, _RELAY_PORT = 6443, 6444
 

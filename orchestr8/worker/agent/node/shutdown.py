@@ -2,7 +2,7 @@
 
 Lower-priority pods stop first, and each priority class has its own grace period. The node reports NotReady immediately,
 so that it gets no new pods and Services route elsewhere. Nothing is deleted: after the boot the same pods run again
-with the same uids, volumes and addresses. Source: Kubernetes, "Node Shutdowns", where the pods become Failed and are
+with the same UIDs, volumes and addresses. Source: Kubernetes, "Node Shutdowns", where the pods become Failed and are
 replaced instead.
 """
 

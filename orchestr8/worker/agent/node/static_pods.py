@@ -52,7 +52,7 @@ class StaticPods:
         self._files: Mapping[str, bytes] = {}
 
     async def read(self) -> dict[str, Pod] | None:
-        """Return the static pods by uid, or None if the files are unchanged or unreadable."""
+        """Return the static pods by UID, or None if the files are unchanged or unreadable."""
         settings = self._context.settings
         if not settings.static_pod_dir:
             return None
@@ -104,7 +104,7 @@ class StaticPods:
 
 
 class TasksByApiUid(Mapping[str, PodTask]):
-    """A view of the pod tasks keyed by API uid, which for a static pod is the uid of its mirror."""
+    """A view of the pod tasks keyed by API uid, which for a static pod is the UID of its mirror."""
 
     def __init__(self, tasks: Mapping[str, PodTask], assignments: Callable[[], Assignments]) -> None:
         self._tasks = tasks
@@ -122,7 +122,7 @@ class TasksByApiUid(Mapping[str, PodTask]):
 
 
 def parse_static_pods(files: Mapping[str, bytes], node: str) -> tuple[dict[str, Pod], dict[str, str]]:
-    """Return the pods by uid and the errors by file name. If two files define the same pod, the first wins."""
+    """Return the pods by UID and the errors by file name. If two files define the same pod, the first wins."""
     pods: dict[tuple[str, str], Pod] = {}
     problems = {}
     for file, data in sorted(files.items()):

@@ -87,7 +87,7 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
 
 
 class HistoryParams(msgspec.Struct, frozen=True):
-    """Parameters of ``usage.history``. ``uids`` are pod uids; an empty one selects the node."""
+    """Parameters of ``usage.history``. ``uids`` are pod UIDs; an empty one selects the node."""
 
     uids: tuple[str, ...]
     points: Annotated[int, msgspec.Meta(ge=1, le=_SLOTS)]
@@ -95,7 +95,7 @@ class HistoryParams(msgspec.Struct, frozen=True):
 
 
 class UsageHistory:
-    """The ring buffers, keyed by local pod uid."""
+    """The ring buffers, keyed by local pod UID."""
 
     def __init__(self, host: Host, clock: Clock, assignments: Callable[[], Assignments]) -> None:
         self._host = host

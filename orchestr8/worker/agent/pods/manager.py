@@ -45,7 +45,7 @@ _RETRY_SECONDS = 1.0
 class PodManager:
     """Starts and stops the pod tasks.
 
-    ``tasks`` maps pod uids to tasks; only this class modifies it. ``refusal(pod)`` returns why a new pod cannot be
+    ``tasks`` maps pod UIDs to tasks; only this class modifies it. ``refusal(pod)`` returns why a new pod cannot be
     admitted now, or "". For ``interrupted`` and ``remember``, see PodTask.
     """
 

@@ -62,7 +62,7 @@ def container_security(
 
 
 def _may_escalate(security: SecurityContext, defaults: ContainerDefaults) -> bool:
-    """Return whether privilege escalation is allowed. No default denies it to an already privileged container."""
+    """Return whether privilege escalation is allowed. By default, a privileged container may always escalate."""
     if security.allow_privilege_escalation is not None:
         return security.allow_privilege_escalation
     added = map(_capability, (security.capabilities or Capabilities()).add)
@@ -82,9 +82,9 @@ def _extra_capabilities(pod: Pod, user: str, may_escalate: bool) -> tuple[str, .
 
 
 def _capabilities(
-    security: SecurityContext, usual: Sequence[str], defaults: ContainerDefaults
+    security: SecurityContext, extra: Sequence[str], defaults: ContainerDefaults
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the capabilities to add and to drop. ``usual`` are added unless they are dropped.
+    """Return the capabilities to add and to drop. ``extra`` are added unless they are dropped.
 
     As in containerd, the order is: add ALL, drop ALL, add by name, drop by name. Podman rejects a capability that is in
     both lists.
@@ -96,10 +96,10 @@ def _capabilities(
         return adds, drops
     withheld = (
         *map(_capability, defaults.dropped_capabilities),
-        *(each for each in _MISSING_FROM_PODMAN if each not in usual),
+        *(each for each in _MISSING_FROM_PODMAN if each not in extra),
     )
     drops = tuple(dict.fromkeys((*drops, *(name for name in withheld if name not in adds))))
-    return tuple(dict.fromkeys((*adds, *(name for name in usual if name not in drops)))), drops
+    return tuple(dict.fromkeys((*adds, *(name for name in extra if name not in drops)))), drops
 
 
 def _capability(name: str) -> str:

@@ -53,7 +53,7 @@ def decide(desired: DesiredPod, observed: ObservedPod, busy: Mapping[str, PodSte
     if desired.stop_deadline is not None:
         return _stop(pod, observed, busy, desired.stop_deadline)
     if observed.halting is not None:
-        return _halt(pod, observed, busy, observed.halting)
+        return _stop_containers(pod, observed, busy, observed.halting)
     if container_order.outcome(pod, observed) is not None:
         return _finish(pod, observed, busy)
     steps = [*_pod_steps(pod, observed, now), *_container_steps(pod, observed, now), *_exited_container_steps(observed)]
@@ -115,7 +115,8 @@ def _container_step(pod: Pod, container: Container, observed: ObservedPod, now: 
         return None
     for step in _image_step(pod, container, observed, now):
         return step
-    # If the files cannot be refreshed, say because their source was deleted, the previous ones are still usable.
+    # If the files cannot be refreshed, for example because their source was deleted, the previous ones are still
+    # usable.
     has_files = observed.files_ready or (observed.paths and observed.pod_problem is not None)
     if observed.sandbox is None or not observed.sandbox.network_pid or not has_files:
         return None
@@ -224,7 +225,7 @@ def _wake_at(pod: Pod, observed: ObservedPod, now: float) -> float | None:
 
 
 def _stop(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline: float) -> PodDecision:
-    decision = _halt(pod, observed, busy, deadline)
+    decision = _stop_containers(pod, observed, busy, deadline)
     if not observed.running() and not busy:
         return msgspec.structs.replace(decision, steps=(RemovePod(),))
     return decision
@@ -239,13 +240,13 @@ def _finish(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep]) -> Pod
             left = observed.sandbox is not None or observed.files_ready
             return PodDecision(steps=(FreePod(),) if left else ())
         deadline = ending.deadline
-    decision = _halt(pod, observed, busy, deadline)
+    decision = _stop_containers(pod, observed, busy, deadline)
     return msgspec.structs.replace(
         decision, steps=decision.steps + _not_in_progress([*_exited_container_steps(observed)], busy)
     )
 
 
-def _halt(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline: float) -> PodDecision:
+def _stop_containers(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline: float) -> PodDecision:
     late = {
         key for key, step in busy.items() if isinstance(step, StopContainer | RunPreStop) and step.deadline > deadline
     }

@@ -116,7 +116,7 @@ def plan(
 ) -> list[VolumeNeed]:
     """Return the needs of each volume, except image volumes, which are mounted when a container is created.
 
-    ``prepared`` holds the uids of the pods whose volumes are set up. ``tokens`` is keyed by volume and path. Raises
+    ``prepared`` holds the UIDs of the pods whose volumes are set up. ``tokens`` is keyed by volume and path. Raises
     ConfigMissing, VolumePending, or VolumeFailed for a volume that this node cannot mount.
     """
     named = {use.volume: use for use in claims_of(pod)}

@@ -139,7 +139,7 @@ def host_ports(
 ) -> tuple[ProxyPort, ...]:
     """Return the hostPorts of this node's pods, which preserve the client's address.
 
-    ``addresses`` is keyed by pod uid. Host-network pods are skipped because they listen on the node directly.
+    ``addresses`` is keyed by pod UID. Host-network pods are skipped because they listen on the node directly.
     """
     return tuple(
         port

@@ -26,7 +26,7 @@ END_BYTES = 512
 _MARK = b"orchestr8 volume 1\n"
 _CHUNK_BYTES = 256 * 1024
 _TAR = ["tar", "--numeric-owner", "--xattrs", "--xattrs-include=*", "--acls", "--sparse", "--format=posix"]
-_CHANGED_WHILE_READ = 1  # tar's exit code when files change while being read, as a running pod's may
+_CHANGED_WHILE_READ = 1  # tar's exit code if files change while being read, which is normal for a running pod
 
 
 def archive_end(sha256: str, length_bytes: int) -> bytes:
@@ -62,7 +62,10 @@ class ArchiveCheck:
 
 @asynccontextmanager
 async def read(directory: str) -> AsyncIterator[AsyncIterator[bytes]]:
-    """Stream an archive of a directory. Raises VolumeFailed, at the end of the stream if tar could not read a file."""
+    """Stream an archive of a directory.
+
+    Raises VolumeFailed. If tar could not read a file, the error is raised at the end of the stream.
+    """
     command = [*_TAR, "--create", "--file=-", f"--directory={directory}", "."]
     process = await trio.lowlevel.open_process(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     async with _kill_on_exit(process):

@@ -125,7 +125,7 @@ class VolumeHost(Protocol):
         ...
 
     async def pods_with_mounts(self) -> frozenset[str]:
-        """Return the uids of the pods that have mounts."""
+        """Return the UIDs of the pods that have mounts."""
         ...
 
     async def unmount(self, pod_uid: str) -> None:

@@ -18,7 +18,7 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.disk import remove_tree
 
-_COPY = "incoming-image"  # the "incoming-" prefix gets leftovers from a crash removed at startup
+_COPY = "incoming-image"  # after a crash, startup removes everything named "incoming-*"
 _COPY_SECONDS = 600
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 

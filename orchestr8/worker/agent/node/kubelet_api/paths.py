@@ -1,6 +1,6 @@
 """Request handlers of the kubelet API, for both the node's own port and the masters' ``nodes/NAME/proxy``.
 
-The caller has already authorised the client. All handlers are read-only.
+The caller has already authorized the client. All handlers are read-only.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class KubeletParams(msgspec.Struct, frozen=True):
 
 
 class KubeletPaths:
-    """Handles requests. ``tasks`` is keyed by pod uid, and ``log_dir`` is the directory served at /logs."""
+    """Handles requests. ``tasks`` is keyed by pod UID, and ``log_dir`` is the directory served at /logs."""
 
     def __init__(self, snapshots: SnapshotTaker, tasks: Mapping[str, PodTask], timings: Timings, log_dir: Path) -> None:
         self._snapshots = snapshots

@@ -1,6 +1,6 @@
-"""Serves the kubelet API over HTTPS on the node's own port to authorised cluster users.
+"""Serves the kubelet API over HTTPS on the node's own port to authorized cluster users.
 
-A master signs the server certificate, whose key stays in memory, and authenticates and authorises each client. The port
+A master signs the server certificate, whose key stays in memory, and authenticates and authorizes each client. The port
 therefore opens only after a master has been reached, and new clients are rejected while no master is available. If
 another program is using the port, the worker keeps running and retries.
 """
@@ -32,7 +32,7 @@ from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.node.kubelet_api.paths import TEXT, KubeletPaths, Reply
 
 _CONNECTIONS = 128
-_MAX_UNAUTHENTICATED = 32  # connections whose client is not authorised yet
+_MAX_UNAUTHENTICATED = 32  # connections whose client is not authorized yet
 _IDLE_SECONDS = 120.0  # Prometheus keeps its connection open between scrapes
 _CALL_SECONDS = 10.0
 _MAX_CONCURRENT_CALLS = 4  # unauthenticated clients must not exhaust the session's RPC capacity
@@ -86,7 +86,7 @@ class KubeletServer:
                 await trio.sleep(_RETRY_SECONDS)
 
     def forget_clients(self) -> None:
-        """Clear the authorisation cache."""
+        """Clear the authorization cache."""
         self._allowed_until = {}
 
     async def follow(self, ca_pem: bytes) -> bool:

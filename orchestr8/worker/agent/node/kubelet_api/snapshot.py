@@ -68,7 +68,7 @@ class NodeSnapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StorageSnapshot(msgspec.Struct, frozen=True):
-    """Disk usage of containers by ID, and of volumes by pod uid and volume name."""
+    """Disk usage of containers by ID, and of volumes by pod UID and volume name."""
 
     containers: Mapping[str, ContainerStorage]
     volumes: Mapping[str, Mapping[str, int]]
@@ -130,7 +130,7 @@ class SnapshotTaker:
         return await trio.to_thread.run_sync(read)
 
     async def claims(self) -> Mapping[str, list[ClaimSnapshot]]:
-        """Return the mounted claims by pod uid, omitting any that could not be measured in time."""
+        """Return the mounted claims by pod UID, omitting any that could not be measured in time."""
         mounted = [
             (uid, use, path)
             for uid, task in self._tasks.items()
