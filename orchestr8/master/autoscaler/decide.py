@@ -208,8 +208,8 @@ def _condition(
 class ScalingHistory(msgspec.Struct, frozen=True):
     """The recent history of one autoscaler. Times are monotonic seconds.
 
-    ``replicas``: the desired count at the last reconcile. ``proposals``: the metrics' recommendations. ``changes``:
-    every change of the count, including those made by other clients.
+    ``replicas`` is the desired count at the last reconcile. ``proposals`` holds the metrics' recommendations.
+    ``changes`` holds every change of the count, including those made by other clients.
     """
 
     replicas: int | None = None
@@ -239,7 +239,7 @@ def _recent(entries: tuple[tuple[float, int], ...], now: float) -> tuple[tuple[f
 class ScalingStep(msgspec.Struct, frozen=True):
     """The replica count after limits.
 
-    ``able`` and ``limited``: the reason and message of the AbleToScale and ScalingLimited conditions.
+    ``able`` and ``limited`` hold the reason and message of the AbleToScale and ScalingLimited conditions.
     """
 
     replicas: int
@@ -257,7 +257,10 @@ def limit_scaling(
     history: ScalingHistory,
     now: float,
 ) -> ScalingStep:
-    """Limit a proposal. ``up`` and ``down`` are rules with defaults applied (``autoscaling_rules.scaling_rules``)."""
+    """Limit a proposal.
+
+    ``up`` and ``down`` are rules with defaults applied (``autoscaling_validation.scaling_rules``).
+    """
     stabilized = _stabilized(current, proposal, up, down, history, now)
     able = _READY
     if stabilized != proposal:

@@ -1,8 +1,8 @@
 """Build the output of `orchestr8 status` from one master's state. Pure, so it also works without a quorum.
 
-``problems`` is the single list of things that an operator must fix (master/problems/). ``warnings`` and ``alarms`` are
-the same problems as text; alarms concern the integrity of the data. Unencrypted traffic between nodes is reported as a
-fact, not as a problem.
+``problems`` is the single list of things that an operator must fix (master/status/problems/). ``warnings`` and
+``alarms`` are the same problems as text; alarms concern the integrity of the data. Unencrypted traffic between nodes is
+reported as a fact, not as a problem.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def cluster_status(
 
     ``progress`` is the leader's report on the other masters, or None if the leader was unreachable. If ``now`` is
     omitted, nothing counts as old. ``measured`` holds the problems that cannot be derived from the state, such as clock
-    skew and backup failures. ``first_seen`` gives the start time, by id, of problems that have none of their own; a
+    skew and backup failures. ``first_seen`` gives the start time, by ID, of problems that have none of their own; a
     problem missing from it is new.
     """
     stored_nodes, cluster_settings = view.list(Node), settings.cluster_settings(view)
