@@ -1,4 +1,4 @@
-"""The models know every field that Kubernetes knows, under its exact name, and describe each."""
+"""Tests that the models have every Kubernetes field, under its exact name and with a description."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from orchestr8.api.workloads import autoscaling
 from orchestr8.api.workloads.replicas import Scale
 
 MODELS = reachable([*(kind.cls for kind in kinds.SERVED), *kinds.BODIES.values()])
-_WITHOUT_CLIENT = (GROUP, "metrics.k8s.io")  # the official client has no models of these
-# What a Node of ours says besides has models of its own, in modules that hold nothing of Kubernetes'.
+_WITHOUT_CLIENT = (GROUP, "metrics.k8s.io")  # the official client has no models for these groups
+# Our additions to Node have their own models, in modules that contain no Kubernetes models.
 _ALL_THEIRS = [*(kind.cls for kind in kinds.KINDS if kind.group not in _WITHOUT_CLIENT), *kinds.BODIES.values()]
 _THEIRS = [
     cls for cls in reachable(_ALL_THEIRS) if cls.__module__ not in (NodeOverlay.__module__, NewestImage.__module__)
 ]
-# Spelled differently in the Python client, which puts the group in front of a name that two groups have.
+# Models that the Python client names differently: it adds the group to a name that two groups share.
 CLIENT_NAMES = {
     "APIServiceReference": "ApiregistrationV1ServiceReference",
     "ConversionClientConfig": "ApiextensionsV1WebhookClientConfig",
@@ -70,7 +70,7 @@ def test_a_model_has_the_fields_that_the_official_client_knows(cls: type[ApiStru
 
 
 def spelled(official_type: str) -> str:
-    """The client's notation, which differs between its releases, in one form."""
+    """Normalise the client's type notation, which differs between its releases."""
     return official_type.lower().replace("(", "[").replace(")", "]").replace("bytes", "str")
 
 
@@ -103,8 +103,8 @@ def test_a_field_has_the_type_that_the_official_client_knows(cls: type[ApiStruct
     official = client_model(cls)
     for attribute, name in official.attribute_map.items():
         ours = form_of(fields_of(cls)[name].shape)
-        loose = cls is JSONSchemaProps and official.openapi_types[attribute] == "object"  # a schema, or something else
-        if "any" not in ours and not loose:  # known, not modelled
+        loose = cls is JSONSchemaProps and official.openapi_types[attribute] == "object"  # a schema or another type
+        if "any" not in ours and not loose:  # "any" marks a field that is known but not modelled
             assert ours.lower() == spelled(official.openapi_types[attribute]), name
 
 
@@ -124,11 +124,11 @@ def test_a_kind_can_be_found_by_name_class_and_path() -> None:
 
 
 def test_required_fields_are_written_even_when_empty() -> None:
-    """The Python client refuses answers without them."""
+    """The Python client rejects responses that lack them."""
     assert msgspec.json.encode(Scale().status) == b'{"replicas":0}'
     assert msgspec.json.encode(EventSource()) == b"{}"
 
 
 def test_no_kind_joins_a_feature_level_that_was_released() -> None:
-    """A released master at that level would refuse what the others apply. A new kind needs a ``level`` of its own."""
+    """A released master at that level would reject what the other masters apply. A new kind needs a new ``level``."""
     assert Counter(kind.level for kind in kinds.KINDS if kind.level <= 1) == {0: 16, 1: 38}

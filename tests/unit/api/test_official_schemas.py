@@ -1,7 +1,7 @@
-"""Kubernetes' own schemas say the same of every field as our notes: how lists and maps merge, by which keys.
+"""Tests that our field annotations match Kubernetes' schemas on how lists and maps merge, and by which keys.
 
-Clients go by these when they make patches, and the server when it merges them. A difference here is an item that
-vanishes or comes twice for somebody. What a note must say stands in the message; ``fields.about`` tells how.
+Clients use these annotations to build patches, and the server uses them to merge. A mismatch loses or duplicates list
+items. The failure message shows the expected value, and ``fields.about`` explains how to set it.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ NOTES = {
     "x-kubernetes-patch-merge-key": "merge_key",
     "x-kubernetes-patch-strategy": "strategy",
 }
-# What is so when nothing is said.
+# The values that apply when the annotation is absent.
 SILENT = {"x-kubernetes-list-type": "atomic", "x-kubernetes-map-type": "granular"}
 OURS = (
-    "io.k8s.metrics.",  # an API of its own, which the schemas leave out
+    "io.k8s.metrics.",  # a separate API that the official schemas omit
     "io.orchestr8.",
     "io.k8s.api.core.v1.NewestImage",
     "io.k8s.api.core.v1.NodeOverlay",

@@ -1,4 +1,4 @@
-"""DaemonSets and what else keeps sets of pods: their defaults, what is refused, and what tables show."""
+"""Tests of defaults, validation and table columns for DaemonSets, autoscalers and other workload kinds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""YAML, judged by the real kubectl: what it reads, we read, and what we write, it reads as we meant it."""
+"""Tests of YAML against the real kubectl: we parse YAML as it does, and it parses our output as intended."""
 
 import json
 import random

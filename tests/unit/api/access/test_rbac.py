@@ -1,4 +1,4 @@
-"""Roles and bindings: what is refused, what is filled in, what tables show, and what rules mean."""
+"""Tests of roles and bindings: validation, defaults, table columns and rule matching."""
 
 from __future__ import annotations
 
@@ -80,13 +80,13 @@ def test_tables_show_when_a_role_was_made_and_whom_a_binding_is_for() -> None:
     assert shown == ["x", "Role/web", "5m", "CN=vera, OU=people", "dev", "x/web, /local"]
 
 
-# -- what rules mean -------------------------------------------------------------------------------
+# -- rule matching ---------------------------------------------------------------------------------
 
 
 def rule(
     verbs: str = "get", resources: str = "pods", groups: str = "core", names: str = "", urls: str = ""
 ) -> PolicyRule:
-    """Words are values; the group ``core`` is ""."""
+    """Build a rule from space-separated values. The group ``core`` stands for ""."""
     return PolicyRule(
         verbs=tuple(verbs.split()),
         api_groups=() if urls else tuple(group.replace("core", "") for group in groups.split()),
@@ -117,7 +117,7 @@ def rule(
         (rule(urls="/api/*"), Attributes("get", path="/api"), False),
         (rule(urls="*"), Attributes("get", path="/"), True),
         (rule(urls="*"), Attributes("get", resource="pods"), False),
-        # who asks for all must have all
+        # a wildcard request needs a wildcard rule
         (rule("get list", "pods"), Attributes("*", resource="pods"), False),
         (rule("*", "*", "core"), Attributes("get", "*", "*"), False),
     ],
@@ -127,7 +127,7 @@ def test_a_rule_allows_what_it_names(held: PolicyRule, asked: Attributes, allowe
 
 
 def single(rules: list[PolicyRule]) -> list[PolicyRule]:
-    """Each of the things that the rules allow, as a rule of its own."""
+    """Expand the rules into one rule per verb, group, resource and name."""
     return [
         PolicyRule(verbs=(verb,), api_groups=(group,), resources=(resource,), resource_names=(name,) if name else ())
         for rule in rules
@@ -138,9 +138,9 @@ def single(rules: list[PolicyRule]) -> list[PolicyRule]:
 
 
 def covers(held: PolicyRule, wanted: PolicyRule) -> bool:
-    """Tell whether a rule holds all of one that names a single thing.
+    """Return whether ``held`` covers ``wanted``, which names a single permission.
 
-    This is written down anew, by what the words mean.
+    This is an independent reference implementation.
     """
 
     def has(there: tuple[str, ...], one: str) -> bool:
@@ -219,7 +219,7 @@ def test_many_rules_are_compared_with_many_in_a_time_that_grows_with_their_numbe
     def cost(count: int) -> float:
         rules = [rule("get", "pods", "core", f"a{number}") for number in range(count)]
         seconds = []
-        for _ in range(3):  # the least of three: what else the machine does only ever adds
+        for _ in range(3):  # take the best of three, because other load on the machine only adds time
             began = time.process_time()
             assert find_uncovered(rules, rules) == ""
             seconds.append(time.process_time() - began)

@@ -1,4 +1,4 @@
-"""Test that mistakes in webhooks and policies are reported when they are written."""
+"""Tests of validation for webhook configurations, admission policies and their bindings."""
 
 from __future__ import annotations
 

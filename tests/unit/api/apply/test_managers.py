@@ -1,4 +1,4 @@
-"""Test what a write does to an object and its managedFields, on plain JSON values."""
+"""Tests of how writes change an object and its managedFields, on plain JSON values."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def by(manager: str, operation: Any = "Apply", minute: int = 0, **more: str) -> 
 
 
 class Store:
-    """An object and its managers, changed by one after another."""
+    """An object and its managedFields, to which a test applies a sequence of writes."""
 
     def __init__(self, layout: Layout, value: Value | None = None, entries: Entries = ()) -> None:
         self.layout, self.value, self.entries = layout, value or {}, entries
@@ -66,7 +66,7 @@ def store() -> Store:
     return Store(layout_of(Pod))
 
 
-# -- what is managed -----------------------------------------------------------------------------------------
+# -- field ownership -----------------------------------------------------------------------------------------
 
 
 def test_who_applies_manages_what_he_says(store: Store) -> None:
@@ -204,7 +204,7 @@ def test_the_same_value_is_shared_however_it_is_written(store: Store, cpu: Any) 
     assert container_of(store.value)["resources"]["limits"] == {"cpu": cpu}
 
 
-# -- what is left out ----------------------------------------------------------------------------------------
+# -- omitted fields ------------------------------------------------------------------------------------------
 
 
 def test_a_field_that_is_dropped_goes_unless_somebody_else_has_it(store: Store) -> None:
@@ -244,7 +244,7 @@ def test_an_item_goes_though_others_manage_parts_of_it(store: Store) -> None:
 
 
 def test_null_says_nothing_of_what_others_have(store: Store) -> None:
-    """Templates often leave a key without a value behind."""
+    """Templates often render a key without a value."""
     store.apply("one", {"metadata": {"annotations": {"a": "1"}}, **pod(hostname="h")})
     store.apply("two", {"metadata": {"annotations": {"b": "1"}}, **pod(containers=None, volumes=None)})
     assert store.apply("two", {"metadata": {"annotations": None}})["metadata"] == {"annotations": {"a": "1"}}

@@ -1,6 +1,6 @@
-"""Hold expressions against Kubernetes' own API server: both get the same policy, or the same custom kind.
+"""Tests that compare CEL evaluation with kube-apiserver by giving both servers the same policy or CRD.
 
-Each expression is a check that never holds, and whose message tells the expression's value and type.
+Each expression is wrapped in a validation that always fails, and whose message shows the expression's value and type.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import CONFIG_MAPS
 from tests.support.apiserver.versions.crontabs import define
 
-# Kubernetes fails with the words of a Go library here; ours say what is expected.
+# For these, Kubernetes returns a Go library's error message, while ours says what input is expected.
 OWN_WORDS = ("quantity('x')", "semver('1').", "url('a')", "cidr('10.0.0.0').")
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 BINDINGS = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings"

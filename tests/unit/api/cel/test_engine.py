@@ -1,4 +1,4 @@
-"""Test what kube-apiserver 1.34 cannot be asked about: newer functions, our own, and the bounds of an evaluation."""
+"""Tests of CEL that cannot be compared with kube-apiserver 1.34: newer and custom functions, and cost limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Expressions that make objects have the value that the objects' JSON has."""
+"""Tests of CEL object literals, which evaluate to the object's JSON value."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ClusterSettings' section ``nodes``: what may be said in it, and durations."""
+"""Tests of validation for the ``nodes`` section of ClusterSettings, and of duration parsing."""
 
 from __future__ import annotations
 

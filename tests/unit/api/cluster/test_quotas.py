@@ -1,4 +1,4 @@
-"""LimitRange and ResourceQuota: which ones are refused, and what they say when their author said little."""
+"""Tests of validation and defaults for LimitRange and ResourceQuota."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cluster's settings: one object, told to every node, all defaults when there is none."""
+"""Tests of ClusterSettings: the singleton name, delivery to nodes, defaults and DNS validation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules in the Common Expression Language, as definitions use them."""
+"""Tests of CEL validation rules in CRDs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LIST = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map
 
 
 def broken(value: Any, *rules: dict[str, Any], old: Any = NEW, **where: Any) -> list[tuple[str, str]]:
-    """(field, message) for rules at spec, whose schema is ``where``."""
+    """Return (field, message) for each violation of the rules, which apply to a spec with the schema ``where``."""
     spec = {"type": "object", "x-kubernetes-validations": list(rules), **where}
     compiled = schema_rules(schema(type="object", properties={"spec": spec}))
     assert compiled is not None

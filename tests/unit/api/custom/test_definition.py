@@ -1,4 +1,4 @@
-"""Test that a definition's mistakes are reported when it is written, not when its objects are."""
+"""Tests of CRD validation, which reports mistakes when the CRD is written rather than when it is used."""
 
 from __future__ import annotations
 

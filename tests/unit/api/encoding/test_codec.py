@@ -1,4 +1,4 @@
-"""Objects survive the codec, and foreign JSON is read as Kubernetes reads it or refused by the field's path."""
+"""Tests of the codec: objects round-trip, and client JSON is read as in Kubernetes or rejected with a field path."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def values(shape: Shape, depth: int) -> st.SearchStrategy[Any]:
 
 
 def nouns(cls: type[ApiStruct], depth: int) -> st.SearchStrategy[Any]:
-    """Objects of a model with some of their fields set, down to a depth."""
+    """Return a strategy for instances of a model with some fields set, nested up to ``depth``."""
     fields = [field for field in fields_of(cls).values() if field.name not in ("apiVersion", "kind")]
     if depth <= 0 or not fields:
         return st.just(cls())

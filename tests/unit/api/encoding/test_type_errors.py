@@ -1,4 +1,4 @@
-"""Every value of a wrong type is named, and nothing else."""
+"""Tests of type errors: every value of the wrong type is reported, and no other value is."""
 
 from __future__ import annotations
 

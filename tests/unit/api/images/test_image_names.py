@@ -1,4 +1,4 @@
-"""Names of images are completed and refused as Kubernetes does."""
+"""Tests that image names are normalised and rejected as in Kubernetes."""
 
 from __future__ import annotations
 

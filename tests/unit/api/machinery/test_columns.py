@@ -1,4 +1,4 @@
-"""Tables show what people know from kubectl."""
+"""Tests that table columns match those that kubectl shows for Kubernetes."""
 
 from __future__ import annotations
 

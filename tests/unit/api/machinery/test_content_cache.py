@@ -1,4 +1,4 @@
-"""Answers that are shared among equal objects."""
+"""Tests of ``cached_by_content``, which shares a result among equal objects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that what is left unsaid becomes what Kubernetes' reference says, and saying it twice changes nothing."""
+"""Tests that omitted fields get the defaults of the Kubernetes API reference, and that defaulting is idempotent."""
 
 from __future__ import annotations
 

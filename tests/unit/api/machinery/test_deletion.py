@@ -1,4 +1,4 @@
-"""A DELETE removes at once what nobody holds, and marks the rest."""
+"""Tests of DELETE: an object is removed at once, or marked if it has finalizers or a grace period."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Quantities mean what Kubernetes says, exactly."""
+"""Tests that quantities are parsed and formatted exactly as in Kubernetes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ quantities = st.builds(
         ("2E3", 2000),
         ("2E", 2 * 10**18),
         ("-1", -1),
-        ("0.0000000001", Fraction(1, 10**9)),  # finer than a nano is rounded up
+        ("0.0000000001", Fraction(1, 10**9)),  # precision beyond nano is rounded up
     ],
 )
 def test_a_quantity_has_the_exact_value(text: str, value: Fraction | int) -> None:

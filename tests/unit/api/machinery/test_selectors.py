@@ -1,4 +1,4 @@
-"""Label and field selectors select what Kubernetes says they do."""
+"""Tests that label and field selectors match as in Kubernetes."""
 
 from __future__ import annotations
 

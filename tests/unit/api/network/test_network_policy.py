@@ -1,4 +1,4 @@
-"""NetworkPolicy as users write it: what is filled in, what is refused with which words, what tables show."""
+"""Tests of NetworkPolicy defaults, validation and table columns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The documents hold together, and the real ``kubectl explain`` reads them."""
+"""Tests that the OpenAPI documents are consistent, and that the real ``kubectl explain`` can read them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ KUBECTL = Path(sys.executable).with_name("kubectl")
 def references(value: Any) -> Iterator[str]:
     if isinstance(value, dict):
         for key, item in value.items():
-            if key == "$ref" and isinstance(item, str):  # a schema of schemas has a property of that name
+            if key == "$ref" and isinstance(item, str):  # JSONSchemaProps has a property named $ref
                 yield item
             else:
                 yield from references(item)
@@ -82,7 +82,7 @@ def test_every_verb_of_a_kind_and_its_subresources_is_an_operation(kind: Kind) -
     wanted = {
         (collection if verb in ("create", "deletecollection", "list") else f"{collection}/{{name}}", METHODS[verb])
         for verb in kind.verbs
-        if verb != "watch"  # a list with watch=true
+        if verb != "watch"  # a watch is a list with watch=true
     }
     wanted |= {(f"{collection}/{{name}}/{sub.name}", METHODS[verb]) for sub in kind.subresources for verb in sub.verbs}
     there = {(path, method) for path, item in paths.items() for method in item if method != "parameters"}
@@ -177,7 +177,7 @@ def server() -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One home for all calls, so that kubectl keeps the documents that it has read."""
+    """Return a home directory that all calls share, so that kubectl can cache the documents."""
     return tmp_path_factory.mktemp("home")
 
 

@@ -1,4 +1,4 @@
-"""Merge patches follow RFC 7386, JSON patches RFC 6902 within bounds."""
+"""Tests of merge patches (RFC 7386) and of JSON patches (RFC 6902) and their limits."""
 
 from __future__ import annotations
 

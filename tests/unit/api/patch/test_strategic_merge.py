@@ -1,4 +1,7 @@
-"""Strategic merge does what the real kubectl does, case by case; test_strategic_merge_of_every_kind.py makes more."""
+"""Tests that compare strategic merge with the real kubectl on selected cases.
+
+test_strategic_merge_of_every_kind.py generates more cases.
+"""
 
 from __future__ import annotations
 
@@ -159,7 +162,7 @@ def test_neither_target_nor_patch_is_altered() -> None:
 
 
 class Protected(ApiStruct, frozen=True, kw_only=True):
-    """Stand in for a PodDisruptionBudget's spec."""
+    """A stand-in for a PodDisruptionBudget's spec."""
 
     selector: Annotated[LabelSelector | None, about("Which pods.", strategy="replace")] = None
 

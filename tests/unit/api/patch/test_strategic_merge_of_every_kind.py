@@ -1,7 +1,7 @@
-"""Patches of every kind that kubectl knows, made at random from its shape, do what the real kubectl does.
+"""Tests that compare strategic merge with the real kubectl on random patches of every kind that kubectl knows.
 
-So the merge keys and patch strategies of all lists are held against those in kubectl. One start of kubectl patches many
-objects; a kind that is new here is covered without a word.
+This checks the merge keys and patch strategies of all lists against kubectl's. Each kubectl run patches many objects.
+New kinds are covered automatically.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ _OTHERS = (
     "apiregistration.k8s.io",
     "orchestr8.io/",
     "apiextensions.k8s.io/",
-)  # kubectl has no types of its own for their kinds
+)  # kubectl has no built-in types for these groups
 STORED = [kind for kind in kinds.KINDS if kind.stored and not kind.api_version.startswith(_OTHERS)]
 TARGETS, PATCHES, DEPTH = 12, 3, 7
-PASSED_OVER = ("apiVersion", "kind", "managedFields", "newestImages", "overlay")  # the last two are ours alone
+PASSED_OVER = ("apiVersion", "kind", "managedFields", "newestImages", "overlay")  # only orchestr8 has the last two
 TEXTS = ("a", "b", "c", "d")
 SCALARS: dict[str, tuple[Any, ...]] = {
     "integer": (1, 2, 3),
@@ -44,7 +44,7 @@ SCALARS: dict[str, tuple[Any, ...]] = {
 
 
 class Maker:
-    """``patching``: with nulls and directives, as a patch has them."""
+    """A generator of random objects. With ``patching``, it also emits nulls and patch directives."""
 
     def __init__(self, seed: str, *, patching: bool) -> None:
         self.random = random.Random(seed)
@@ -85,7 +85,7 @@ class Maker:
         return self.random.choice(SCALARS.get(shape.scalar, ("a", "b", "c")))
 
     def merged_list(self, field: FieldInfo, depth: int) -> dict[str, Any]:
-        """A list whose items merge; in a patch with items to delete, and an order."""
+        """Return a list whose items merge. In a patch, it may also have delete and order directives."""
         assert field.shape.item is not None
         cls, key = field.shape.item.cls, field.merge_key
         keys = SCALARS.get(fields_of(cls)[key].shape.scalar, TEXTS) if cls is not None and key else TEXTS
@@ -118,7 +118,7 @@ def documents(text: str) -> Iterator[Any]:
 
 
 def settled(value: Any) -> Any:
-    """kubectl leaves nulls and directives in what a patch adds; who reads the object must pass over both."""
+    """Remove the nulls and directives that kubectl leaves in the values that a patch adds."""
     if isinstance(value, dict):
         return {key: settled(item) for key, item in value.items() if item is not None and key[:1] != "$"}
     if isinstance(value, list):

@@ -1,4 +1,4 @@
-"""Test which folders of the nodes hostPath volumes may be in."""
+"""Tests of the directory prefixes that hostPath volumes are restricted to."""
 
 from __future__ import annotations
 

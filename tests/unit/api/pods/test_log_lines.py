@@ -1,4 +1,4 @@
-"""Levels and searches in lines as programs print them."""
+"""Tests of level detection and search in log lines of common formats."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kubernetes' Pod Security Standards: which pods each level lets in."""
+"""Tests of the Pod Security Standards: which pods each level allows."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ RESTRICTED = {
 
 
 def spec(own: dict[str, Any] | None = None, **fields: Any) -> PodSpec:
-    """``own``: of the container, above a context that every level lets in."""
+    """Return a pod spec that every level allows, with the container's fields overridden by ``own``."""
     container = {"name": "main", "securityContext": RESTRICTED, **(own or {})}
     read: Pod = codec.from_builtins("Pod", {"spec": {"containers": [container], **fields}})
     return read.spec
@@ -30,7 +30,7 @@ def context(**fields: Any) -> dict[str, Any]:
 
 
 def highest(wanted: PodSpec) -> str:
-    """The strictest level that lets it in."""
+    """Return the strictest level that allows the pod."""
     return next(level for level in reversed(pod_security.LEVELS) if not pod_security.violations(wanted, level))
 
 

@@ -1,4 +1,4 @@
-"""Test what objects say of themselves, asked of models and of plain JSON alike."""
+"""Tests of the status and condition helpers, on models and on plain JSON."""
 
 from datetime import UTC, datetime
 

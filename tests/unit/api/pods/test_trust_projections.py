@@ -1,4 +1,4 @@
-"""Test what is refused of the sources that bring certificates into a pod, and that the error names the field."""
+"""Tests of validation for the clusterTrustBundle and podCertificate projected volume sources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every broken rule is named by the field's path, and good objects pass."""
+"""Tests of object validation: valid objects pass, and every error names the field's path."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_an_update_is_refused_for_a_broken_rule_only_if_it_changes_the_field(
     stored = changed(kind, path, value)
     assert validate_update(stored, with_metadata(stored, labels={**stored.metadata.labels, "added": "yes"})) == ()
     causes = validate_update(good(kind), stored)
-    if message == "cannot be set on create":  # an update is refused by another rule
+    if message == "cannot be set on create":  # a different rule rejects this in an update
         assert causes
     else:
         assert any(cause.field == field and message in cause.message for cause in causes), causes
@@ -55,7 +55,7 @@ def test_every_broken_rule_is_named_at_once() -> None:
     assert fields == {"metadata.name", "metadata.namespace", f"{C}.name", f"{C}.image"}
 
 
-# kind, path of the change, its value, path that the answer names
+# kind, path of the change, new value, path that the error names
 FROZEN: list[tuple[str, str, Any, str]] = [
     ("Pod", "metadata.name", "other", "metadata.name"),
     ("Pod", "metadata.uid", "other", "metadata.uid"),

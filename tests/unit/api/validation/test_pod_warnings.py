@@ -1,4 +1,4 @@
-"""Test what Kubernetes takes with a warning; the words are those of its API server."""
+"""Tests of warnings about pod specs. The expected messages are those of kube-apiserver."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A field that is known and not run is named as without effect or as an obstacle, never passed over."""
+"""Tests that a known but unsupported field causes a warning or an error, and is never silently ignored."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CONTAINER = {"name": "c", "image": "i:1"}
 
 
 def judged(kind: str, spec: dict[str, Any]) -> tuple[list[str], list[str]]:
-    """Paths warned of, paths refused."""
+    """Return the paths that cause a warning and the paths that cause an error."""
     warnings, refusals = find_unsupported(apply_defaults(codec.from_builtins(kind, {"spec": spec})))
     return [text.partition(" ")[0] for text in warnings], [cause.field for cause in refusals]
 
@@ -140,7 +140,7 @@ def test_every_source_of_a_volume_is_mounted_or_refused() -> None:
     assert set(fields_of(Volume)) <= refused | mounted
 
 
-# Fields of a pod that are carried out. A field in neither list nor table would be dropped in silence.
+# Supported fields. A field that is in neither these sets nor UNSUPPORTED_POD_FIELDS would be silently ignored.
 RUN_POD = {
     "activeDeadlineSeconds",
     "containers",

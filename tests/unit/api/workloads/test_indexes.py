@@ -1,4 +1,4 @@
-"""Indexes as text, as a Job's status and its success policy write them."""
+"""Tests of the index list format used in a Job's status and success policy."""
 
 from __future__ import annotations
 

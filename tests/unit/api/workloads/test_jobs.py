@@ -1,4 +1,4 @@
-"""Jobs and CronJobs: what is filled in, what is refused, what may change, and what a table shows."""
+"""Tests of Job and CronJob defaults, validation, immutable fields and table columns."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ RULE = "spec.podFailurePolicy.rules[0]"
 SUCCESS = "spec.successPolicy.rules[0]"
 RESTART = "spec.template.spec.restartPolicy"
 OF_JOB = "spec.jobTemplate.spec"
-# kind, path of the change, its value, path that the answer names, a part of its message
+# kind, path of the change, new value, path that the error names, part of the error message
 BROKEN: list[tuple[str, str, Any, str, str]] = [
     ("Job", "metadata.name", "a" * 62, "metadata.name", "invalid pod host name"),
     ("Job", "spec.parallelism", -1, "spec.parallelism", "greater than or equal to 0"),

@@ -1,4 +1,4 @@
-"""A schedule is due at each minute whose local time fits, however the clocks are changed."""
+"""Tests of cron schedules: a run is due at each matching local minute, including across clock changes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from orchestr8.api.workloads.schedule import Schedule, parse, zone
 
 NEW_YORK = "America/New_York"
-# One changes its clocks by half an hour, one did so a minute past midnight, one has left out a whole day.
+# Lord Howe shifts by half an hour, St John's used to shift at 00:01, and Apia once skipped a whole day.
 ZONES = ("UTC", NEW_YORK, "Europe/Berlin", "Australia/Lord_Howe", "America/St_Johns", "Pacific/Apia", "Asia/Kolkata")
 
 
@@ -28,9 +28,10 @@ def at(text: str) -> datetime:
         ("0 9-17/4 * * *", "2026-01-05T13:00:00", "2026-01-05T17:00:00"),
         ("30 4 1,15 * *", "2026-01-05T10:00:00", "2026-01-15T04:30:00"),
         ("0 0 * * MON-fri", "2026-01-03T00:00:00", "2026-01-05T00:00:00"),  # from a Saturday
-        ("0 0 13 * fri", "2026-01-05T00:00:00", "2026-01-09T00:00:00"),  # either day is enough
+        ("0 0 13 * fri", "2026-01-05T00:00:00", "2026-01-09T00:00:00"),  # either day field may match
         ("0 0 13 * *", "2026-01-05T00:00:00", "2026-01-13T00:00:00"),
-        ("0 0 */2 * mon", "2026-01-05T00:00:00", "2026-01-07T00:00:00"),  # a step restricts the day
+        # a step counts as restricting the day of the month
+        ("0 0 */2 * mon", "2026-01-05T00:00:00", "2026-01-07T00:00:00"),
         ("0 0 ? jun,Dec ?", "2026-01-05T00:00:00", "2026-06-01T00:00:00"),
         ("0 0 29 2 *", "2096-03-01T00:00:00", "2104-02-29T00:00:00"),
         ("@hourly", "2026-01-05T10:00:00", "2026-01-05T11:00:00"),
@@ -52,8 +53,8 @@ def test_the_next_run(text: str, after: str, run: str | None) -> None:
 @pytest.mark.parametrize(
     ("text", "after", "run"),
     [
-        ("0 2 * * *", "2026-03-08T00:00:00-05:00", "2026-03-09T02:00:00-04:00"),  # there is no two o'clock that day
-        ("0 1 * * *", "2026-11-01T00:00:00-04:00", "2026-11-01T01:00:00-04:00"),  # there is one o'clock twice
+        ("0 2 * * *", "2026-03-08T00:00:00-05:00", "2026-03-09T02:00:00-04:00"),  # 2:00 does not exist that day
+        ("0 1 * * *", "2026-11-01T00:00:00-04:00", "2026-11-01T01:00:00-04:00"),  # 1:00 occurs twice that day
         ("0 1 * * *", "2026-11-01T01:00:00-04:00", "2026-11-01T01:00:00-05:00"),
         ("0 1 * * *", "2026-11-01T01:00:00-05:00", "2026-11-02T01:00:00-05:00"),
         ("0 * * * *", "2026-03-08T01:00:00-05:00", "2026-03-08T03:00:00-04:00"),

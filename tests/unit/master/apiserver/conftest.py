@@ -1,4 +1,4 @@
-"""Fixtures for the tests in this directory."""
+"""The ``api`` fixture for the API server tests."""
 
 from tests.support.apiserver.fixtures import api
 

@@ -1,4 +1,4 @@
-"""Test that the real kubectl can apply objects of well-known programs, some with a warning."""
+"""Tests that the API accepts unusual objects and requests from well-known programs, as Kubernetes does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that responses follow the OpenAPI documents, for tools that generate clients or tests from them."""
+"""Tests that responses conform to the OpenAPI documents, from which tools generate clients and tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test server-side apply through the API, and who manages which field after other writes."""
+"""Tests of server-side apply through the API, and of field ownership after other writes."""
 
 from __future__ import annotations
 
@@ -136,7 +136,8 @@ async def test_what_an_autoscaler_set_stays_when_the_applier_leaves_it_out(api: 
     refused = await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=2))
     conflict = 'conflict with "kube-controller-manager" with subresource "scale" using apps/v1: .spec.replicas'
     assert refused.status == 409 and conflict in refused.value["message"]
-    shared = (await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=5))).value  # no conflict: both say so
+    # no conflict, because both managers set the same value
+    shared = (await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=5))).value
     assert "f:replicas" in managed(shared)["me Apply"]["f:spec"]
     silent = deployment()
     del silent["spec"]["replicas"]

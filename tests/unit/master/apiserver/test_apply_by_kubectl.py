@@ -1,4 +1,4 @@
-"""Test the real ``kubectl apply --server-side``: what people do with it, in their order."""
+"""Tests of common workflows with the real ``kubectl apply --server-side``."""
 
 from __future__ import annotations
 
@@ -70,6 +70,6 @@ async def test_who_used_client_side_apply_passes_over(api: Api, kubectl: Kubectl
     stored = await api.made("GET", f"{CONFIG_MAPS}/c")
     assert stored["data"] == {"a": "9"} and stored["metadata"]["labels"] == {"a": "9"}
     assert set(await managers(api, f"{CONFIG_MAPS}/c")) == {"kubectl Apply", "kubectl-last-applied Apply"}
-    # and back: what the annotation remembers was kept up to date
+    # Switching back works too, because the last-applied annotation was kept up to date.
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(b="3")))
     assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"b": "3"}

@@ -1,4 +1,4 @@
-"""Test `orchestr8 apply` against the real handler, alone and in turns with the real kubectl."""
+"""Tests of `orchestr8 apply` against the real handler, alone and alternating with the real kubectl."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def kubectl(api: Api, tmp_path: Path) -> AsyncIterator[Kubectl]:
 
 @pytest.fixture
 def apply(kubectl: Kubectl, tmp_path: Path) -> Apply:
-    """Return what it prints, including warnings."""
+    """Return a function that runs `orchestr8 apply` and returns its output, including warnings."""
 
     async def run(manifest: Any, *words: str, code: int = 0) -> str:
         environment = {"KUBECONFIG": str(kubectl.kubeconfig()), "HOME": str(tmp_path)}
@@ -78,7 +78,7 @@ async def test_what_the_file_drops_goes_whoever_applied_it(
     first["spec"]["template"]["spec"]["containers"].append({"name": "log", "image": "log:1"})
     container |= {"livenessProbe": probe, "env": [{"name": "A", "value": "1"}, {"name": "B", "value": "2"}]}
     await kubectl(*before, "-f", "-", stdin=json.dumps(first))
-    remembered = "--server-side" not in before  # else the annotation is new
+    remembered = "--server-side" not in before  # otherwise this apply adds the annotation
     assert await apply(first) == f"deployment.apps/web {'unchanged' if remembered else 'configured'}\n"
 
     second = deployment()
@@ -210,7 +210,7 @@ async def test_a_kind_and_its_objects_may_stand_in_one_file(
     both = {"apiVersion": "v1", "kind": "List", "items": [definition(), crontab(image="i")]}
     monkeypatch.setattr(
         time, "sleep", lambda _: trio.from_thread.run_sync(control, api, custom_resource_definitions)
-    )  # meanwhile
+    )  # run the controller while the command waits
     assert (await apply(both)).splitlines()[1] == "crontab.stable.example.com/c created"
 
 

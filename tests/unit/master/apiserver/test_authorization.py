@@ -1,4 +1,4 @@
-"""Test who is authenticated, and what each identity may do."""
+"""Tests of authentication and of what each identity is authorized to do."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_who_cannot_be_told_is_not_let_in(api: Api, path: str) -> None:
 
 @pytest.mark.parametrize("path", ["/healthz", "/livez", "/readyz", "/version"])
 async def test_health_and_version_need_no_credentials_as_in_kubernetes(api: Api, kubernetes_server, path: str) -> None:
-    # Its roles are made a moment after its start.
+    # kube-apiserver creates its default roles shortly after it starts.
     until("Kubernetes answers", lambda: kubernetes_server_status(kubernetes_server, path), holds=(200).__eq__)
     assert (await api.call("GET", path, who=None)).status == 200
     assert (await api.call("GET", path, who=None, authorization="Bearer wrong")).status == 401
@@ -84,7 +84,7 @@ async def test_a_token_lets_in_and_a_wrong_one_does_not(api: Api) -> None:
     assert await status("bearer secret") == 200
     for wrong in ("Bearer wrong", "Bearer ", "Basic secret", "secret"):
         assert await status(wrong) == 401
-        assert await status(wrong, ADMIN) == 401  # whoever sends a token means it
+        assert await status(wrong, ADMIN) == 401  # a bad token does not fall back to the certificate
 
 
 @pytest.mark.parametrize("who", [STRANGER, MASTER, ClientCertificate("", ("system:masters",))])

@@ -1,4 +1,4 @@
-"""Test that autoscalers are one kind in two versions: autoscaling/v1 from old clients is read as autoscaling/v2."""
+"""Tests of HorizontalPodAutoscaler conversion between autoscaling/v1 and autoscaling/v2."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that Services and pods cannot claim what belongs to the hosts and masters, and are told why."""
+"""Tests that Services and pods cannot claim the addresses and ports of hosts and masters."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MASTER, NODE, FREE = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 
 @pytest.fixture
 def hosts(api: Api) -> Api:
-    """Create a master, a host that is both master and node, and a range for external addresses that contains them."""
+    """Create a master, a host that is both master and node, and an external IP range that contains both."""
     assert MASTER in api.masters.host_names()
     masters = SliceEndpointPort(name="https", port=6444, protocol="TCP")
     own = ObjectMeta(name="kubernetes", namespace="default")

@@ -1,4 +1,4 @@
-"""Test that objects with the defaults of the last release can be changed, and that this replaces no pods."""
+"""Tests that objects stored with the previous release's defaults can be updated without replacing their pods."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.apiserver.samples import PODS, pod
 MERGE = "application/merge-patch+json"
 VARIABLE = {"name": "A", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}}
 CONTAINER = {"name": "c", "image": "i:1", "ports": [{"containerPort": 80}], "env": [VARIABLE]}
-# What the last release made of it in a template on the host's network.
+# CONTAINER as the previous release stored it in a template with hostNetwork.
 STORED_CONTAINER = {
     **CONTAINER,
     "ports": [{"containerPort": 80, "hostPort": 80, "protocol": "TCP"}],

@@ -1,4 +1,4 @@
-"""Test /ephemeralcontainers, as kubectl debug uses it."""
+"""Tests of the /ephemeralcontainers subresource, which kubectl debug uses."""
 
 from __future__ import annotations
 

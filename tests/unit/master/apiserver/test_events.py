@@ -1,4 +1,4 @@
-"""Test that events are one kind in two groups: what is written in one form can be read in the other."""
+"""Tests of events in the core and events.k8s.io groups: an event written in one group is readable in both."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test what clients can do with the objects of each kind: the operations of the conformance list, kind by kind."""
+"""Tests of the API operations that the Kubernetes conformance suite requires for each kind."""
 
 from __future__ import annotations
 
@@ -272,7 +272,7 @@ ALLOCATED = {"allocation": {"devices": {"results": [{"request": "a", "driver": D
 
 
 async def _write(api: Api, way: str, path: str, part: str, value: dict[str, Any]) -> dict[str, Any]:
-    """Add ``value`` to the metadata or the status of an object, in one of the WAYS."""
+    """Add ``value`` to an object's metadata or status, using one of the write methods in WAYS."""
     read = await api.made("GET", path)
     whole = read.get(part, {}) | value
     if way == "update":

@@ -1,4 +1,4 @@
-"""Test evictions through the API: refused as kubectl drain expects it, and never one too many."""
+"""Tests of evictions through the API: the errors that kubectl drain expects, and exact budget accounting."""
 
 from __future__ import annotations
 

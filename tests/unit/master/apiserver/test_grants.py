@@ -1,4 +1,4 @@
-"""Test that the index of grants allows exactly what a search through all bindings allows, and follows every change."""
+"""Tests that the RBAC grant index agrees with a scan of all bindings, and stays up to date."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ ASKED = st.builds(
 
 
 def naively_allowed(objects: list[Any], who: Identity, asked: Attributes) -> bool:
-    """Follow Kubernetes' definition: a binding names the user, and a rule of its role has all that is asked."""
+    """Apply Kubernetes' definition: a binding names the user, and one rule of its role matches the request."""
 
     def is_he(subject: Subject, space: str) -> bool:
         match subject.kind:

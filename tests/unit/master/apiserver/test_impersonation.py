@@ -1,4 +1,4 @@
-"""Test that an impersonated identity's rights apply, and that impersonating needs a right itself."""
+"""Tests of impersonation: it requires permission, and the impersonated identity's permissions then apply."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def test_a_request_is_judged_and_answered_as_him(api: Api) -> None:
     assert (await api.call("GET", "/api/v1/nodes", **vera)).status == 403
     review = await api.made("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", {}, **vera)
     assert review["status"]["userInfo"] == {"username": "vera", "groups": ["system:authenticated"]}
-    # an editor may act as the service accounts of his namespace, as whose pods he may run anything
+    # Editors may impersonate the service accounts of their namespace, since they can run pods as them anyway.
     editor = ClientCertificate("vera")
     assert "web" in json.dumps((await api.call("GET", PODS, who=editor, **account)).value["message"])
     assert (await api.call("GET", PODS, who=editor, impersonate_user="root")).status == 403

@@ -1,4 +1,4 @@
-"""Test Jobs through the API: what a client that knows Kubernetes relies on."""
+"""Tests of the Job and CronJob API behaviour that Kubernetes clients rely on."""
 
 from __future__ import annotations
 

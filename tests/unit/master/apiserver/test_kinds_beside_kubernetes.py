@@ -1,4 +1,4 @@
-"""Send objects of the kinds for drivers, addresses and fairness to Kubernetes' API server and ours, and compare."""
+"""Tests that compare our API with kube-apiserver for the CSI, device, IP address and flow control kinds."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from tests.support.apiserver.every_kind import example, path_of
 from tests.support.apiserver.local_api import Api
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
-CHANGING = ("Age", "Created At", "MissingPL")  # with the time, or by a controller
+CHANGING = ("Age", "Created At", "MissingPL")  # columns that change over time or are set by a controller
 MEDIA_TYPES = {"POST": "application/json", "PATCH": "application/merge-patch+json"}
 RULE, REQUEST, DEVICE = "spec.rules.0", "spec.devices.requests.0", "spec.devices.0"
 QUEUING = "spec.limited.limitResponse.queuing"
-# For each kind, what is put where into its valid object. Kubernetes says which of these are wrong.
+# For each kind, (path, value) changes to its valid example. kube-apiserver decides which results are invalid.
 CHANGES: dict[str, list[tuple[str, Any]]] = {
     "CSIDriver": [
         ("spec", {}),
@@ -152,13 +152,14 @@ def with_value(obj: dict[str, Any], path: str, value: Any) -> dict[str, Any]:
 
 
 def outcome(status: int, answer: dict[str, Any]) -> tuple[int, Any]:
-    """Return what a client compares: the code, and of an accepted object all but the metadata."""
+    """Return the status code and, for an accepted object, its generation and all fields outside the metadata."""
     content = {key: value for key, value in answer.items() if key != "metadata"}
     return status, content | {"generation": answer["metadata"].get("generation")} if status < 300 else None
 
 
 def shown(table: dict[str, Any]) -> list[tuple[str, str, Any]]:
-    cells = zip(table["columnDefinitions"], table["rows"][0]["cells"], strict=False)  # theirs may have more cells
+    # kube-apiserver may send more cells
+    cells = zip(table["columnDefinitions"], table["rows"][0]["cells"], strict=False)
     return [(each["name"], each["type"], "" if each["name"] in CHANGING else cell) for each, cell in cells]
 
 
@@ -173,7 +174,7 @@ async def test_both_store_refuse_and_show_the_same(api: Api, kubernetes_server: 
             await api.call(method, url, body, content_type=MEDIA_TYPES[method]),
             ask(kubernetes_server, method, url, body),
         )
-        # Of a change only the code counts: their controllers may have written a status meanwhile.
+        # For an update, compare only the status code: a Kubernetes controller may have written the status.
         if ours.status != theirs[0] or (method == "POST" and outcome(ours.status, ours.value) != outcome(*theirs)):
             differences.append(f"{method} {what}:\n  ours {ours.value}\n  theirs {theirs[1]}")
 

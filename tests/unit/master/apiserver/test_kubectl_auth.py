@@ -1,4 +1,4 @@
-"""Test ``kubectl auth`` and the commands that create roles, against the API itself."""
+"""Tests of ``kubectl auth`` and the kubectl commands that create roles, against the real API handler."""
 
 from __future__ import annotations
 

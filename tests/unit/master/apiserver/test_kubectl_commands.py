@@ -1,4 +1,4 @@
-"""Test commands of the real kubectl that need no node: what they create, change and show."""
+"""Tests of real kubectl commands that need no node."""
 
 from __future__ import annotations
 
@@ -91,7 +91,6 @@ async def test_of_a_replication_controller_and_services_in_front_of_it(api: Api,
 
 @pytest.mark.conformance("Kubectl, proxy port zero", "Kubectl, proxy socket")
 async def test_of_the_proxy(api: Api, tmp_path: Path) -> None:
-    """Run the proxy until its client has finished."""
     socket = tmp_path / "socket"
     async with kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:
         for way in (f"--unix-socket={socket}", "--port=0"):

@@ -1,4 +1,4 @@
-"""Test which names a node's serving certificate gets, and that it is of no use as a client's."""
+"""Tests of a node's serving certificate: the names that it gets, and that it cannot authenticate a client."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MASTER, OWN = "10.0.0.1", "10.0.0.9"
 @pytest.mark.parametrize(
     ("name", "source", "names"),
     [
-        ("w1", OWN, (OWN, "w1")),  # not the master's address, which it claims too
+        ("w1", OWN, (OWN, "w1")),  # excludes the master's address, which the node also claims
         ("w1", "192.0.2.1", ("w1",)),  # behind NAT
         ("m1", OWN, (OWN,)),
         ("10.0.0.2", OWN, (OWN,)),

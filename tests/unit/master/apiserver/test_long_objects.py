@@ -1,6 +1,6 @@
-"""Test that the cost of the longest objects grows with their length, not its square, and does not delay other requests.
+"""Tests of very large objects: their cost grows linearly with size, and they do not delay other requests.
 
-Costs are compared with each other, in processor time: the machine may be busy with other work.
+Costs are measured in CPU time and compared only with each other, because the machine may be busy.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
 APPS = "/apis/apps/v1/namespaces/default"
 TAGS = {"type": "array", "items": {"type": "string", "maxLength": 9}}
 TIMES_LONGER = 10
-TIMES_DEARER = 35  # what grows with the square would be a hundred times as dear
+TIMES_DEARER = 35  # quadratic growth would cost 100 times as much
 
 
 def _container(name: str = "c", **fields: Any) -> dict[str, Any]:
@@ -78,7 +78,7 @@ def _volumes(count: int) -> dict[str, Any]:
     return _pod(_container(volumeMounts=mounts), volumes=[{"name": f"v{n}", "emptyDir": {}} for n in range(count)])
 
 
-# What is long, where it is made, how, and how many make it long.
+# large field -> (collection path, function that builds the object, item count)
 LONG: dict[str, tuple[str, Callable[[int], dict[str, Any]], int]] = {
     "keys": (f"{CORE}/configmaps", lambda n: config_map("x", **_keys(n)), 28_000),
     "labels": (f"{CORE}/configmaps", lambda n: {"metadata": {"name": "x", "labels": _keys(n)}}, 28_000),
@@ -110,11 +110,11 @@ LONG: dict[str, tuple[str, Callable[[int], dict[str, Any]], int]] = {
 
 
 class _Steps(trio.abc.Instrument):
-    """Measure the longest time for which a step held the event loop."""
+    """An instrument that records the longest time for which a task step blocked the event loop."""
 
     def __init__(self) -> None:
         self.longest_seconds = 0.0
-        self._began = time.thread_time()  # the present step ends after this is asked for
+        self._began = time.thread_time()  # the current step is already running when the instrument is added
 
     def before_task_step(self, task: trio.lowlevel.Task) -> None:
         self._began = time.thread_time()
@@ -125,7 +125,7 @@ class _Steps(trio.abc.Instrument):
 
 @pytest.fixture
 def no_collection() -> Iterator[None]:
-    """Switch garbage collection off: the garbage of other tests would count."""
+    """Disable garbage collection, which would add the cost of other tests' garbage to the measurement."""
     gc.collect()
     gc.disable()
     yield
@@ -133,7 +133,7 @@ def no_collection() -> Iterator[None]:
 
 
 async def _cost(api: Api, path: str, obj: dict[str, Any]) -> float:
-    """Return the processor time for creating, changing and deleting an object."""
+    """Return the CPU time to create, replace and patch an object, and then delete the object."""
     body = json.dumps(obj).encode()
     began = time.process_time()
     made = await api.made("POST", path, body)
@@ -150,7 +150,7 @@ async def _cost(api: Api, path: str, obj: dict[str, Any]) -> float:
 async def test_cost_grows_with_length_not_with_its_square(api: Api, no_collection: None, what: str) -> None:
     path, make, count = LONG[what]
     await define(api, definition(version(spec={"type": "object", "properties": {"tags": TAGS}})))
-    await _cost(api, path, make(1))  # what is compiled once
+    await _cost(api, path, make(1))  # warm up: exclude one-time compilation
     short, long = [
         min([await _cost(api, path, make(length)) for _ in range(2)]) for length in (count // TIMES_LONGER, count)
     ]
@@ -176,7 +176,7 @@ async def test_an_apply_without_room_for_its_managers_names_them(api: Api) -> No
 
 
 async def _share_of_the_loop(api: Api, method: str, path: str, body: bytes, **how: Any) -> tuple[float, Answered]:
-    """Return the part of a request's processor time that held the event loop at once, and the response."""
+    """Return the longest event loop step as a fraction of the request's CPU time, and the response."""
     steps = _Steps()
     await trio.lowlevel.checkpoint()
     trio.lowlevel.add_instrument(steps)
@@ -189,9 +189,9 @@ async def _share_of_the_loop(api: Api, method: str, path: str, body: bytes, **ho
 
 
 async def test_the_loop_goes_on_while_a_long_object_is_worked_on(api: Api, no_collection: None) -> None:
-    """Leave the write out: here two states apply it, one after the other, in the loop."""
+    """Use dry runs, because the test store applies a real write to two states in turn on the event loop."""
     path, make, count = LONG["labels"]
-    await _cost(api, path, make(1))  # what is compiled once
+    await _cost(api, path, make(1))  # warm up: exclude one-time compilation
     body, dry = json.dumps(make(count)).encode(), "dryRun=All"
     share, tried = await _share_of_the_loop(api, "POST", f"{path}?{dry}", body)
     assert tried.status == 201 and share < 0.2
@@ -204,7 +204,7 @@ async def test_the_loop_goes_on_while_a_long_object_is_worked_on(api: Api, no_co
 
 
 async def test_what_is_far_too_long_is_refused_before_it_grows(api: Api, no_collection: None) -> None:
-    """Use containers of 1.7 MB that defaults would turn into an object of 10 MB."""
+    """The body has 1.7 MB of containers, which defaulting would expand to 10 MB."""
     await _cost(api, f"{CORE}/pods", _pod())
     body = json.dumps(_pod(*(_container(f"c{number}") for number in range(55_000)))).encode()
     share, answer = await _share_of_the_loop(api, "POST", f"{CORE}/pods", body)

@@ -1,4 +1,4 @@
-"""Test metrics.k8s.io, which ``kubectl top`` reads."""
+"""Tests of metrics.k8s.io, which ``kubectl top`` reads."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MIB = 1024 * 1024
 
 @pytest.fixture
 async def measured(api: Api) -> Api:
-    """Run pods a and b of default on w1; w2 is silent."""
+    """Report usage for the pods a and b on w1. The node w2 reports nothing."""
     uids = {}
     for name in ("a", "b"):
         await api.call("POST", PODS, pod(name))

@@ -1,4 +1,4 @@
-"""A master's /metrics has the names of kube-apiserver and kube-state-metrics, and shows only what one may read."""
+"""Tests of a master's /metrics: the metric names of kube-apiserver and kube-state-metrics, and authorization."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_one_object_has_a_bounded_number_of_series():
     assert text_of(made("Endpoints", subsets=[many])).count(b"\nkube_") == MAX_SAMPLES_PER_OBJECT
 
 
-@pytest.mark.program("promtool", "ran its main job", "checks the text of a master's /metrics")
+@pytest.mark.program("promtool", "ran its main job", "validates the output of a master's /metrics")
 async def test_promtool_finds_nothing_in_the_series_of_every_kind():
     api = Api()
     led_by(api, "m1")

@@ -1,6 +1,6 @@
-"""Test what a node may do through the API: everything that its pods need, and little else.
+"""Tests of the node authorizer: a node can access what its pods need, and little else.
 
-The node w1 sends the requests. It has a pod; the node w2 has another, and there are the objects that both refer to.
+The node w1 sends the requests. w1 and w2 each have one pod and the objects that the pod refers to.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Test /openapi/v2 as JSON; custom kinds beside what Kubernetes' own server publishes of them."""
+"""Tests of /openapi/v2 as JSON, comparing custom resource schemas with those that kube-apiserver publishes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SPEC = {
 
 
 def without_common_words(schema: Any) -> Any:
-    """Leave out the descriptions of the fields that every object has, which are each server's own."""
+    """Remove the descriptions of apiVersion, kind and metadata, which each server words differently."""
     if not isinstance(schema, dict):
         return schema
     return {

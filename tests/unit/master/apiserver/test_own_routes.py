@@ -1,4 +1,4 @@
-"""A route below /orchestr8/v1 is open to every user, and has that user's rights and no others."""
+"""Tests of routes under /orchestr8/v1: any authenticated user can call them, with that user's permissions."""
 
 from __future__ import annotations
 

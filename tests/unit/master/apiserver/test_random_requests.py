@@ -1,6 +1,6 @@
-"""Test that no request causes an internal error, and that every response follows the server's own documents.
+"""Fuzz tests of the API: no request causes an internal error, and every response matches the OpenAPI schemas.
 
-``O8_REQUESTS=20000`` sends more; a seed that failed is run again by its number: ``-k seed-17``.
+Set ``O8_REQUESTS=20000`` to send more requests. Rerun a failed seed by its number: ``-k seed-17``.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SEEDS = int(os.environ.get("O8_REQUESTS", "3000")) // A_SEED
 
 
 async def answer(api: Api, sent: Sent) -> Response | None:
-    """Return the response; a stream is followed until it has nothing more to send for now."""
+    """Return the response. For a stream, read until it is idle and return None."""
     response = await api.ask(sent.method, sent.path, sent.body, who=sent.who, **sent.headers)
     if isinstance(response, Response):
         return response
@@ -57,13 +57,13 @@ async def _take(data: bytes) -> None:
 
 
 async def bugs(api: Api) -> int:
-    """Return how many internal errors the server has counted: an unreachable webhook is answered with 500 as well."""
+    """Return the server's count of internal errors. A 500 alone is not a bug: an unreachable webhook causes one too."""
     text = (await api.call("GET", "/metrics")).body.decode()
     return int(text.partition("\norchestr8_api_unforeseen_errors_total ")[2].split()[0])
 
 
 async def trouble(seed: int) -> str:
-    """Return the first request of a seed that causes an internal error, or ""."""
+    """Describe the seed's first request that causes an internal error or a schema mismatch, or return ""."""
     api = Api()
     requests = Requests(api, random.Random(seed))
     await requests.learn()

@@ -1,4 +1,7 @@
-"""Test that objects which release 40eb196 accepted, and the current rules refuse, stay editable and keep their pods."""
+"""Tests of validation ratcheting.
+
+Objects that release 40eb196 accepted but the current rules reject must stay editable and keep their pods.
+"""
 
 from __future__ import annotations
 

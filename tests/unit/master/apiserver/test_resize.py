@@ -1,4 +1,4 @@
-"""Test /resize of a pod: only the resources of its containers may change."""
+"""Tests of the pod /resize subresource, which can change only resources."""
 
 from __future__ import annotations
 

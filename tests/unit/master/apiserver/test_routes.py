@@ -1,4 +1,4 @@
-"""Test paths and methods."""
+"""Tests of request routing by path and method."""
 
 from __future__ import annotations
 

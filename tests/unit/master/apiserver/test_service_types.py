@@ -1,4 +1,4 @@
-"""Test a Service that changes its type: its addresses and ports, and what its name resolves to."""
+"""Tests of changing a Service's type: its cluster IP, node ports and DNS records."""
 
 from __future__ import annotations
 

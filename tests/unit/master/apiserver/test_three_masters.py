@@ -1,4 +1,4 @@
-"""Test the API of three real masters, with virtual clock, network and disks: each of them serves, whichever leads."""
+"""Tests of the API on three real masters with a virtual clock, network and disks. Followers serve requests too."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ async def test_without_a_majority_reads_from_memory_go_on_and_the_rest_is_told_5
         await _ask(ApiHandler(_deps(world, leader)), "POST", CONFIG_MAPS, config_map("c"))
         survivor = next(name for name in world.masters if name != leader)
         api = ApiHandler(_deps(world, survivor))
-        await _ask(api, "GET", f"{CONFIG_MAPS}/c")  # linearizable: from here on it is in this master's memory
+        await _ask(api, "GET", f"{CONFIG_MAPS}/c")  # a linearizable read, so this master now has the object in memory
         for name in world.masters:
             if name != survivor:
                 await world.masters[name].kill()
@@ -171,7 +171,7 @@ async def test_the_longest_objects_reach_every_master_when_they_come_at_once(aut
         leader = await _leader(world)
         apis = {name: ApiHandler(_deps(world, name)) for name in world.masters}
         follower = next(api for name, api in apis.items() if name != leader)
-        # One that just leaves room in a batch for another, and those that JSON makes nearly as long as may be.
+        # Two objects just leave space for another in a batch. JSON escaping expands the other two to nearly the limit.
         texts = {"a": "x" * 1_040_000, "b": "\n" * 910_000, "c": "x" * 1_040_000, "d": "\n" * 910_000}
         async with trio.open_nursery() as nursery:
             for name, text in texts.items():

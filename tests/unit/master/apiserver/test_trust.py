@@ -1,4 +1,4 @@
-"""Test which trust bundles and certificates of pods are accepted, and from whom."""
+"""Tests of validation and authorization for ClusterTrustBundles and PodCertificateRequests."""
 
 from __future__ import annotations
 

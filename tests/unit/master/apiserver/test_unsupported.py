@@ -1,4 +1,4 @@
-"""Test that fields which are not carried out are named, and when they are refused."""
+"""Tests of unsupported fields: when they cause a warning, and when they are rejected."""
 
 from __future__ import annotations
 

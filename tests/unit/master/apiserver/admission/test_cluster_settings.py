@@ -1,4 +1,4 @@
-"""Test the one ClusterSettings object through the API: it always exists, and shows every default."""
+"""Tests of the ClusterSettings singleton through the API: it always exists and shows every default."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MERGE = "application/merge-patch+json"
 
 @pytest.fixture
 def there(api: Api) -> Api:
-    """Create the object as a controller does at the start."""
+    """Create the object as its controller does at startup."""
     world = World()
     (made,) = overlay_mode.decide(world.view, Key("ClusterSettings", "", "cluster"), world.now).writes
     assert isinstance(made, Create)
@@ -105,7 +105,7 @@ async def test_who_deletes_the_settings_has_the_defaults_but_for_what_is_for_goo
     gone = await there.made("DELETE", ONE)
     assert gone["details"]["uid"] == before["metadata"]["uid"]
     after = await there.made("GET", ONE)
-    assert after["metadata"]["uid"] not in ("", before["metadata"]["uid"])  # so clients see that theirs has gone
+    assert after["metadata"]["uid"] not in ("", before["metadata"]["uid"])  # lets clients detect the deletion
     assert after["spec"] == with_defaults({"spec": {"network": ranges}})["spec"]
     assert after["status"]["network"]["mode"] == "direct"
 

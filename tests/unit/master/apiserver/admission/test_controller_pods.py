@@ -1,4 +1,4 @@
-"""Test that pods of controllers pass admission as those of users do."""
+"""Tests of admission for pods that controllers create, which pass the same checks as users' pods."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.apiserver.versions.webhook import CONFIGURATIONS, configurati
 
 
 async def _controlled(api: Api, replicas: int) -> None:
-    """Run all controllers until the deployment has its pods, or an event says why not."""
+    """Run all controllers until the Deployment has its pods or a FailedCreate event appears."""
     await api.made("POST", DEPLOYMENTS, deployment(replicas=replicas))
     entry = functools.partial(admit_pods, api.deps)
     async with trio.open_nursery() as nursery:

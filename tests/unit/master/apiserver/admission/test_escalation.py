@@ -1,4 +1,4 @@
-"""Test that nobody grants more than he has, neither by a role nor by a binding."""
+"""Tests of RBAC escalation prevention: users cannot grant permissions that they do not have."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def rule(verbs: str, resources: str, group: str = "", **more: Any) -> dict[str, 
 
 @pytest.fixture
 async def api(api: Api) -> Api:
-    """Make Vera administrator of the namespace default; she may also write cluster roles, but has no other rights."""
+    """Make Vera admin of the default namespace. Her only other permission is to write cluster roles and bindings."""
     await api.made("POST", BINDINGS, binding("vera", "admin", "vera"))
     writes = role(
         "writer", rule("create update patch", "clusterroles clusterrolebindings", "rbac.authorization.k8s.io")
@@ -38,7 +38,7 @@ async def api(api: Api) -> Api:
         (ROLES, role("r", rule("*", "pods")), "* pods"),
         (BINDINGS, binding("b", "edit", "tom"), ""),
         (BINDINGS, binding("b", "cluster-admin", "vera"), "* *.*"),
-        (CLUSTER_ROLES, role("r", rule("get", "pods")), "get pods"),  # she holds it in one namespace only
+        (CLUSTER_ROLES, role("r", rule("get", "pods")), "get pods"),  # she has this permission in only one namespace
         (CLUSTER_ROLES, role("r", {"verbs": ["get"], "nonResourceURLs": ["/api/*"]}), ""),
         (CLUSTER_ROLES, role("r", {"verbs": ["get"], "nonResourceURLs": ["/metrics"]}), "get /metrics"),
         (CLUSTER_ROLES, role("r", aggregationRule={"clusterRoleSelectors": [{}]}), "* *.*"),

@@ -1,4 +1,4 @@
-"""Test LimitRanges through the API: the defaults for pods, and refusals with everything that is wrong at once."""
+"""Tests of LimitRanges through the API: defaults for pods, and errors that list every violation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that MutatingAdmissionPolicies change what is written, where a binding puts them in force."""
+"""Tests of MutatingAdmissionPolicies and their bindings."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def test_changes_are_merged_and_patched_in_their_order(api: Api) -> None:
     made = await api.made("POST", DEPLOYMENTS, deployment())
     containers = made["spec"]["template"]["spec"]["containers"]
     assert {each["name"]: each["image"] for each in containers}["mesh"] == "mesh:7" and len(containers) == 2
-    assert containers[-1]["terminationMessagePath"]  # it has its defaults
+    assert containers[-1]["terminationMessagePath"]  # defaults were applied to the added container
     assert made["metadata"]["labels"] == {"containers": "2"}
     await api.made("DELETE", f"{CONFIG_MAPS}/mesh")
     refused = await api.call("POST", DEPLOYMENTS, deployment("other"))
@@ -70,7 +70,7 @@ async def test_a_change_that_cannot_be_made_is_refused_or_ignored(api: Api, muta
     await put_in_force(api, mutation)
     refused = await api.call("POST", DEPLOYMENTS, deployment())
     assert refused.status == 422 and message in refused.value["message"]
-    if "greater" not in message:  # what the cluster refuses is no failure of the policy
+    if "greater" not in message:  # failurePolicy does not cover a result that fails validation
         ignoring = {"spec": {"failurePolicy": "Ignore"}}
         await api.made("PATCH", f"{POLICIES}/p", ignoring, content_type="application/merge-patch+json")
         assert (await api.made("POST", DEPLOYMENTS, deployment()))["spec"]["replicas"] == 2
@@ -97,7 +97,7 @@ async def test_only_what_is_meant_is_changed(api: Api) -> None:
 
 
 async def test_one_that_wants_the_last_word_has_it(api: Api) -> None:
-    """Let a later policy and a webhook change what two policies have set; only one of these is asked again."""
+    """A webhook overwrites the fields that two policies set. Only the IfNeeded policy is reinvoked."""
     await put_in_force(api, merges("Object{spec: Object.spec{replicas: 3}}"), name="a", reinvocationPolicy="IfNeeded")
     await put_in_force(api, merges("Object{spec: Object.spec{minReadySeconds: 3}}"), name="b")
     operations = [{"op": "replace", "path": f"/spec/{field}", "value": 9} for field in ("replicas", "minReadySeconds")]

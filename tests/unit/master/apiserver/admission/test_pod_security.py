@@ -1,4 +1,4 @@
-"""Test that the labels of a namespace decide which pods it takes, whoever sends them."""
+"""Tests of Pod Security admission by namespace label, and of the hostPathPrefixes setting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test what a new pod is given: its priority by its PriorityClass."""
+"""Tests of how a new pod gets its priority from its PriorityClass."""
 
 from __future__ import annotations
 

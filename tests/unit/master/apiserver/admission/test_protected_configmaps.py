@@ -1,4 +1,7 @@
-"""Whoever may write ConfigMaps still cannot direct an upgrade, or let a git source act as somebody else."""
+"""Tests of protected ConfigMaps.
+
+Permission to write ConfigMaps must not let a user control an upgrade or make a git source act as another user.
+"""
 
 from __future__ import annotations
 

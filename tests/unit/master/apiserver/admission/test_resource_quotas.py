@@ -1,4 +1,4 @@
-"""Test ResourceQuotas through the API: what is refused, and that writes at several masters never exceed them."""
+"""Tests of ResourceQuotas through the API, including concurrent writes on several masters."""
 
 from __future__ import annotations
 

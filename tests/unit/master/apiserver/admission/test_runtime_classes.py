@@ -1,4 +1,4 @@
-"""Test what a pod gets from its RuntimeClass, and which it may not name."""
+"""Tests of RuntimeClass admission: the fields that a pod inherits, and the pods that are rejected."""
 
 from __future__ import annotations
 

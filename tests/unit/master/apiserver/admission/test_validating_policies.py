@@ -1,4 +1,4 @@
-"""Test that ValidatingAdmissionPolicies are in force where a binding puts them."""
+"""Tests of ValidatingAdmissionPolicies and their bindings."""
 
 from __future__ import annotations
 

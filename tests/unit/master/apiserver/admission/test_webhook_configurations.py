@@ -1,4 +1,4 @@
-"""Test that webhook configurations take effect when created, changed and deleted, but not on their own kinds."""
+"""Tests of webhook configurations: changes take effect at once, and webhooks never apply to the configurations."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _deny(question: dict[str, Any]) -> dict[str, Any]:
 
 
 async def is_in_force(api: Api, kind: str) -> bool:
-    """Return whether a ConfigMap that is created now is changed or refused."""
+    """Return whether a webhook mutates or rejects a ConfigMap that is created now."""
     answer = await api.call("POST", f"{CONFIG_MAPS}?dryRun=All", config_map())
     return answer.status == 400 if kind == "Validating" else answer.value.get("data") == {"seen": "1"}
 

@@ -1,4 +1,4 @@
-"""Ask the same webhooks from Kubernetes' own API server and from ours: what they get and what clients read is equal."""
+"""Tests that call the same webhooks from kube-apiserver and from our API, and compare requests and errors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ STATUS = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 403
 
 @dataclass(frozen=True)
 class Case:
-    """Say how a webhook is configured, and what it answers: a ``body`` as it is, or a review with ``response``."""
+    """A webhook's configuration and reply: either a raw ``body`` or a review that contains ``response``."""
 
     response: dict[str, Any] | None = field(default_factory=lambda: {"allowed": True})
     head: dict[str, Any] = field(default_factory=dict)
@@ -66,7 +66,10 @@ CASES = {
 
 
 class Webhooks(ThreadingHTTPServer):
-    """Answer as the case that the path names. ``asked`` has the last query and review version of each."""
+    """A server that replies as the case named in the path.
+
+    ``asked`` holds the last query string and review version of each case.
+    """
 
     def __init__(self) -> None:
         super().__init__((HOST, 0), _Answering)

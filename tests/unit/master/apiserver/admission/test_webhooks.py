@@ -1,4 +1,4 @@
-"""Test that webhooks are asked about the requests that concern them, and that their answers take effect."""
+"""Tests of admission webhooks: which requests they receive, and how their responses take effect."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ async def test_a_mutating_webhook_changes_what_is_then_judged(api: Api) -> None:
     )
     async with webhook(lambda question: changes) as hook:
         await api.made("POST", MUTATING, configuration(hook.client(), "Mutating", rules=[rule]))
-        made = await api.made("POST", CRONTABS, crontab(replicas=30))  # too many, but for the webhook
+        made = await api.made("POST", CRONTABS, crontab(replicas=30))  # invalid unless the webhook lowers it
     assert made["spec"] == {"replicas": 3}
     assert made["metadata"]["uid"] == hook.asked[0]["object"]["metadata"]["uid"]
 

@@ -1,4 +1,4 @@
-"""Test APIServices as objects: the cluster's own, and what is refused, beside Kubernetes' own server."""
+"""Tests of APIService objects: the built-in ones, and validation compared with kube-apiserver."""
 
 from __future__ import annotations
 

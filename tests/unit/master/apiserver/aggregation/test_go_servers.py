@@ -1,7 +1,8 @@
-"""Test the aggregation layer against servers built on Kubernetes' apiserver library.
+"""Tests of the aggregation layer against servers built on Kubernetes' apiserver library.
 
-A kube-apiserver with a custom kind stands behind a Service, and kubectl uses that kind through our API. kube-scheduler
-stands for the servers that delegate, such as metrics-server: it reads our ConfigMap and asks us about rights.
+A kube-apiserver with a custom resource runs behind a Service, and kubectl uses that resource through our API.
+kube-scheduler stands in for servers that delegate authentication and authorization, such as metrics-server: it reads
+our ConfigMap and sends us access reviews.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ def behind_service(api: Api, port: int) -> None:
 
 
 class ExtensionServer(Server):
-    """Believes the front proxy, and shows a certificate for the Service ``web``."""
+    """A kube-apiserver that trusts the front proxy and has a certificate for the Service ``web``."""
 
     def _run(self, program: str, *arguments: str) -> None:
         if program == str(PROGRAM):
@@ -99,7 +100,7 @@ def extension(tmp_path: Path) -> Iterator[Server]:
 
 
 @pytest.mark.conformance("aggregator-supports-the-sample-apiserver")
-@pytest.mark.program("kube-apiserver", "ran its main job", "as an aggregated server, with our API but no nodes")
+@pytest.mark.program("kube-apiserver", "ran its main job", "as an aggregated API server behind our API, without nodes")
 async def test_kubectl_uses_the_kinds_of_another_server(api: Api, extension: Server, tmp_path: Path) -> None:
     behind_service(api, int(extension.url.rpartition(":")[2]))
     bundle = base64.b64encode(AUTHORITY.certificate_pem).decode()
@@ -149,7 +150,7 @@ async def test_a_server_that_delegates_learns_the_front_proxy_and_the_rights_fro
             while True:
                 if isinstance(await metrics("system:monitoring"), bytes):
                     break
-                await trio.sleep(0.2)  # it does not listen yet
+                await trio.sleep(0.2)  # the server is not listening yet
         assert (await metrics("cooks")).startswith('bad status 403: forbidden: User "alice" cannot get path "/metrics"')
         nursery.cancel_scope.cancel()
 

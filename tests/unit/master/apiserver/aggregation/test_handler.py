@@ -1,4 +1,4 @@
-"""Test requests for an aggregated group against a pod in memory that says what it was asked."""
+"""Tests of requests for an aggregated API group, against an in-memory pod that echoes each request."""
 
 from __future__ import annotations
 
@@ -168,7 +168,7 @@ async def test_watches_are_bounded_and_leave_room_for_other_requests(api: Api, a
         pods.serve = serve
         for _ in range(MAX_CONCURRENT_WATCHES):
             nursery.start_soon(call, api, "GET", f"{THINGS}?watch=true")
-        await trio.sleep(100)  # longer than any other request may take
+        await trio.sleep(100)  # longer than the timeout of other requests
         assert (await call(api, "GET", f"{THINGS}?watch=true")).status == 429
         assert (await call(api, "GET", THINGS)).status == 200
         nursery.cancel_scope.cancel()

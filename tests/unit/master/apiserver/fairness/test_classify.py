@@ -1,4 +1,4 @@
-"""Test in which queue a request waits, and how many streams a client may have."""
+"""Tests of how requests are assigned to priority levels, and of the per-user stream limit."""
 
 from __future__ import annotations
 

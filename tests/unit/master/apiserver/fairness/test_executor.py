@@ -1,4 +1,7 @@
-"""Test requests as tasks: they compute in turns, and hold nothing while they wait. Computing is a jump of the clock."""
+"""Tests of the fair executor: requests share the CPU, and hold no slot while they wait.
+
+Clock jumps simulate CPU time.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +58,7 @@ async def test_who_floods_does_not_make_others_wait_for_all_of_it(autojump_clock
 
 
 async def test_whoever_a_request_waits_for_may_ask_as_well(autojump_clock: MockClock) -> None:
-    """Behave like a webhook: all requests of a user wait for requests of the same user."""
+    """As with a webhook that calls the API, every request of a user waits for another request of that user."""
     turns, answered = FairExecutor(trio.current_time), []
 
     async def inner() -> None:
@@ -93,7 +96,7 @@ async def test_who_waits_too_long_or_behind_too_many_is_refused_before_anything_
     async with trio.open_nursery() as nursery:
         for _ in range(limits.HTTP_QUEUE_PER_USER + 3):
             nursery.start_soon(ask, 1.0)
-    # One computed at once, one was called for the next round, 50 waited: there was no room for the last.
+    # One request ran at once, one was dispatched for the next round and 50 were queued. The last did not fit.
     assert "50 requests waiting" in refused[0]
     assert refused[1:] and all("is overloaded" in message for message in refused[1:])
     assert len(begun) + len(refused) == limits.HTTP_QUEUE_PER_USER + 3

@@ -1,4 +1,4 @@
-"""Test a master's process that one user floods over HTTPS, on a loopback address of its own."""
+"""Tests of a real master process, on its own loopback address, that one user floods over HTTPS."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ from tests.cluster.api import QUICK_CURVE
 ORCHESTR8 = str(Path(sys.executable).with_name("orchestr8"))
 HOST = f"127.{64 + os.getpid() // 65536 % 64}.{os.getpid() // 256 % 256}.{os.getpid() % 256 or 1}"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-CONNECTIONS = 80  # of who floods: more than may wait for him
+CONNECTIONS = 80  # opened by the flooding user; more than the per-user queue holds
 PODS = "/api/v1/namespaces/default/pods"
-# It takes milliseconds to read, and is too short for a thread. Of cheap requests a master serves all without a queue.
+# This body takes milliseconds to parse but is too short to be parsed in a thread. Cheap requests would all be served
+# without queueing.
 COSTLY = json.dumps(
     {
         "metadata": {"name": "costly"},
@@ -43,7 +44,7 @@ START_SECONDS = 120
 
 @pytest.fixture
 def master(tmp_path: Path) -> Iterator[Path]:
-    """Start the master and return its folder."""
+    """Start the master and return its directory."""
     places = [f"--data-dir={tmp_path}/master", f"--config={tmp_path}/master.toml"]
     init = [ORCHESTR8, "master", "init", "--name=m1", f"--address={HOST}", f"--kubeconfig={tmp_path}/admin", *places]
     subprocess.run(init, check=True, capture_output=True)
@@ -62,7 +63,7 @@ def master(tmp_path: Path) -> Iterator[Path]:
 
 
 class Client:
-    """Keep one connection of an administrator. Responses are read whole, and their bodies are thrown away."""
+    """One connection of an administrator. It reads each response in full and discards the body."""
 
     def __init__(self, folder: Path, user: str) -> None:
         authority = files.load_authority(folder / "master" / "pki")
@@ -114,7 +115,7 @@ class Client:
 
 
 async def _ready(client: Client) -> None:
-    """Return when the master answers."""
+    """Wait until the master is ready."""
     with trio.fail_after(START_SECONDS):
         while True:
             try:
@@ -152,7 +153,8 @@ async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhi
 
     assert (await alice.ask("POST", CONFIG_MAPS, '{"metadata": {"name": "a"}}'))[0] == 201
     flooders = [mallory.again() for _ in range(CONNECTIONS)]
-    for client in flooders:  # one by one: on a busy machine a master closes handshakes that all share its time
+    # Connect one at a time: on a busy machine, concurrent handshakes are so slow that the master closes them.
+    for client in flooders:
         await _ready(client)
     with trio.fail_after(START_SECONDS):
         async with trio.open_nursery() as nursery:

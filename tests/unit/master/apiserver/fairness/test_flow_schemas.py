@@ -1,4 +1,4 @@
-"""Test that FlowSchemas choose the queue of a request, and PriorityLevelConfigurations its share and its length."""
+"""Tests of FlowSchemas, which select a queue, and PriorityLevelConfigurations, which set its share and length."""
 
 from __future__ import annotations
 

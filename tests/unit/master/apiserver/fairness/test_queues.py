@@ -1,4 +1,4 @@
-"""Test who computes next: nobody starves, no request overtakes another of its user, and every wait is bounded."""
+"""Tests of fair queueing: no user starves, each user's requests stay in order, and every wait is bounded."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COSTS = st.floats(0.0, 0.05)
 
 
 def busy(lanes: FairQueues) -> None:
-    """Use up the time of this round."""
+    """Use up the time budget of the current round."""
     lanes.finish_step(QueuedRequest(ALICE), limits.HTTP_ROUND_SECONDS)
 
 
@@ -63,7 +63,7 @@ def test_everybody_who_waits_is_called_once_and_in_the_order_of_his_requests(
         lanes.enqueue(turn, new=new)
         order[place, new].append(turn)
     called = lanes.dispatch()
-    for turn in called:  # grows meanwhile
+    for turn in called:  # the list grows during the loop
         lanes.finish_step(turn, costs[turn])
         called += lanes.dispatch()
     for place in PLACES:
@@ -90,7 +90,7 @@ def test_who_comes_while_others_flood_is_called_soon(
     had = served(lanes, costs | {newcomer.flow: 0.001}, rounds=1000, until=newcomer)
     assert newcomer.flow in had and sum(had.values()) < (
         4.0 if lane is PriorityLevel.BULK else 1.0
-    )  # as their weights are
+    )  # the bound depends on the level's weight
 
 
 def test_users_who_want_more_get_the_same_whatever_their_requests_cost() -> None:

@@ -1,4 +1,4 @@
-"""Test that open streams end when their account or right is gone, and continue as long as both exist."""
+"""Tests of stream reauthorization: a stream closes when its account or permission is removed, and only then."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ EDITOR = ClientCertificate("vera")
 
 @pytest.fixture
 async def api(api: Api) -> Api:
-    """Make Vera an editor; there is a pod whose commands never end."""
+    """Give Vera the edit role, and create a pod whose commands never exit."""
     await api.made("POST", BINDINGS, binding("vera", "edit", "vera"))
     status = PodStatus(phase="Running", container_statuses=(ContainerStatus(name="main", container_id="podman://1"),))
     spec = PodSpec(containers=(Container(name="main"),), node_name="w1")
@@ -123,7 +123,7 @@ async def test_kubectl_tells_why_a_command_was_cut_off(
     api: Api, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Node(FakeWorker):
-        """Take Vera's right away as soon as her command runs."""
+        """A worker that revokes Vera's permission as soon as her command runs."""
 
         async def receive(self) -> Any:
             await api.call("DELETE", f"{BINDINGS}/vera")

@@ -1,4 +1,4 @@
-"""Test which bodies are read, and which are refused before they can do harm."""
+"""Tests of request body parsing: the supported formats, and the rejection of malformed or dangerous input."""
 
 from __future__ import annotations
 

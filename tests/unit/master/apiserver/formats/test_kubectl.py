@@ -1,4 +1,4 @@
-"""Test that what the real kubectl sends in protobuf is what it would print as JSON."""
+"""Tests that the protobuf that the real kubectl sends decodes to the JSON that it prints."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ CREATED = [
 
 
 class Recorder:
-    """Serve the API and record what is written. For kinds that are not served, return what was sent."""
+    """An API server that records writes. For kinds that are not served, it echoes the request."""
 
     def __init__(self) -> None:
         self.api = Api()

@@ -1,4 +1,4 @@
-"""Ask our API and Kubernetes' own server for metadata alone, and compare what both answer."""
+"""Tests of metadata-only responses (PartialObjectMetadata), compared with those of kube-apiserver."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def theirs(kubernetes_server) -> Iterator:
 
 @pytest.fixture
 def same(api: Api, theirs, autojump_clock) -> Api:
-    """Give our API the object byte for byte as Kubernetes has stored it, except for its revision."""
+    """Store the object exactly as Kubernetes stored it, except for its revision."""
     stored = json.loads(theirs(f"{MAPS}/metadata-alone", JSON)[2])
     api.store.commit(Txn("", (), (Put(Key("ConfigMap", "default", "metadata-alone"), json.dumps(stored).encode()),)))
     return api
@@ -67,7 +67,7 @@ def without_revisions(value):
 
 
 def read_protobuf(body: bytes) -> dict:
-    """Decode an object, or a list, whose message the decoder of requests does not need to know."""
+    """Decode an object or list whose message type the request decoder does not support."""
     envelope = dict(protobuf._fields(body.removeprefix(protobuf.MAGIC)))
     type_meta = protobuf._message("meta.k8s.io/v1", "TypeMeta", envelope[1], 1)
     if not type_meta["kind"].endswith("List"):

@@ -1,4 +1,4 @@
-"""Test that bodies in protobuf have the value of their JSON, or are refused with the field that is wrong."""
+"""Tests of protobuf decoding: a body decodes to its JSON equivalent, or the error names the invalid field."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ KINDS = [
 
 
 def made(home: str, name: str, rng: random.Random, depth: int) -> Any:
-    """Return a value of that message as its JSON has it, with about half of its fields."""
+    """Return a random JSON value for the message, with about half of its fields set."""
     table = protobuf_schema.message_fields(home, name)
     value: dict[str, Any] = {}
     alternatives = [known for known in table.values() if known.instead]

@@ -1,4 +1,4 @@
-"""Test that the tables of messages agree with kubectl's own types, and have every field of our models."""
+"""Tests that the protobuf message tables match kubectl's Go types and cover every field of our models."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def package(api_version: str) -> str:
 
 
 def written(field: ProtobufField) -> str:
-    """Return the type as it stands in the table."""
+    """Return the field's type in the notation of the table."""
     form = f"{{{field.type}}}" if field.map else f"*{field.type}" if field.repeated else field.type
     return form + "?" * field.optional
 
@@ -46,7 +46,7 @@ def test_messages_are_those_that_kubectl_encodes() -> None:
         seen.add((home, name))
         ours, theirs = protobuf_schema.message_fields(home, name), kubectl.fields(address)
         if any(field.instead for field in ours.values()):
-            continue  # holds JSON: how it is read is not in its type
+            continue  # holds JSON, and the Go type does not show how it is decoded
         assert {number: ("" if field.inline else field.name, written(field)) for number, field in ours.items()} == {
             field.number: (field.name, field.form) for field in theirs
         }, name
@@ -55,7 +55,7 @@ def test_messages_are_those_that_kubectl_encodes() -> None:
         ]
 
 
-# What only our own nodes say, and they say it in JSON.
+# Only our own nodes send these fields, and they use JSON.
 NOT_IN_KUBERNETES = {("NodeStatus", "devices"), ("NodeStatus", "newestImages"), ("NodeStatus", "overlay")}
 FORMS = {
     "string": "text",
@@ -77,7 +77,7 @@ def flat(home: str, name: str) -> dict[str, ProtobufField]:
 
 
 def spoken_for(field: ProtobufField) -> ProtobufField | None:
-    """Return the field that a model can have, for a message in whose place JSON has a value."""
+    """Return the field to compare with the model, unwrapping a message that JSON represents as a bare value."""
     if field.api_version:
         alternatives = [
             each for each in protobuf_schema.message_fields(field.api_version, field.type).values() if each.instead
@@ -88,7 +88,7 @@ def spoken_for(field: ProtobufField) -> ProtobufField | None:
 
 
 def differences(cls: type[ApiStruct], home: str, name: str, seen: set[tuple[type[ApiStruct], str]]) -> Iterator[str]:
-    """Yield how the model ``cls`` and everything below it differ from their messages."""
+    """Yield the differences between the model ``cls``, including nested models, and the protobuf messages."""
     if (cls, name) in seen:
         return
     seen.add((cls, name))

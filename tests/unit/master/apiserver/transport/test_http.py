@@ -1,4 +1,4 @@
-"""Test HTTP/1.1 on a byte stream: what clients may do, what they may not, and that they leave nothing behind."""
+"""Tests of the HTTP/1.1 server on an in-memory stream: valid and invalid requests, limits and cleanup."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LONG_BODY = bytes(range(256)) * 1_000
 
 
 class Server:
-    """Serve with a handler; ``gone`` is set when a stream's ``run`` has ended in any way."""
+    """An HTTP server with a test handler. ``gone`` is set when a stream's ``run`` exits for any reason."""
 
     def __init__(self) -> None:
         self.stopping = trio.Event()
@@ -44,7 +44,7 @@ class Server:
             case "/wait":
                 await self.release.wait()
             case "/strange":
-                return Response(499)  # as a webhook may refuse
+                return Response(499)  # a webhook may deny with any status code
             case "/long":
                 return Response(body=LONG_BODY)
             case "/fail":
@@ -83,7 +83,7 @@ class Server:
 
 @asynccontextmanager
 async def connected(server: Server, lockstep: bool = False) -> AsyncIterator[Client]:
-    """Connect a client. With ``lockstep`` it buffers nothing: the server can only send what it reads."""
+    """Connect a client. With ``lockstep`` nothing is buffered, so the server can send only what the client reads."""
     pair = trio.testing.lockstep_stream_pair() if lockstep else trio.testing.memory_stream_pair()
     client, at_server = pair
     async with trio.open_nursery() as nursery:
@@ -340,7 +340,7 @@ LIKE_BEFORE = b"POST /a%20b?x=1 HTTP/1.1\r\nHost: m1\r\nAccept: x\r\nContent-Len
 
 
 async def whole_answer(stream: trio.abc.Stream) -> bytes:
-    """Return the next response, whose length is known."""
+    """Read the next response, which must have a Content-Length."""
     head = b""
     while not head.endswith(b"\r\n\r\n"):
         head += bytes(await stream.receive_some(1))
@@ -367,7 +367,7 @@ async def whole_answer(stream: trio.abc.Stream) -> bytes:
     ],
 )
 async def test_on_a_connection_that_has_seen_the_like_a_request_means_the_same(asked: bytes) -> None:
-    """Headers that came before are not parsed again; everything odd about a request is still found."""
+    """Repeated headers are not parsed again, but every irregularity in a request must still be detected."""
     server = Server()
     async with connected(server) as fresh:
         await fresh.send(asked)

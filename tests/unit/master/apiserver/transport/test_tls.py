@@ -1,4 +1,4 @@
-"""Test the real listener on a loopback address: certificates, ALPN, and clients that speak something else."""
+"""Tests of the real TLS listener on a loopback address: certificates, ALPN and non-TLS clients."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Seen:
 
 @asynccontextmanager
 async def listening(authority: ca.Authority, seen: Seen) -> AsyncIterator[int]:
-    """Yield the port of a server with a master's certificate, which has stopped cleanly when the block ends."""
+    """Yield the port of a server with a master's certificate, and stop the server cleanly on exit."""
     tls = tls_contexts.api_server(_identity(authority, certificates.master("m1", (HOST,))))
     stopping = trio.Event()
     async with trio.open_nursery() as nursery:
@@ -76,7 +76,7 @@ def _client(authority: ca.Authority, identity: TlsIdentity | None, folder: Path)
 
 
 async def _ask(port: int, context: ssl.SSLContext) -> tuple[str | None, bytes]:
-    """Return the protocol agreed on, and the status line."""
+    """Return the negotiated ALPN protocol and the status line."""
     tcp = await trio.open_tcp_stream(HOST, port)
     async with trio.SSLStream(tcp, context, server_hostname=HOST, https_compatible=True) as stream:
         await stream.send_all(b"GET /1 HTTP/1.1\r\nHost: m1\r\nConnection: close\r\n\r\n")
@@ -87,7 +87,7 @@ async def _ask(port: int, context: ssl.SSLContext) -> tuple[str | None, bytes]:
 
 
 async def _is_refused(port: int, context: ssl.SSLContext) -> bool:
-    """Return whether no byte of a response came. In TLS 1.3 a client may believe for a moment that it was accepted."""
+    """Return whether the server sent no response. In TLS 1.3, a rejected client's handshake may seem to succeed."""
     try:
         return (await _ask(port, context))[1] == b""
     except (trio.BrokenResourceError, ssl.SSLError):
@@ -186,7 +186,7 @@ async def test_a_silent_crowd_locks_nobody_out(
         neighbour = await arrive(port, nobody, "127.0.0.3")
         crowd = [await arrive(port, nobody, "127.0.0.2") for _ in range(12)]
         with trio.fail_after(5):
-            for one in crowd[:9]:  # the oldest have made room
+            for one in crowd[:9]:  # the oldest connections were evicted
                 assert await _is_closed(one)
             late = await arrive(port, admin, "127.0.0.2")
             for one in (early, late):
@@ -294,8 +294,8 @@ async def test_offered_parts_arrive_whole_and_in_order_at_a_client_that_reads_la
 async def test_a_stop_ends_streams_behind_a_whole_line_also_while_they_send(
     authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Otherwise clients report an error instead of continuing at another master."""
-    monkeypatch.setattr(limits, "HTTP_CLOSE_SECONDS", 60)  # these clients read, if slowly on a busy machine
+    """After a truncated stream, clients would report an error instead of reconnecting to another master."""
+    monkeypatch.setattr(limits, "HTTP_CLOSE_SECONDS", 60)  # these clients do read, but slowly on a busy machine
     told: list[bytes] = []
     flowing = [trio.Event() for _ in range(8)]
 

@@ -1,4 +1,4 @@
-"""Test WebSockets: whole messages in both directions, and a proper end whoever closes."""
+"""Tests of WebSockets: message reassembly in both directions, and a clean close from either side."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.apiserver.websocket import Client
 
 
 class Echo:
-    """Send back every message; ``bye`` ends it. ``ended`` says how ``run`` has ended."""
+    """A server that echoes every message until it receives ``bye``. ``ended`` records how ``run`` exited."""
 
     def __init__(self) -> None:
         self.stopping = trio.Event()
@@ -146,7 +146,7 @@ async def test_an_improper_handshake_is_a_bad_request(missing: str) -> None:
 
 
 async def test_what_is_said_after_the_clients_goodbye_was_read_finds_it_gone() -> None:
-    """Send a message and the close frame in one piece, and more while the message is handled."""
+    """The message and the close frame arrive in one read, so the echo is sent after the close was seen."""
     echo = Echo()
     async with connected(echo) as client:
         both = client.ws.send(events.BytesMessage(data=b"one")) + client.ws.send(events.CloseConnection(code=1000))

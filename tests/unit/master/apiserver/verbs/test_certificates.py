@@ -1,4 +1,4 @@
-"""Test certificates that users request: approved, signed by the CA, and never for administrators or masters."""
+"""Tests of CertificateSigningRequests: approval, signing, and rejection of administrator or master identities."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def test_a_denied_request_is_not_signed(api: Api) -> None:
 async def test_who_approves_or_signs_needs_the_right_to_for_the_signer(
     api: Api, verb: str, signer: str, asked: str, status: int
 ) -> None:
-    """Show that the right to change requests is not enough, and that each verb allows only its own write."""
+    """Permission to update the request is not enough, and each verb allows only its own kind of write."""
     rules = [
         {"verbs": ["get", "update"], "apiGroups": [GROUP], "resources": [f"{REQUESTS}/approval", f"{REQUESTS}/status"]}
     ]
@@ -130,8 +130,8 @@ async def test_each_signer_has_its_rules(api: Api, request_: dict[str, Any], sta
     ("address", "status"),
     [
         ("10.0.0.7", 201),
-        ("10.0.0.1", 403),  # a master's
-        ("10.0.0.8", 403),  # another node says that it is there
+        ("10.0.0.1", 403),  # a master's address
+        ("10.0.0.8", 403),  # another node also claims this address
         ("127.0.0.1", 403),
         ("10.96.0.1", 403),
         ("m1", 403),

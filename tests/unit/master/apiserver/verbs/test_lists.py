@@ -1,4 +1,4 @@
-"""Test lists: which revision, which objects, which page."""
+"""Tests of list requests: resource versions, selectors and pagination."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ async def test_a_page_whose_snapshot_is_forgotten_is_told_410_and_how_to_see_the
     again = codec.from_builtins("ConfigMap", {**config_map("z"), "metadata": {"name": "z", "namespace": "default"}})
     for _ in range(changes):
         api.store.put(again)
-    if changes == 1:  # a quiet cluster forgets after 5 to 10 minutes, counted from the first page
+    if changes == 1:  # in an idle cluster, the snapshot expires 5 to 10 minutes after the first page
         await trio.sleep(300)
         second = await api.made("GET", f"{CONFIG_MAPS}?limit=1&continue={token}")
         await trio.sleep(300)
@@ -127,13 +127,14 @@ async def test_a_page_whose_snapshot_is_forgotten_is_told_410_and_how_to_see_the
     " compacted away"
 )
 @pytest.mark.xfail(
-    reason="only if nothing is written meanwhile: the rest then has the resourceVersion of the first page",
+    reason="fails only if nothing is written in between: the remaining pages then have the resourceVersion "
+    "of the first page",
     strict=True,
 )
 async def test_the_rest_of_an_expired_list_has_a_newer_version_also_in_an_idle_cluster(
     autojump_clock: object, api: Api
 ) -> None:
-    """Expect what Kubernetes' clients see because its nodes write heartbeats; ours write none."""
+    """Kubernetes behaves this way because its nodes write heartbeats. Our nodes write none."""
     await _make(api, "a", "b")
     first = (await api.made("GET", f"{CONFIG_MAPS}?limit=1"))["metadata"]
     await trio.sleep(limits.LIST_CONTINUE_SECONDS + 5)

@@ -1,4 +1,4 @@
-"""Test create, read, update, patch and delete, as clients rely on them."""
+"""Tests of create, get, update, patch and delete."""
 
 from __future__ import annotations
 
@@ -306,7 +306,7 @@ async def test_a_replaced_service_keeps_its_address(api: Api) -> None:
     assert replaced["spec"]["clusterIP"] == made["spec"]["clusterIP"]
 
 
-# -- on a master that is behind -----------------------------------------------------------------------------
+# -- on a lagging master ------------------------------------------------------------------------------------
 
 
 def _stored(**data: str) -> Any:
@@ -321,7 +321,7 @@ async def test_a_follower_that_is_behind_still_answers_rightly(api: Api) -> None
         "b": "2",
     }
     api.store.put(_stored(a="9"))
-    # This master still sees b=2: that is no reason to believe that there is nothing to do.
+    # This master still sees b=2, but must not conclude that the patch changes nothing.
     assert (await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
         "a": "9",
         "b": "2",
@@ -367,7 +367,7 @@ async def test_the_last_finalizer_taken_away_removes_the_object(api: Api) -> Non
     await api.made("POST", CONFIG_MAPS, body)
     assert (await api.made("DELETE", f"{CONFIG_MAPS}/c"))["metadata"]["deletionTimestamp"]
     last = await api.made("PATCH", f"{CONFIG_MAPS}/c", {"metadata": {"finalizers": None}}, content_type=MERGE)
-    assert "finalizers" not in last["metadata"]  # else whoever cleaned up would do it again
+    assert "finalizers" not in last["metadata"]  # otherwise the finalizer's controller would clean up again
     assert (await api.call("GET", f"{CONFIG_MAPS}/c")).status == 404
 
 
@@ -449,7 +449,7 @@ async def test_an_eviction_deletes_with_the_grace_it_gives(api: Api) -> None:
     ]
 
 
-# -- when the store cannot ----------------------------------------------------------------------------------
+# -- store errors -------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(

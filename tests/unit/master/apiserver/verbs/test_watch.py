@@ -1,4 +1,4 @@
-"""Test watches: nothing is missed, nothing comes twice, and every end is reported."""
+"""Tests of watches: no event is missed or duplicated, and the client learns when a watch closes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that watches which share a writer each get every change once, whoever comes, goes or stalls."""
+"""Tests of watches that share a writer: each gets every change once, even as others join, leave or stall."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OTHER = Key("Secret", "default", "other")
 
 
 class Store(Held):
-    """Serve watches of MINE, whose lines are revisions; a bookmark is a negative one."""
+    """A store for watches of MINE. Each output line is a revision, which is negative for a bookmark."""
 
     group_key = topic = MINE
 

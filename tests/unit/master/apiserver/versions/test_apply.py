@@ -1,4 +1,4 @@
-"""Test server-side apply to objects of a custom kind: its schema says what is merged and how."""
+"""Tests of server-side apply for custom resources, whose schema defines how fields are merged."""
 
 from __future__ import annotations
 

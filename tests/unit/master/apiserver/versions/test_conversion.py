@@ -1,4 +1,4 @@
-"""Test objects whose versions a webhook converts: every verb answers in the requested version."""
+"""Tests of conversion webhooks: every verb responds in the requested version."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ async def test_watches_share_what_the_webhook_says_of_an_event(api: Api) -> None
 
 
 async def test_what_the_webhook_sees_is_one_moment_and_holds_up_nobody(api: Api) -> None:
-    """Let others write the object while the webhook works; its answer must not overwrite theirs."""
+    """Another client writes the object during the conversion. The converted copy must not overwrite that write."""
     async with webhook(converted) as hook:
         await define_converted(api, hook)
         await api.made("POST", V2, new(replicas=1))

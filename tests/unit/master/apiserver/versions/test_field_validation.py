@@ -1,4 +1,4 @@
-"""Test which unknown, repeated and missing fields of custom objects are refused, by their definition."""
+"""Tests of field validation for custom resources: unknown and duplicate fields."""
 
 from __future__ import annotations
 

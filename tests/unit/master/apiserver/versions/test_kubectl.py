@@ -1,4 +1,4 @@
-"""Test that the real kubectl can define a kind and use its objects, with the API server on a loopback address."""
+"""Tests of the real kubectl with a CRD and its objects, against an API server on a loopback address."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that custom objects are read, written, pruned, completed, checked and deleted as in Kubernetes."""
+"""Tests that custom resources are read, written, pruned, defaulted, validated and deleted as in Kubernetes."""
 
 from __future__ import annotations
 

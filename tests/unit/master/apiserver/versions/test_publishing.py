@@ -1,4 +1,4 @@
-"""Test what clients learn about custom kinds: the schemas of their versions, and how the real kubectl uses them."""
+"""Tests of the OpenAPI schemas published for CRDs, and of how the real kubectl uses them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ KEEP = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 
 async def published(api: Api, group: str = GROUP) -> dict[str, set[str]]:
-    """Return the kinds in the documents of this group, by version. OpenAPI v2 must have the same."""
+    """Return the group's kinds in OpenAPI v3 by version, and assert that OpenAPI v2 has the same kinds."""
     index = (await api.made("GET", "/openapi/v3"))["paths"]
     kinds_by_version = {}
     for place, where in index.items():

@@ -1,4 +1,4 @@
-"""Test that a StorageVersionMigration stores objects in the current version, and says how it went."""
+"""Tests of StorageVersionMigrations: rewriting objects in the storage version, and reporting progress."""
 
 from __future__ import annotations
 

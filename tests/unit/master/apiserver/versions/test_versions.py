@@ -1,4 +1,4 @@
-"""Test several versions of one kind: one is stored, each can be read, and definitions may change under objects."""
+"""Tests of CRDs with several versions, and of changing a CRD while its objects exist."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def test_a_watch_of_one_custom_object_shows_it_as_its_writers_were_answere
         image = [{"op": "add", "path": "/spec/image", "value": "a"}]
         patched = await api.made("PATCH", f"{CRONTABS}/c", image, content_type="application/json-patch+json")
         await api.made("DELETE", CRONTABS)
-        events = seen.events  # waiting takes them away
+        events = seen.events  # keep the list, because until() replaces it
         assert await seen.until(3) == [("ADDED", "c"), ("MODIFIED", "c"), ("DELETED", "c")]
     assert [event["object"] for event in events[:2]] == [made, patched]
 

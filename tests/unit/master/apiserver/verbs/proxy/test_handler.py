@@ -1,4 +1,4 @@
-"""Test requests through the API server to pods: what arrives there, and what comes back."""
+"""Tests of the API server's proxy to pods and Services: what the pod receives, and what the client gets back."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test links in pages that pass through in pieces of any size."""
+"""Tests of link rewriting in HTML that is streamed in chunks of any size."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
 from orchestr8.master.apiserver.verbs.proxy.html_links import HtmlLinkRewriter
 
 FRONT = AddressRewriter("/proxy", frozenset(("10.70.0.2:80", "m1:6443")))
-# As the pod writes them, and as clients must ask.
+# URL as the pod writes it -> URL that clients must request
 ADDRESSES = {
     "/a/b?c=/d#e": "/proxy/a/b?c=/d#e",
     "/": "/proxy/",

@@ -1,4 +1,4 @@
-"""Test that WebSockets and SPDY pass through the proxy to pods and to aggregated API servers."""
+"""Tests of WebSocket and SPDY upgrades through the proxy to pods and aggregated API servers."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def test_a_websocket_lasts_until_one_side_closes(
         accepted = await client.receive()
         assert isinstance(accepted, events.AcceptConnection) and accepted.subprotocol == "v1.chat"
         assert await client.receive() == events.BytesMessage(b"hello")
-        await trio.sleep(100)  # longer than any other request may take
+        await trio.sleep(100)  # longer than the timeout of other requests
         await client.send(events.BytesMessage(b"again"))
         assert await client.receive() == events.BytesMessage(b"again")
         if closer == "server":

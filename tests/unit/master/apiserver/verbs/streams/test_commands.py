@@ -47,7 +47,7 @@ def exec_request(query: str = "command=ls&stdout=true", offered: str = f"{V5}, {
 
 
 async def execute(worker: FakeWorker, socket: FakeSocket, query: str = "command=ls&stdout=true&stdin=true") -> Any:
-    """Return what the client gets on channel 3, or None; everything that it gets is in the socket."""
+    """Return the status sent on channel 3, or None. The socket records every message to the client."""
     answer = await execute_(deps(state_with(pod()), worker), target("exec"), exec_request(query))
     await answer.run(socket)
     assert worker.closed

@@ -1,4 +1,4 @@
-"""Test port-forward as kubectl and other clients use it, with a worker that stands in for the pod."""
+"""Tests of port-forward as kubectl and other clients use it, with a fake worker in place of the pod."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test frames of SPDY/3.1, as a client writes them and as a stranger might."""
+"""Tests of SPDY/3.1 frame parsing, with valid and malformed input."""
 
 from __future__ import annotations
 
@@ -59,11 +59,11 @@ def test_resets_pings_and_goodbyes_are_told_and_windows_and_settings_are_read_ov
 @pytest.mark.parametrize(
     "wire",
     [
-        struct.pack(">HHI", 0x8002, 1, 0),  # another version
-        struct.pack(">HHI", 0x8003, 99, 0),  # no such frame
-        struct.pack(">HHI", 0x8003, 1, 1 << 20),  # a control frame without end
-        struct.pack(">HHI", 0x8003, 6, 2) + b"ab",  # a ping cut short
-        struct.pack(">HHI", 0x8003, 1, 14) + bytes(10) + b"junk",  # headers that are not packed
+        struct.pack(">HHI", 0x8002, 1, 0),  # wrong version
+        struct.pack(">HHI", 0x8003, 99, 0),  # unknown frame type
+        struct.pack(">HHI", 0x8003, 1, 1 << 20),  # oversized control frame
+        struct.pack(">HHI", 0x8003, 6, 2) + b"ab",  # truncated ping
+        struct.pack(">HHI", 0x8003, 1, 14) + bytes(10) + b"junk",  # headers that are not valid zlib data
     ],
 )
 def test_what_no_client_sends_is_refused(wire: bytes) -> None:

@@ -1,4 +1,4 @@
-"""Test kubectl before 1.30: exec and port-forward over SPDY without a WebSocket."""
+"""Tests of exec and port-forward over plain SPDY, which kubectl used before 1.30."""
 
 from __future__ import annotations
 
