@@ -1,4 +1,4 @@
-"""Test which pods get a token mounted, the warning for a pod without one, and which tokens nodes may request."""
+"""Tests of service account token mounts, the warning for a pod without a token, and tokens that nodes request."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ async def test_what_a_pod_has_at_that_place_already_stays(api: Api) -> None:
     spec = (await api.made("POST", PODS, pod("p", containers=[container], volumes=[{"name": "own"}])))["spec"]
     assert [volume["name"] for volume in spec["volumes"]] == ["own"]
     admitted = service_accounts.with_token(Pod(spec=PodSpec(automount_service_account_token=True)), api.store.view())
-    assert not admitted.spec.volumes  # no container that could read it
+    assert not admitted.spec.volumes  # the pod has no container that could read the token
 
 
 async def test_a_node_gets_tokens_of_its_own_pods_alone(api: Api) -> None:

@@ -1,4 +1,4 @@
-"""Test which requests the audit log records, and that it neither grows forever nor delays requests."""
+"""Tests of the audit log: which requests it records, and its limits on memory and disk usage."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ async def test_what_is_only_tried_is_marked(api: Api, method: str, path: str, bo
 
 @asynccontextmanager
 async def recorded(api: Api) -> AsyncIterator[list[dict[str, Any]]]:
-    """Yield the entries; they are complete at the end of the block."""
+    """Yield the list of audit entries, which is filled when the block exits."""
     written: list[bytes] = []
     entries: list[dict[str, Any]] = []
     audit = AuditLog(written.append)

@@ -1,4 +1,4 @@
-"""Autoscalers follow custom and external metrics: what adapters are asked, and what their answers lead to."""
+"""Tests of autoscaling on custom and external metrics: adapter queries and the resulting replica counts."""
 
 from __future__ import annotations
 
@@ -55,11 +55,11 @@ def test_what_adapters_are_asked(followed: Any, path: str | None) -> None:
     [
         (metric("Pods"), values(web_0="25", web_1="15", other="999"), 4, {"averageValue": "20"}),
         (metric("Pods"), values(web_0="10500m", web_1="10"), 2, {"averageValue": "10250m"}),
-        (metric("Pods"), values(web_0="20"), 2, {"averageValue": "20"}),  # the silent one may be idle
+        (metric("Pods"), values(web_0="20"), 2, {"averageValue": "20"}),  # the pod without metrics may be idle
         (of_object("v1", "Service"), values(front="15"), 3, {"value": "15"}),
         (of_object("v1", "Service", AVERAGE), values(front="31"), 4, {"averageValue": "15500m"}),
         (QUEUE, values(a="20", b="25"), 5, {"averageValue": "22500m"}),
-        (QUEUE, values(a="21"), 2, {"averageValue": "10500m"}),  # within a tenth
+        (QUEUE, values(a="21"), 2, {"averageValue": "10500m"}),  # within the 10% tolerance
         (metric("External", WHOLE), values(a="20"), 4, {"value": "20"}),
     ],
 )

@@ -1,4 +1,4 @@
-"""Autoscalers follow what pods use, carefully: one table for the number, one for its pace, and what the status says."""
+"""Tests of autoscaler decisions: the replica count, the scaling rate and the status."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ from tests.support.autoscaler.decide import Cluster, resource
     ("loads", "metrics", "replicas"),
     [
         ((0.5, 0.5), [resource()], 2),
-        ((0.54, 0.54), [resource()], 2),  # within a tenth
+        ((0.54, 0.54), [resource()], 2),  # within the 10% tolerance
         ((0.6, 0.6), [resource()], 3),
         ((1.0, 1.0), [resource()], 4),
         ((0.8, 0.2), [resource()], 2),
-        ((1.0, None), [resource()], 2),  # the silent one may be idle
+        ((1.0, None), [resource()], 2),  # the pod without metrics may be idle
         ((1.0, 1.0), [resource(averageValue="400m")], 5),
         ((1.0, 1.0), [resource(container="web")], 4),
         ((0.5, 0.5), [resource("memory", averageUtilization=25)], 4),
-        ((0.5, 0.5), [resource("ephemeral-storage", averageValue="25Mi")], 2),  # nobody measures it
-        ((0.5, 0.5), [resource(), resource("memory", averageUtilization=10)], 6),  # the highest counts; four a time
+        ((0.5, 0.5), [resource("ephemeral-storage", averageValue="25Mi")], 2),  # this resource is not measured
+        ((0.5, 0.5), [resource(), resource("memory", averageUtilization=10)], 6),  # highest wins; at most 4 more pods
         ((0.1, 0.1), [resource("memory", averageValue="25Mi"), resource()], 4),
     ],
 )
@@ -45,7 +45,7 @@ def test_how_many_replicas_the_load_asks_for(loads: tuple[float | None, ...], me
     [
         (3600, "True", "Running", 4),
         (100, "True", "Running", 4),
-        (5, "True", "Running", 2),  # its figures are of before it was ready
+        (5, "True", "Running", 2),  # the sample predates the pod's readiness
         (100, "False", "Running", 2),
         (3600, "True", "Pending", 2),
     ],
@@ -137,7 +137,7 @@ OF_PODS = {
     [
         ((1.0, 1.0), [OF_PODS], 2, "FailedGetPodsMetric"),
         ((1.0, 1.0), [OF_PODS, resource()], 4, "ValidMetricFound"),
-        ((0.01, 0.01), [OF_PODS, resource()], 2, "FailedGetPodsMetric"),  # unknown: never fewer
+        ((0.01, 0.01), [OF_PODS, resource()], 2, "FailedGetPodsMetric"),  # a missing metric prevents scaling down
         ((None, None), [resource()], 2, "FailedGetResourceMetric"),
         ((1.0, 1.0), [resource(container="x")], 2, "FailedGetContainerResourceMetric"),
     ],
@@ -182,7 +182,7 @@ def test_a_change_by_hand_counts_for_the_policies() -> None:
 
 
 def test_the_workload_says_who_scaled_it() -> None:
-    """Check that the scaler is recorded, so that an apply which leaves the number out does not reset it."""
+    """The autoscaler must own the field, so that an apply that omits ``replicas`` does not reset it."""
     cluster = Cluster(1.0, 1.0)
     applied = ManagedFieldsEntry(
         manager="me", operation="Apply", fields_v1=msgspec.Raw(b'{"f:spec":{"f:replicas":{}}}')

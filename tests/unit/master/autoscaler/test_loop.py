@@ -1,4 +1,4 @@
-"""The loop around the decisions: looks by itself, writes, and asks nobody for usage when there is nothing to scale."""
+"""Tests of the autoscaler loop, which polls metrics only while an autoscaler exists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test /orchestr8/v1/backups: for administrators, with progress, and a last line with a result or a Status."""
+"""Tests of /orchestr8/v1/backups, which is for administrators and streams progress, then a result or a Status."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Controllers' objects are put to the bounds of their namespace as users' objects are."""
+"""Tests that LimitRanges and ResourceQuotas apply to objects that controllers create."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_a_replication_controller_tells_that_its_pods_are_refused_until_they_are
 
 
 def test_a_long_plan_never_outruns_the_quota_that_it_was_made_under(monkeypatch: Any) -> None:
-    """Parts behind the first are decided again: somebody else may have taken the place by then."""
+    """Transactions after the first must conflict, because another writer may have used the quota by then."""
     monkeypatch.setattr("orchestr8.limits.TXN_WRITES", 3)
     world = World()
     world.put(quota(pods="9"))

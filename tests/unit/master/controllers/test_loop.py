@@ -35,7 +35,7 @@ class Beating:
 
 
 class Recording:
-    """A controller that writes down when it was asked, and answers with ``plan``."""
+    """A controller that records when it is called and returns ``plan()``."""
 
     def __init__(self, plan=lambda: Plan(), pause_seconds=0.0, subjects=()):
         self.looks = []
@@ -225,7 +225,7 @@ async def test_nothing_is_created_in_a_namespace_that_is_ending(autojump_clock):
 
 
 async def test_a_deployment_and_its_service_come_up_roll_and_go(autojump_clock):
-    """All controllers together; the nodes' part is played by the test."""
+    """Run all controllers together. The test acts as the nodes."""
     world = World()
     store = LocalStore(world.state)
     world.put(node("n1"))
@@ -256,7 +256,7 @@ async def test_a_deployment_and_its_service_come_up_roll_and_go(autojump_clock):
 
 @pytest.mark.conformance("Service endpoint latency, thresholds")
 async def test_a_new_service_has_its_endpoints_soon_however_many_came_before(autojump_clock):
-    """The waits that controllers take by themselves; what they compute is measured elsewhere."""
+    """Check only the delays that controllers add. Their CPU time is measured elsewhere."""
     world = World()
     store = LocalStore(world.state)
     world.set_ready(world.put(pod("web", on="n1")))

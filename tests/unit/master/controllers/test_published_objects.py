@@ -1,4 +1,4 @@
-"""Test the objects that show the addresses of Services and the levels of requests, and requests that expire."""
+"""Tests of the controllers for IPAddresses, flow control objects and the expiry of PodCertificateRequests."""
 
 from __future__ import annotations
 

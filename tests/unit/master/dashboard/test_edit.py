@@ -1,4 +1,4 @@
-"""The server's side of the edit form."""
+"""Tests of the API route behind the dashboard's edit form."""
 
 import pytest
 

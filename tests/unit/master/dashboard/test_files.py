@@ -1,4 +1,4 @@
-"""The dashboard's files are for everybody, small, and under a policy that lets no text become a script."""
+"""Tests of the dashboard's static files: anonymous access, size and Content Security Policy."""
 
 import gzip
 import re
@@ -14,7 +14,7 @@ OWN_FILES = [
 
 
 def imported(file, found):
-    """Add to ``found`` all that a module needs before it can run."""
+    """Add the module ``file`` and its transitive imports to ``found``."""
     found.add(file.relative_to(STATIC_DIR).as_posix())
     for name in re.findall(r'from "(\.[^"]+)";', file.read_text() if file.exists() else ""):
         if (other := (file.parent / name).resolve()).relative_to(STATIC_DIR).as_posix() not in found:

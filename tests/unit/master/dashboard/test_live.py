@@ -1,4 +1,4 @@
-"""One stream carries all that a browser follows, each part under the user's own rights."""
+"""Tests of the live stream, which multiplexes a browser's watches with the user's own permissions."""
 
 import json
 import math
@@ -21,7 +21,7 @@ def live(*watches):
 
 @asynccontextmanager
 async def stream(api, browser, *watches):
-    """Yield a function that returns the next event of a name, or None when the stream has ended."""
+    """Yield a function that returns the next event with a given name, or None once the stream is closed."""
     response = await api.ask("GET", live(*watches), **browser.how)
     sender, events = trio.open_memory_channel(math.inf)
 

@@ -1,4 +1,4 @@
-"""A session has the rights of the credential behind it, at every master, and for no longer than that holds."""
+"""Tests of dashboard sessions, which work on every master and share their credential's permissions and lifetime."""
 
 from types import SimpleNamespace
 
@@ -51,7 +51,7 @@ async def test_a_link_works_once_at_whichever_master_and_writes_nothing():
     assert "orchestr8 dashboard" in answers[-1].value["message"]
     browser = Browser(min(answers, key=lambda each: each.status))
     assert [await browser.status_at(api) for api in (m1, m2, m3)] == [200, 200, 200]
-    assert (m1.store.proposals, m1.store.barriers) == (0, 3)  # those of the three lists
+    assert (m1.store.proposals, m1.store.barriers) == (0, 3)  # one barrier for each of the three list requests
 
 
 async def test_a_link_ends_with_time_and_with_too_many_newer_ones(autojump_clock):

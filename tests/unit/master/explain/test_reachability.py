@@ -1,4 +1,4 @@
-"""Who may talk to whom is what a naive reading of the policies says, which real packets are held against too."""
+"""Tests that compare reachability with the naive model of NetworkPolicies that also checks real packets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`why` and `network reach` answer the user of one namespace, and tell nothing of what that user may not read."""
+"""Tests of the routes behind `why` and `network reach`, which reveal only what the caller may read."""
 
 from __future__ import annotations
 

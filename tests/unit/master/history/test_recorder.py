@@ -43,7 +43,7 @@ async def write(api, *names):
 
 
 def compact(api):
-    """Leave the store as a snapshot does: without its recent changes."""
+    """Drop the store's recent changes, as loading a snapshot does."""
     api.store._local = State.load(api.store._local.dump())
 
 

@@ -223,7 +223,7 @@ async def test_a_namespace_comes_back_with_what_was_in_it_and_says_what_became_o
     assert "volumeName" not in (await api.made("GET", f"{core}/persistentvolumeclaims/lost"))["spec"]
     assert (await api.made("GET", f"{core}/secrets/key"))["data"] == secret(b"first")["data"]
 
-    api.remove("Secret", "other", "key")  # as if the first revert had not come so far
+    api.remove("Secret", "other", "key")  # simulate a first revert that was interrupted
     assert [each["name"] for each in (await api.revert("namespaces//other"))["steps"]] == ["key"]
 
 

@@ -1,4 +1,4 @@
-"""The revisions of a workload say who asked for each and how long it was healthy; the newest healthy one is offered."""
+"""Tests of workload revisions: their authors, their healthy time and the suggested rollback target."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def serving():
 
 
 async def roll_out(api, seconds, *, healthy):
-    """Let the real controller make the ReplicaSet, then report the Deployment as its pods would have it."""
+    """Run the real controller to create the ReplicaSet, then set the Deployment's status."""
     moment = Moment(api.deps.clock.now(), trio.current_time())
     for write in deployment.decide(api.store.view(), Key("Deployment", "default", "web"), moment).writes:
         api.store.put(write.obj)

@@ -1,4 +1,4 @@
-"""Test parts of images over HTTP: who may send them, where they go, and pull secrets from a pod's account."""
+"""Tests of uploading image blobs through the API, and of pull secrets from a pod's service account."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The history of usage from the route down to real agents, on a virtual clock."""
+"""Tests of the usage history route with real agents, on a virtual clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whoever may list Ingresses learns the dates of their certificates, and nothing else of any Secret."""
+"""Tests of the route that shows certificate dates, and no other Secret data, to users who may list Ingresses."""
 
 from __future__ import annotations
 

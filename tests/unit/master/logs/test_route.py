@@ -1,4 +1,4 @@
-"""Merged logs from the route down to the containers: real masters' code, RPC and agents, on a virtual clock."""
+"""Tests of the merged logs route with real master code, RPC and agents, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ async def test_a_deleted_pod_is_read_after_a_restart_but_not_by_a_namespace_made
         gone = await s.start("gone", "w2", "echo hello; echo last words; exit 1")
         await node.cluster.until(lambda: node.cluster.restarts("uid-gone") == 1)
         await s.delete(gone, by_force=by_force)
-        if by_force:  # its containers are still there when the name is another namespace's
+        if by_force:  # the pod's containers still exist when the namespace is re-created
             s.make_namespace("uid-anew")
         await until(lambda: node.host.deleted_logs.files)
         await node.kill_agent()

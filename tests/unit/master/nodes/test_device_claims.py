@@ -1,4 +1,4 @@
-"""What a node is told of ResourceClaims, and what its reports leave alone."""
+"""Tests of which ResourceClaims a node receives, and that its status reports preserve claim names."""
 
 from __future__ import annotations
 

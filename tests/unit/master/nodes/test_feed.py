@@ -1,4 +1,4 @@
-"""A worker is told what it needs and may see, and nothing else."""
+"""Tests of the assignments feed: a worker receives only the objects that it needs and may read."""
 
 from __future__ import annotations
 
@@ -108,7 +108,8 @@ async def test_the_full_set_holds_what_a_node_may_see_and_nothing_else(autojump_
         assert seen["status"]["addresses"] == [{"type": "InternalIP", "address": "10.0.0.9"}]
         assert seen["status"]["conditions"] == [{"type": "Ready", "status": "True"}]
         assert "capacity" not in seen["status"]
-        assert seen["metadata"]["labels"] == {"disk": "ssd"}  # its own, by which it judges pods that name it
+        # its own labels, which it needs to admit pods that set nodeName
+        assert seen["metadata"]["labels"] == {"disk": "ssd"}
         assert "labels" not in worker.objects[("Node", "", "w2")]["metadata"]
         nursery.cancel_scope.cancel()
 
@@ -124,7 +125,8 @@ async def test_changes_follow_the_full_set(autojump_clock: trio.abc.Clock) -> No
         made.store.delete(pod("mine"))
         made.store.delete(Service(metadata=meta("svc")))
         await trio.sleep(1)
-        assert sorted(name for _, _, name in worker.objects) == ["w2"]  # the secret went with its last pod
+        # the Secret is removed with the last pod that uses it
+        assert sorted(name for _, _, name in worker.objects) == ["w2"]
         nursery.cancel_scope.cancel()
 
 
@@ -232,7 +234,7 @@ async def test_a_large_set_comes_in_parts(monkeypatch: pytest.MonkeyPatch, autoj
 
 
 def _as_the_agent_sees(messages: list[dict[str, Any]]) -> list[str]:
-    """The names of the pods after the messages, by the worker's own reading of them."""
+    """Return the pod names that the agent's own code derives from ``messages``."""
     seen = AgentAssignments()
     for message in messages:
         seen = seen.accept(message)
@@ -261,7 +263,7 @@ async def test_after_losing_the_history_everybody_gets_the_full_set_again(autoju
         worker = Worker()
         nursery.start_soon(listen, made, worker)
         await trio.sleep(1)
-        for i in range(17_000):  # more than the history keeps, without a turn of the loop
+        for i in range(17_000):  # more changes than the history keeps, without yielding to the event loop
             made.store.put(ConfigMap(metadata=meta(f"c{i % 50}")))
         made.store.put(pod("mine"))
         await trio.sleep(1)
@@ -279,7 +281,7 @@ async def test_watching_costs_one_watch_however_many_workers(autojump_clock: tri
         nursery.cancel_scope.cancel()
 
 
-# -- whatever happens, what the worker knows is what a full set would say --------------------------------------
+# -- incremental updates must always add up to the full state -------------------------------------------------
 
 names = st.sampled_from(["a", "b"])
 objects = st.one_of(
@@ -322,7 +324,7 @@ def test_changes_always_add_up_to_the_full_set(script: list[tuple[str, Any]]) ->
 
 
 def _without_revision(objects: Seen) -> Seen:
-    """A write that a worker need not know of (its own status) leaves it with an older resourceVersion."""
+    """Drop resourceVersion, which is stale on a worker after writes that are not sent to it (its own status)."""
     return {
         key: {**body, "metadata": {k: v for k, v in body["metadata"].items() if k != "resourceVersion"}}
         for key, body in objects.items()

@@ -1,4 +1,4 @@
-"""Test when a node was last heard of, as seen by a master that hears some nodes itself and of others from its peers."""
+"""Tests of when a master last saw a node, based on direct heartbeats and on reports from other masters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test who is asked whether a silent node's host still answers, and what counts as an answer."""
+"""Tests of how the leader and other nodes probe the host of a silent node."""
 
 from __future__ import annotations
 
@@ -17,12 +17,15 @@ from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from tests.support.nodes.fakes import Masters, masters
 
-OLDER = None  # a worker that does not know the question
+OLDER = None  # an older worker that does not implement host.ping
 
 
 @asynccontextmanager
 async def opinion_of(made: Masters, mine: bool, others: dict[str, bool | None]) -> AsyncIterator[HostProber]:
-    """m1 leads, w1 is silent; ``others``: what each other node sees of w1, from its place at m2."""
+    """Run the prober on the leader m1 while w1 is silent.
+
+    ``mine`` is the result of m1's own ping. ``others`` maps each node connected to m2 to the result of its ping.
+    """
 
     def sees(answers: bool) -> RpcService:
         async def ping(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
@@ -73,7 +76,7 @@ async def test_a_silent_host_is_dead_when_nobody_is_answered(
     async with masters("m1", "m2") as made:
         began = trio.current_time()
         async with opinion_of(made, mine, others) as opinion:
-            await trio.sleep(7.9)  # a lease and the time until pods are replaced
+            await trio.sleep(7.9)  # the lease plus the eviction timeout
             assert is_dead(opinion.evidence("w1"), began, trio.current_time()) == dead
             assert not any(opinion.evidence(name).unanswered_at > 0 for name in others), (
                 "nobody looks for those that are well"

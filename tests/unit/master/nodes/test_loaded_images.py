@@ -1,4 +1,4 @@
-"""Images loaded by hand on their way through the masters, and the credentials that every node is told of."""
+"""Tests of distributing loaded images through the masters, and of sending registry credentials to nodes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def image(*, source: str = "", on: tuple[LoadedOn, ...] = ()) -> LoadedImage:
 
 
 def holder(asked: list[Any], *, lacks: bool = False) -> RpcService:
-    """A worker that has the part."""
+    """Return the RPC service of a worker that has the blob, unless ``lacks`` is set."""
 
     async def get(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         asked.append(params["offset"])
@@ -75,7 +75,7 @@ async def test_nobody_has_it_is_told_and_a_part_of_no_image_is_never_handed_on(a
         with pytest.raises(Unavailable, match="no node has it"):
             await fetched(made, "w2", "m1")
         made.store.put(image(on=(LoadedOn(node="w2", state="Loaded"), LoadedOn(node="w1", state="Fetching"))))
-        with pytest.raises(Unavailable, match="no node has it"):  # neither of itself nor of one that has yet to get it
+        with pytest.raises(Unavailable, match="no node has it"):  # neither the caller nor a node that is still fetching
             await fetched(made, "w2", "m1")
 
 

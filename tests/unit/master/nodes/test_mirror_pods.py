@@ -1,4 +1,4 @@
-"""A node gets mirror pods for its static pods, and no rights through them."""
+"""Tests that a node can create mirror pods for its static pods, but gains no permissions through them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Workers, scheduler and the replicated store together: three masters in memory, on a virtual clock."""
+"""Tests of workers, the scheduler and the replicated store on three in-memory masters, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class Cluster:
             await store.propose(Txn(f"put/{key_of(obj)}", (), (Put(key_of(obj), codec.encode(obj)),)))
 
     async def work(self, name: str, worker: Worker, masters: list[str]) -> None:
-        """A worker that takes the next master when it loses one, and reports every pod it is given as Running."""
+        """Run a worker that fails over to the next master and reports every assigned pod as Running."""
         host = self.network.host(name, [NODES], f"{name}:0", f"system:node:{name}")
         while True:
             for master in masters:
@@ -183,7 +183,7 @@ async def test_losing_the_leader_loses_no_pod_and_no_worker(autojump_clock: trio
 
 async def test_every_master_reaches_every_worker_after_a_master_is_lost(autojump_clock: trio.abc.Clock) -> None:
     async with cluster() as (made, workers):
-        made.kill("m1")  # w1 was there
+        made.kill("m1")  # w1 was connected to m1
         await trio.sleep(20)
         for nodes in made.nodes.values():
             for name in workers:

@@ -1,4 +1,4 @@
-"""Test that what a node says of its network outlives the start of its worker, which at first knows nothing of it."""
+"""Tests of merging a node's registration and status reports into the stored Node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that a node hears of the RuntimeClasses of its pods, also of one that is gone."""
+"""Tests that a node receives the RuntimeClasses of its pods and is notified of their deletion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test what a worker may ask of a master, over a real connection in memory."""
+"""Tests of the RPC methods that workers call on a master, over a real in-memory connection."""
 
 from __future__ import annotations
 
@@ -374,13 +374,13 @@ async def test_a_node_reports_that_it_cannot_remove_the_folder_of_a_volume(autoj
 async def test_a_master_that_lost_the_others_turns_away_who_wants_to_register_something_new(
     autojump_clock: trio.abc.Clock,
 ) -> None:
-    """Expect the refusal at once: a node that waited for it would count as silent before it asked another master."""
+    """The rejection must be immediate, or the node's lease would expire before it tried another master."""
     async with masters("m1", "m2", "m3") as made, made.worker("w1", "m1") as known, made.worker("w2", "m1") as new:
         await trio.sleep(limits.NODE_LEASE_SECONDS)
         await register(known)
         alone = [pair for other in ("m2", "m3") for pair in (("m1", f"{other}:7443"), (other, "m1:7443"))]
         await made.network.cut_off(*alone)
         await trio.sleep(limits.NODE_LEASE_SECONDS)
-        await register(known)  # nothing new: nothing to be written
+        await register(known)  # an unchanged registration needs no write
         with pytest.raises(Unavailable, match="connect to another one"):
             await register(new, sent_node("w2"))

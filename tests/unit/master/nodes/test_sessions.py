@@ -1,4 +1,4 @@
-"""Streams reach a worker from any master, and every master knows when each worker was last heard of."""
+"""Tests of opening streams to a worker from any master, and of sharing heartbeats between masters."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ async def test_a_newer_connection_of_a_worker_replaces_the_older(autojump_clock:
                 async with workers.open_stream("w1", "pod.logs", {"uid": "u1"}) as stream:
                     assert await stream.receive() == b"line 0\n"
             await trio.sleep(1)
-            # The newer one is gone; the older is not brought back behind the worker's back.
+            # The newer connection is closed, and the master does not fall back to the older one.
             with pytest.raises(Unavailable):
                 async with workers.open_stream("w1", "pod.logs", {}):
                     raise AssertionError("opened")
@@ -149,7 +149,7 @@ async def test_every_master_knows_when_each_worker_was_last_heard_of(autojump_cl
 
 
 async def test_another_connection_of_a_worker_takes_nothing_from_its_session(autojump_clock: trio.abc.Clock) -> None:
-    """It renews its certificate over one of its own."""
+    """A worker opens a second connection to renew its certificate."""
     async with masters(*THREE) as made, made.worker("w1", "m2", worker_service()) as worker:
         await settled(made)
         await register(worker)
@@ -205,7 +205,7 @@ async def test_a_broken_link_is_opened_again_although_nothing_is_to_report(
 ) -> None:
     async with masters(*THREE) as made:
         await settled(made)
-        await made.network.cut_off(("m2", "m1:7443"))  # m1 goes on asking over its own link
+        await made.network.cut_off(("m2", "m1:7443"))  # m1 keeps sending requests over its own link
         made.network.cut.clear()
         await trio.sleep(10)
         assert len(await made.nodes["m2"].workers.ask_masters("master.usage")) == 2

@@ -1,4 +1,4 @@
-"""Test that a node's usage is known to every master, wherever the node is connected, and only while it is true."""
+"""Tests that every master can read a node's recent usage, whichever master the node is connected to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a channel's Secret may say, where a namespace's channel may lead, and what becomes of users' text."""
+"""Tests of notification channels: settings, the addresses that a namespace may use, and escaping of user text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Messages reach real web and mail servers on this host, and what goes wrong is said without the address."""
+"""Tests of delivery to real local web and mail servers, and of errors that do not reveal the URL."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.notifications.delivery import outcome
 from tests.support.notifications.receivers import LOGIN, Mailbox, Webhook, babbler, server_tls
 from tests.support.ports import free_port
 
-# aiosmtpd's own warnings: of a field that it still sets itself, and of a login that it does not see to be over TLS.
+# aiosmtpd warns about a deprecated field that it sets itself, and about a login that it does not know is over TLS.
 pytestmark = pytest.mark.filterwarnings("ignore:Session.login_data is deprecated", "ignore:Requiring AUTH while not")
 
 
@@ -55,7 +55,9 @@ async def test_a_namespaces_channel_does_not_reach_this_host_under_any_spelling(
     assert hook.got == []
 
 
-@pytest.mark.program("aiosmtpd", "ran its main job", "takes notifications with STARTTLS, TLS and a login")
+@pytest.mark.program(
+    "aiosmtpd", "ran its main job", "received email notifications with STARTTLS, TLS and authentication"
+)
 @pytest.mark.parametrize("scheme", ["smtp", "smtps"])
 async def test_mail_goes_over_tls_after_a_login(tls, scheme):
     context, trusted = tls[0], {"ca.crt": tls[1]}
@@ -96,7 +98,7 @@ async def test_a_silent_server_keeps_no_connection(monkeypatch):
     monkeypatch.setattr(limits, "NOTIFICATION_SECONDS", 0.3)
     monkeypatch.setattr(
         socket.socket, "settimeout", lambda self, _: self.setblocking(True)
-    )  # as if it sent a byte now and then
+    )  # simulate a server that sends an occasional byte
     with babbler(b"") as (port, gone):
         assert "did not respond within" in await outcome(f"http://127.0.0.1:{port}")
         assert await trio.to_thread.run_sync(gone.wait, 30)

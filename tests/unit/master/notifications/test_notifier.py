@@ -1,4 +1,4 @@
-"""Who is told what and when: once, in spite of flapping, failing channels and a new leader."""
+"""Tests that each channel is notified once of its problems, despite flapping, delivery failures and failover."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ MINUTE = 60
 
 
 class Outside:
-    """Stands for all receivers. ``got`` has (the address's path, the body, whether it was guarded)."""
+    """A fake for all receivers. ``got`` holds (URL path, body, whether an address guard was used)."""
 
     def __init__(self):
         self.got, self.tries, self.refused = [], [], set()
@@ -47,7 +47,7 @@ class Outside:
         self.got.append((settings.address.path, json.loads(message), guard is not None))
 
     def story(self, path):
-        """Return for each message what it opened (+) and closed (-)."""
+        """Return the opened (+) and closed (-) problems of each message sent to ``path``."""
         bodies = (body for to, body, _ in self.got if to == path)
         return [
             [f"{sign}{each['hurts']}" for sign, key in (("+", "opened"), ("-", "closed")) for each in body[key]]
@@ -56,7 +56,7 @@ class Outside:
 
 
 class Leader:
-    """Runs a notifier on the in-memory API, whose problems are those of its state and ``problems``."""
+    """A notifier on the in-memory API. It reports the problems in the state plus those in ``problems``."""
 
     def __init__(self):
         self.api, self.outside, self.problems, self.is_full, self.asked = Api(), Outside(), [], False, 0

@@ -1,4 +1,4 @@
-"""Placing pods: where they go, in which order, and that the fast search agrees with the slow, obvious one."""
+"""Tests of a scheduling cycle: placement, order, and agreement of the optimised search with a naive one."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_a_sampled_search_looks_everywhere_before_it_gives_up(monkeypatch: pytes
     assert len(placed(made)) == 20
 
 
-# -- the slow, obvious version ------------------------------------------------------------------------------
+# -- naive reference implementation -------------------------------------------------------------------------
 
 
 def fits(each: PodInfo, on: NodeInfo, usage: NodeAllocation) -> bool:
@@ -111,7 +111,7 @@ def rating(each: PodInfo, on: NodeInfo, usage: NodeAllocation) -> int:
 
 
 def greedy(made: SchedulerCache) -> dict[str, tuple[str, frozenset[str], int]]:
-    """Pod to (node, nodes where it fitted, score), looking at every node for every pod."""
+    """Map each pod to (node, feasible nodes, score) by evaluating every node for every pod."""
     nodes = made.nodes()
     usage = {each.name: made.allocation(each.name) for each in nodes}
     zoned = len({each.zone for each in nodes}) > 1

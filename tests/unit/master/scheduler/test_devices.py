@@ -1,4 +1,4 @@
-"""The scheduler and ResourceClaims: no device is given twice, and a pod that waits for one is placed when it can be."""
+"""Tests of scheduling with ResourceClaims: no device is allocated twice, and pending pods get freed devices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``orchestr8 why``: every node with all its failed filters, and what would help."""
+"""Tests of ``orchestr8 why``, which lists every node with its failed filters and suggests fixes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each filter's yes and no, its words, and the words' agreement with the fast answer."""
+"""Tests of each scheduler filter's result and message, and that ``inspect`` agrees with ``passes``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.scheduler.cluster import cluster, node, pod, term
 
 
 def failed(wanting: Pod, on: Node, *there: Pod) -> list[FilterResult]:
-    """The failed cells for one pod and one node; checks that the fast answers agree with them, filter by filter."""
+    """Return the failed results for one pod and one node, and check that each filter's ``passes`` agrees."""
     made = cluster([on], [wanting, *there])
     (facts,) = made.pending_pods()
     (target,) = made.nodes()

@@ -1,4 +1,4 @@
-"""Test what is read from objects: requests, families, and usage that follows every change."""
+"""Tests of the scheduler's view of objects: pod requests, pod families and the incremental cache."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_families_are_forgotten_with_their_last_pod() -> None:
     assert len(families._families) == 0
 
 
-# -- the cache of the cluster ---------------------------------------------------------------------------------
+# -- the scheduler cache --------------------------------------------------------------------------------------
 
 names = st.sampled_from(["a", "b", "c"])
 pods = st.builds(

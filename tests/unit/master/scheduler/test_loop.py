@@ -1,4 +1,4 @@
-"""The scheduler at work on a store: what it writes, when it tries again, and what it does when the store says no."""
+"""Tests of the scheduler loop on a store: its writes, its retries and its handling of store errors."""
 
 from __future__ import annotations
 
@@ -177,7 +177,7 @@ async def test_a_store_that_does_not_answer_is_asked_again(error: Exception, aut
 async def test_falling_out_of_the_history_starts_afresh(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a")) as store:
         await trio.sleep(1)
-        for i in range(17_000):  # more than the history keeps, without a turn of the loop
+        for i in range(17_000):  # more changes than the history keeps, without yielding to the event loop
             store.put(with_metadata(node("a"), annotations={"i": str(i)}))
         store.put(pod("web"))
         await trio.sleep(1)

@@ -1,6 +1,6 @@
-"""Test which pods must leave so that a more important one fits.
+"""Tests of preemption.
 
-As few as possible leave, budgets come first, and nobody steals the room.
+The scheduler picks as few victims as possible, prefers to respect disruption budgets, and reserves the freed capacity.
 """
 
 from __future__ import annotations
@@ -50,11 +50,13 @@ def low(name: str, on: str, cpu: str = "1", priority: int = 0, age: int = 60) ->
     ("nodes", "there", "expected"),
     [
         ([A], [low("x", "a", "2")], ("a", {"x"})),
-        ([A], [low("x", "a"), low("y", "a", priority=5)], ("a", {"x"})),  # the less important one
-        ([A], [low("x", "a", age=60), low("y", "a", age=10)], ("a", {"y"})),  # of equals the younger one
-        ([A], [low("x", "a", "500m"), low("y", "a", "1500m", priority=5)], ("a", {"y"})),  # x alone would not do
+        ([A], [low("x", "a"), low("y", "a", priority=5)], ("a", {"x"})),  # the lower priority
+        ([A], [low("x", "a", age=60), low("y", "a", age=10)], ("a", {"y"})),  # at equal priority, the younger pod
+        # x alone would not free enough
+        ([A], [low("x", "a", "500m"), low("y", "a", "1500m", priority=5)], ("a", {"y"})),
         ([A, B], [low("x", "a", "2", priority=5), low("y", "b", "2")], ("b", {"y"})),
-        ([A, B], [*(low(f"x{i}", "a", "600m") for i in range(3)), low("y", "b", "2")], ("b", {"y"})),  # one, not two
+        # one victim instead of two
+        ([A, B], [*(low(f"x{i}", "a", "600m") for i in range(3)), low("y", "b", "2")], ("b", {"y"})),
         ([A, TAINTED], [low("x", "a", "2", priority=5), low("y", "b", "2")], ("a", {"x"})),
         ([A], [low("x", "a", "2", priority=10)], None),
         ([node("a", cpu="500m")], [low("x", "a", "500m")], None),
@@ -67,7 +69,7 @@ def test_where_the_least_is_lost(nodes: list[Node], there: list[Pod], expected: 
 
 @pytest.mark.conformance("Scheduler, Preemption for critical pod")
 def test_a_critical_pod_pushes_away_what_is_more_important_than_any_other() -> None:
-    critical = pod("critical", cpu="1", priority=2_000_000_000)  # that of system-cluster-critical
+    critical = pod("critical", cpu="1", priority=2_000_000_000)  # the priority of system-cluster-critical
     (nomination,) = nominated([A], [critical, low("x", "a", "2", priority=1_000_000_000)])
     assert node_and_victims(nomination) == ("a", {"x"})
 
@@ -140,7 +142,7 @@ async def test_victims_end_and_the_room_is_kept_for_whom_it_is_made(autojump_clo
         assert get(store, "high").status.nominated_node_name == "a"
         assert "lower-priority pods on a are being preempted" in (scheduled(store, "high").message or "")
         assert "Preempted" in {event.reason for event in store.view().list(Event)}
-        store.put(node("a", cpu="3"), pod("thief", cpu="1500m"))  # as soon as there is some room again
+        store.put(node("a", cpu="3"), pod("thief", cpu="1500m"))  # some capacity becomes free
         await trio.sleep(1)
         assert nodes_of(store) == {"x": "a", "high": "a", "thief": None}
         assert get(store, "high").status.nominated_node_name is None

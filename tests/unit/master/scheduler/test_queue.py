@@ -1,4 +1,4 @@
-"""Test who is tried next, and who waits for what."""
+"""Tests of the scheduling queue: its order, and the events that requeue unschedulable pods."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Test where pods with claims are placed, or why they wait.
-
-They go to their data, where there is room, and alone where they ask for it.
-"""
+"""Tests of scheduling pods with claims: volume node affinity, free storage and ReadWriteOncePod."""
 
 from __future__ import annotations
 
@@ -26,7 +23,7 @@ from tests.support.volumes.objects import claim, local_class, node, pod, volume
 
 
 async def placed(*objects: Any) -> FakeStore:
-    """The store after the scheduler has seen all of it."""
+    """Run the scheduler on a store with ``objects`` and return the store."""
     store = FakeStore()
     store.put(Namespace(metadata=ObjectMeta(name="default")), *objects)
     await look(store)
@@ -56,7 +53,7 @@ def why(store: FakeStore, name: str = "web") -> str:
 
 
 def bound(made: PersistentVolumeClaim, to: PersistentVolume) -> tuple[Any, Any]:
-    """Both sides of a finished binding."""
+    """Return the claim and the volume, bound to each other."""
     made = with_metadata(made, uid="uid-claim")
     reference = ObjectReference(namespace="default", name=made.metadata.name, uid="uid-claim")
     spec = msgspec.structs.replace(made.spec, volume_name=to.metadata.name)

@@ -1,4 +1,4 @@
-"""What is read of a repository, with real git on both sides, and what is refused before git sees it."""
+"""Tests of reading a repository with real git on both sides, and of validating a source before git runs."""
 
 import random
 import socket
@@ -68,7 +68,7 @@ async def test_size_and_time_are_bounded(repository, monkeypatch):
     monkeypatch.setattr(limits, "SOURCE_FETCH_SECONDS", 1)
     repository.requests.clear()
     assert "timed out after 1 s" in await failure_of(repository)
-    assert not repository.requests or hung_up.wait(30)  # so the program that git had started is gone too
+    assert not repository.requests or hung_up.wait(30)  # the helper process that git started has exited too
 
 
 @pytest.mark.parametrize(("status", "words"), [(302, "the URL that this one redirects to"), (500, "error: 500")])
@@ -97,7 +97,7 @@ async def test_a_private_repository_needs_the_right_password_and_authority(tmp_p
 
 @pytest.fixture
 def only_we_know(monkeypatch):
-    """Resolve every name to 127.0.0.2. git and ssh would take localhost for 127.0.0.1, where nobody listens."""
+    """Resolve every name to 127.0.0.2. git and ssh would resolve localhost to 127.0.0.1, where nothing listens."""
 
     async def getaddrinfo(host, port, **_):
         return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.2", port))]

@@ -1,4 +1,4 @@
-"""A source from its command to the objects: the real route, leader's loop, git and API, in one process."""
+"""Tests of syncing a git source, with the real route, leader loop, git and API in one process."""
 
 import json
 from functools import partial
@@ -106,7 +106,7 @@ async def test_commits_are_applied_and_pruned_also_by_the_next_leader_and_a_quie
     assert leader.maps() == {"a": {"other": "2"}, "mine": {}}
     before = leader.api.store.revision
     assert not (await leader.sync()).drift
-    assert leader.api.store.revision == before + 2  # the request and its answer
+    assert leader.api.store.revision == before + 2  # one write for the sync request and one for its result
     await leader.api.made("DELETE", SHOP)
     assert "a" in leader.maps() and await leader.api.made("GET", SOURCES) == {"items": []}
 
@@ -200,7 +200,7 @@ async def test_a_source_has_the_rights_of_whoever_added_it_for_as_long_as_they_l
     assert [each["name"] for each in (await api.made("GET", SOURCES, who=ANN))["items"]] == ["shop"]
     api.deps.trust.use(api.deps.trust.authorities, {"ann": int(api.deps.clock.now().timestamp())})
     assert "has lost access" in (await leader.sync({"a.yaml": config_map("a", k="2")})).error
-    api.deps.trust.use(api.deps.trust.authorities, {})  # revocations are forgotten after years
+    api.deps.trust.use(api.deps.trust.authorities, {})  # revocations expire after some years
     assert "has lost access" in (await leader.sync()).error and leader.maps()["a"] == {"k": "1"}
 
 

@@ -1,4 +1,4 @@
-"""Test that what a master keeps on its disk gets the key that the cluster asks for, while it serves."""
+"""Tests of encrypting a master's state with the configured key generation while it keeps serving."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def in_the_clear(cluster: Cluster) -> list[str]:
 
 
 async def reaches(clock: MockClock, encryption: StateEncryption, generation: int) -> None:
-    """Keys are written by a real thread: virtual time must not run ahead of it."""
+    """Wait for ``generation``. A real thread writes the keys, so virtual time must not run ahead of it."""
     clock.autojump_threshold = 0.01
     with trio.fail_after(60):
         while encryption.generation != generation:  # noqa: ASYNC110 - time is virtual

@@ -1,4 +1,4 @@
-"""Test whom recorded events name as their source."""
+"""Tests of the source component of recorded events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two processes never share a master's state."""
+"""Tests of the lock that keeps two processes from sharing a master's state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Warnings about the other masters: clocks that differ, and API ports that a firewall drops."""
+"""Tests of the warnings about other masters: clock skew, and API ports that a firewall blocks."""
 
 from __future__ import annotations
 

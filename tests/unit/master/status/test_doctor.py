@@ -1,4 +1,4 @@
-"""Any master has every host check itself, over the cluster's own connections; on a virtual clock."""
+"""Tests of running doctor on all hosts from one master, over the cluster's connections, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def test_all_are_asked_and_who_is_older_silent_or_an_hour_wrong_is_named(a
             knocked.add((address, port))
             return "open"
 
-        return Instruments(check_host, knock) if name not in ("m3", "w3") else None  # as the release: no such stream
+        return Instruments(check_host, knock) if name not in ("m3", "w3") else None  # older hosts lack this stream
 
     async with world_of(seed=1, masters=3, workers=4, instruments=instruments) as world:
         await trio.sleep(20)

@@ -1,4 +1,4 @@
-"""Test the list of masters over HTTP: who may read and change it, and what a request asks of the store."""
+"""Tests of the masters route: permissions, and the membership change that each request sends to the store."""
 
 from __future__ import annotations
 

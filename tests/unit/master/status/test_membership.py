@@ -1,4 +1,4 @@
-"""Masters that join, on real stores: who is admitted as what, and what the list says."""
+"""Tests of admitting and listing masters, on real stores."""
 
 from __future__ import annotations
 

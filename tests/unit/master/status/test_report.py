@@ -1,4 +1,4 @@
-"""Test what `orchestr8 status` says, with and without a quorum."""
+"""Tests of the output of `orchestr8 status`, with and without a quorum."""
 
 from __future__ import annotations
 

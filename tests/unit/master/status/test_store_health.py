@@ -1,4 +1,4 @@
-"""Test what status, metrics and events tell of the condition of the store."""
+"""Tests of how status, metrics and events report the health of the store."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ async def test_the_leader_writes_an_event_about_the_odd_one(autojump_clock: obje
                 await trio.sleep(0.1)
         leader = next(store for store in world.stores() if store.leads)
         odd = next(store for store in world.stores() if not store.leads)
-        odd.auditor.fail = lambda error: None  # it would end the simulated process
+        odd.auditor.fail = lambda error: None  # the real handler would terminate the simulated process
         odd._driver.replica.state.claim += 1
         with trio.fail_after(limits.AUDIT_SECONDS + 60):
             while not leader.view().list(Event):  # noqa: ASYNC110 - time is virtual

@@ -1,4 +1,4 @@
-"""Test the decisions of a rotation on random histories of hosts that come, go and answer."""
+"""Tests of CA rotation decisions on random histories of hosts that join, leave and respond."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ def test_no_step_comes_too_early_and_every_rotation_ends() -> None:
 @pytest.mark.parametrize(
     ("step", "holds_key", "is_needed"),
     [
-        (Step.TRUST, {"m1": False, "m2": False}, True),  # m3 made it and is away
-        (Step.TRUST, {"m1": False}, False),  # m2 is there and has not answered
+        (Step.TRUST, {"m1": False, "m2": False}, True),  # m3 created the key and is offline
+        (Step.TRUST, {"m1": False}, False),  # m2 is online and has not responded yet
         (Step.TRUST, {"m1": False, "m2": True}, False),
-        (Step.SIGN, {"m1": False, "m2": False}, False),  # it has signed, and m3 may bring it back
+        (Step.SIGN, {"m1": False, "m2": False}, False),  # the key has been used to sign, and m3 may still have it
         (Step.SIGN, {"m1": False, "m2": False, "m3": False}, True),
     ],
 )

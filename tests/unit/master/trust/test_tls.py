@@ -1,4 +1,4 @@
-"""Test with real TLS which hosts still reach each other when they are at different steps of a rotation."""
+"""Tests, with real TLS, of which hosts can connect when they are at different steps of a CA rotation."""
 
 from __future__ import annotations
 
@@ -55,9 +55,9 @@ async def reaches(network: TlsNetwork, address: str) -> bool:
     [
         ("before", "before TRUST"),
         ("TRUST", "before TRUST SIGN SERVE"),
-        ("SIGN", "before TRUST SIGN SERVE"),  # whoever was away from the start comes back
+        ("SIGN", "before TRUST SIGN SERVE"),  # a host that was offline from the start can reconnect
         ("SERVE", "TRUST SIGN SERVE DROP"),
-        ("DROP", "SIGN SERVE DROP"),  # whoever has confirmed SIGN comes back, and nobody with the old CA
+        ("DROP", "SIGN SERVE DROP"),  # hosts that confirmed SIGN can reconnect, but not with the old CA
     ],
 )
 async def test_who_reaches_a_master(nursery, tmp_path: Path, server: str, clients: str) -> None:

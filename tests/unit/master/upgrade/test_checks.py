@@ -1,4 +1,4 @@
-"""What refuses an upgrade or a rollback before anything is changed."""
+"""Tests of the preflight checks for an upgrade or a rollback."""
 
 from __future__ import annotations
 

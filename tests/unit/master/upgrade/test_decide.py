@@ -1,4 +1,4 @@
-"""The order of an upgrade, what stops it, and that it ends well whatever happens meanwhile."""
+"""Tests of upgrade decisions: the order of hosts, stop conditions, and recovery from faults."""
 
 from __future__ import annotations
 
@@ -155,7 +155,7 @@ def test_an_upgrade_out_of_a_restored_backup_does_not_go_on_by_itself() -> None:
 
 @pytest.mark.parametrize("seed", range(60))
 def test_whatever_happens_the_rules_hold_and_a_resumed_upgrade_ends_with_one_version(seed: int) -> None:
-    """Model.tick checks the rules: few at once, only healthy hosts, never the leader or the quorum."""
+    """``Model.tick`` checks that only a few healthy hosts restart at once, never the leader, and keeps the quorum."""
     rng = Random(seed)
     masters = [f"m{number}" for number in range(1, rng.choice((1, 2, 3, 3, 5)) + 1)]
     workers = [*(name for name in masters if rng.random() < 0.5), *(f"w{n}" for n in range(rng.randrange(6)))]

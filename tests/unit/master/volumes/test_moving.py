@@ -1,4 +1,7 @@
-"""A move and a restore on nodes in memory: whatever breaks, the data are whole in one place, and free again."""
+"""Tests of volume moves and restores on in-memory nodes.
+
+After any failure, one node has the complete data and the volume is no longer held.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ from tests.support.volumes.objects import claim, local_class, node, pod
 
 
 class Nodes:
-    """``data``: node -> volume -> bytes. ``broken``: (node, method) -> what its stream ends with."""
+    """Fake nodes. ``data`` maps node -> volume -> bytes, and ``broken`` maps (node, method) to a stream error."""
 
     def __init__(self) -> None:
         self.data: dict[str, dict[str, bytes]] = {"w1": {}, "w2": {}}
@@ -73,7 +76,7 @@ class Stream:
 
 
 class Ground:
-    """A claim whose data are on w1, and an empty w2."""
+    """A cluster with a claim whose data is on w1, and an empty node w2."""
 
     def __init__(self) -> None:
         made = World()
@@ -164,7 +167,7 @@ async def test_a_last_write_of_unknown_outcome_is_looked_up(autojump_clock: trio
 
     async def done_and_lost(txn: Txn) -> Result:
         done = await propose(txn)
-        if len(txn.writes) == 2:  # the volume and its claim: the move itself
+        if len(txn.writes) == 2:  # the transaction that commits the move writes the volume and its claim
             raise OutcomeUnknown("the connection broke")
         return done
 

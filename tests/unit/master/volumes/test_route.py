@@ -1,4 +1,4 @@
-"""Test the data of claims over HTTP: who may read and write it, and how wrong requests are answered."""
+"""Tests of the volumes route: permissions and error responses."""
 
 from __future__ import annotations
 

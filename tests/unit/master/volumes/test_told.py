@@ -1,4 +1,4 @@
-"""Test what a node hears of claims and volumes: those of its pods, the folders that it is to remove, and no others."""
+"""Tests that a node receives only the claims and volumes of its pods, and the directories that it must remove."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that work on a claim's data holds the claim, that a move ends in one transaction, and what the list says."""
+"""Tests of volume holds, the transaction that commits a move, and the volume list."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NOON = dt.datetime(2026, 1, 1, 12, tzinfo=dt.UTC)
 
 
 def world(*objects: Any) -> World:
-    """A claim with a folder on w1, and a node w2."""
+    """Create a claim with a directory on w1, and a second node w2."""
     made = World()
     for each in (local_class(mode="Immediate"), node("w1", "9Gi"), claim(size="4Gi")):
         made.put(each)

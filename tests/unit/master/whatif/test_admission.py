@@ -1,4 +1,4 @@
-"""Webhooks take part in a trial, and are told that it is a dry run; the command line prints the outcome."""
+"""Tests that whatif calls admission webhooks as dry runs, and that the CLI prints the outcome."""
 
 from orchestr8.manifests import yaml_values
 from orchestr8.master.whatif.route import WhatIf

@@ -1,4 +1,4 @@
-"""What a question answers, held against what the leader's own loops then do."""
+"""Tests that compare whatif predictions with what the leader's real loops then do."""
 
 import json
 
@@ -51,7 +51,7 @@ async def really_drain(live, name):
 
 async def test_a_drain_goes_as_foreseen_and_what_does_not_fit_has_a_remedy(live, autojump_clock):
     live.add_nodes("w1", cpu="8")
-    # On w3, db would take the room of a web pod, and the result would depend on which of them comes first.
+    # On w3, db would take the capacity of a web pod, and the result would depend on which is scheduled first.
     not_w3 = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "NotIn", "values": ["w3"]}]}
     affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [not_w3]}}}
     db = workload("db", 1, affinity=affinity)
@@ -130,7 +130,7 @@ async def test_a_lost_node_is_replaced_as_foreseen_but_not_its_stateful_pods(liv
     foreseen = live.foreseen(outcome)
     live.dead_since["w1"] = trio.current_time()
     await live.rest(30)
-    del foreseen["db", "w1"]  # it is being deleted, which nobody confirms
+    del foreseen["db", "w1"]  # the pod is terminating, but its lost node never confirms that
     assert live.placement() == foreseen
 
 

@@ -1,4 +1,4 @@
-"""Garbage collection, namespace deletion, event expiry, bootstrap: what goes when something else goes."""
+"""Tests of garbage collection, namespace deletion, expiry of events and pods, and the initial objects."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.support.controllers.cluster import World, deployment, pod, replica_se
 
 
 def family():
-    """A Deployment, its ReplicaSet, its pod."""
+    """Create a Deployment with one ReplicaSet and one pod."""
     world = World()
     top = world.put(deployment())
     middle = world.put(with_metadata(replica_set(), owner_references=(owner_reference(top),)))
@@ -42,7 +42,7 @@ def delete(world, obj, policy=None):
 
 
 def collect(world):
-    """Follows the changes as the loop does, from the whole history, until nothing is left to do."""
+    """Run the garbage collector on the whole change history, as the loop does, until nothing changes."""
     since = 0
     for _ in range(30):
         changes = world.state.since(since)
@@ -117,7 +117,7 @@ def test_an_object_goes_with_its_last_owner_only():
 
 
 def controlled():
-    """A ReplicationController and its two pods, which run on a node."""
+    """Create a ReplicationController with two pods that are bound to a node."""
     world = World()
     spec = ReplicationControllerSpec(replicas=2, template=template())
     old = world.put(ReplicationController(metadata=ObjectMeta(name="old", namespace="default"), spec=spec))
@@ -258,7 +258,7 @@ def test_what_was_written_into_a_namespace_that_is_gone_ends_too():
     assert world.list(ConfigMap) == []
 
 
-# -- events and first objects ---------------------------------------------------------------------------------
+# -- expiry and initial objects -------------------------------------------------------------------------------
 
 
 def event(world, name):

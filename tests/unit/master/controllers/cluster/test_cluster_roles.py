@@ -1,4 +1,4 @@
-"""The default roles are there, stay whole, and are the sum of what is marked for them."""
+"""Tests of the default ClusterRoles and their bindings: creation, repair and aggregation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ VIEWED = {"rbac.authorization.k8s.io/aggregate-to-view": "true"}
 
 
 def settle(world: World) -> None:
-    """Every key looked at until nothing is left to do."""
+    """Reconcile every key until nothing changes."""
     before = -1
     while before != world.state.revision:
         before = world.state.revision

@@ -27,7 +27,7 @@ def test_a_secret_for_an_account_holds_its_token_until_the_account_goes() -> Non
     meta = ObjectMeta(name="key", namespace="default", uid="uid-key", annotations=NAMED)
     world.put(Secret(metadata=meta, type="kubernetes.io/service-account-token"))
     world.settle(decide, KEY)
-    assert not world.get(Secret, "key").data  # its account may come later
+    assert not world.get(Secret, "key").data  # the account may be created later
     world.put(ACCOUNT)
     world.settle(decide, KEY)
     data = world.get(Secret, "key").data

@@ -1,4 +1,4 @@
-"""DeviceTaintRules and the pods that have their devices already."""
+"""Tests of how DeviceTaintRules affect pods whose devices are already allocated."""
 
 from __future__ import annotations
 

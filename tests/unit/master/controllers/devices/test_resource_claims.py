@@ -1,4 +1,4 @@
-"""The ResourceClaims of pods: made from templates, and released when their pods have ended."""
+"""Tests of creating ResourceClaims from templates and releasing them when their pods finish."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TEMPLATE = stored(
 
 @contextmanager
 def followed(world: World) -> Iterator[list[PlannedEvent]]:
-    """Let the controller follow what is written inside, and its own writes, without any full pass."""
+    """On exit, reconcile the changes made in the block and the controller's own writes, without a full pass."""
     revision, events = world.state.revision, []
     yield events
     while changes := list(world.state.since(revision)):

@@ -1,4 +1,4 @@
-"""The devices that nodes report, as ResourceSlices and DeviceClasses."""
+"""Tests of publishing the devices of nodes as ResourceSlices and DeviceClasses."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.controllers.cluster import World, node
 
 
 def report(world: World, name: str, devices: dict[str, tuple[str, ...]]) -> None:
-    """Write the node's devices, and let the controller look at what that concerns."""
+    """Set the node's devices and reconcile the affected keys."""
     before = world.state.revision
     world.change(world.get(Node, name, "") or world.put(node(name)), status={"devices": devices})
     for key in [key for each in world.state.since(before) for key in resource_slices.affected(each, world.view)]:

@@ -1,4 +1,4 @@
-"""Test that the Service kube-dns is made where it is missing, and that nobody's Service or address is taken for it."""
+"""Tests of creating the kube-dns Service without taking over an existing Service or IP address."""
 
 from __future__ import annotations
 

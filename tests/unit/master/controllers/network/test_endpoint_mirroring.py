@@ -1,4 +1,4 @@
-"""Endpoints that a user writes are mirrored into EndpointSlices, which nodes route by."""
+"""Tests of mirroring user-managed Endpoints into EndpointSlices, which nodes use for routing."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def subset(*addresses: str, port: int = 80) -> EndpointSubset:
 
 
 def mirrored(world: World) -> list[tuple[str | None, list[str], int | None]]:
-    """Family, addresses and port of each slice, once nothing is left to do."""
+    """Reconcile until nothing changes, then return the IP family, addresses and port of each slice."""
     world.settle(endpoint_mirroring.decide, WEB)
     return [
         (each.address_type, [endpoint.addresses[0] for endpoint in each.endpoints], each.ports[0].port)

@@ -30,7 +30,7 @@ def settle(world):
 
 
 def conditions(world):
-    """Pod name to (ready, serving, terminating), over all slices."""
+    """Map each pod name to (ready, serving, terminating), across all slices."""
     return {
         each.target_ref.name: (each.conditions.ready, each.conditions.serving, each.conditions.terminating)
         for part in world.list(EndpointSlice)

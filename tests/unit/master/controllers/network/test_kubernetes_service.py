@@ -1,4 +1,4 @@
-"""The Service of the masters themselves: there from the beginning, endpoints as masters come and go."""
+"""Tests of the ``kubernetes`` Service, whose endpoints are the masters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test where Services of type LoadBalancer are reached, and which node announces them."""
+"""Tests of address allocation for LoadBalancer Services and of choosing the node that announces an address."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ALL = Key("Service", "", "")
 
 
 class Balanced(World):
-    """Three nodes that beat once a second, unless they are ``dead``."""
+    """Three nodes that send heartbeats unless they are in ``dead``."""
 
     def __init__(self, *pools: AddressPool) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""One decision for all nodes: WireGuard where all have it, said plainly where not, and never taken back by itself."""
+"""Tests of choosing the overlay mode: WireGuard if all nodes support it, and never an automatic downgrade."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ def service(name="web", *ports, **spec):
 
 
 def allocate(wanted, others, ranges):
-    """Do what the API server does for a Service that comes to these others."""
+    """Allocate addresses for ``wanted`` as the API server would, given the existing Services ``others``."""
     world = World()
     for each in others:
         world.put(each)
@@ -191,7 +191,7 @@ def test_services_that_are_in_order_are_left_alone():
 @given(st.randoms(use_true_random=False))
 @settings(max_examples=30)
 def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_oldest_keep_theirs(rng):
-    """Follows the changes as the loop does, and looks only at what they concern."""
+    """Reconcile only the keys that each change affects, as the loop does."""
     world, asked = World(), {}
     ranges = ServiceRanges({"IPv4": IPv4Network("10.96.0.0/28")}, 30_000, 30_011, "10.70.0.0/16")
     for number in range(10):
@@ -255,7 +255,7 @@ def test_each_node_gets_a_range_of_its_own_and_keeps_it():
 
 
 def test_ranges_that_were_in_use_are_given_again_last_the_one_longest_unused_first():
-    """Pods of a node that was only cut off go on with their addresses."""
+    """The pods of a node that was only partitioned keep running with their IP addresses."""
     world = World()
     world.put(ClusterSettings(metadata=ObjectMeta(name="cluster")))
 
@@ -305,5 +305,5 @@ def test_an_address_that_an_ipaddress_keeps_for_something_else_is_not_given():
     assert service_addresses.allocate(service(), world.view, RANGES).spec.cluster_ip != first
     with pytest.raises(Invalid, match="provided IP is already allocated"):
         service_addresses.allocate(service(cluster_ip=first), world.view, RANGES)
-    holder = world.put(service(cluster_ip=first))  # it came before its own IPAddress was published
+    holder = world.put(service(cluster_ip=first))  # created before its own IPAddress was published
     assert service_addresses.allocate(holder, world.view, RANGES).spec.cluster_ip == first

@@ -1,4 +1,4 @@
-"""Test the ranges that ServiceCIDRs add: when they give addresses, what they say, and when they go."""
+"""Tests of ServiceCIDRs: allocation from added ranges, their conditions, and their deletion."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Lab(World):
         self.add("kubernetes", "10.96.0.0/30")
 
     def follow(self):
-        """Run the controller for the keys that changes wake, until nothing changes."""
+        """Reconcile the keys that each change affects, until nothing changes."""
         while changes := list(self.state.since(self._seen)):
             self._seen = self.state.revision
             followed = (each for each in changes if each.key.kind in service_cidrs.WATCHED_KINDS)

@@ -21,15 +21,15 @@ LEASE, EVICTION = limits.NODE_LEASE_SECONDS, limits.EVICTION_SECONDS
 
 
 class Cluster(World):
-    """Nodes that beat, or stop beating."""
+    """A cluster whose nodes send heartbeats unless they are in ``dead``."""
 
     def __init__(self, *nodes: str) -> None:
         super().__init__()
         self.seen: dict[str, float] = {}
         self.expected: dict[str, float] = {}
         self.dead: set[str] = set()
-        self.answering: set[str] = set()  # hosts that answer although their worker is silent
-        self.booting: set[str] = set()  # hosts that no master has heard since all of them started
+        self.answering: set[str] = set()  # hosts that respond to probes although their worker is silent
+        self.booting: set[str] = set()  # hosts whose worker has not been seen since all masters restarted
         self.answered: dict[str, float] = {}
         self.judge = FailureDetector(self, self.seconds, hosts=self)
         for name in nodes:
@@ -45,7 +45,7 @@ class Cluster(World):
         return HostEvidence(self.answered.get(name, 0.0), self.seconds, worker_was_heard=name not in self.booting)
 
     def pass_time(self, seconds: float) -> None:
-        """Advance time in steps of one second; living nodes beat, and the controller looks at every node."""
+        """Advance time in one-second steps. In each, live nodes send a heartbeat and every node is reconciled."""
         for _ in range(round(seconds)):
             self.seconds += 1
             for each in self.list(Node):
@@ -73,7 +73,7 @@ class Cluster(World):
         return {each.metadata.name for each in self.list(Pod) if each.metadata.deletion_timestamp is None}
 
     def run_pod(self, name: str, on: str, *tolerations: Toleration, owner: str = "ReplicaSet"):
-        """``owner`` "": nobody replaces it."""
+        """Create a ready pod. With an empty ``owner``, no controller would replace it."""
         reference = OwnerReference(api_version="apps/v1", kind=owner, name="web", uid="u-web", controller=True)
         created = self.put(pod(name, on=on, owner_references=(reference,) if owner else ()))
         if tolerations:
@@ -201,7 +201,7 @@ def test_a_silent_node_whose_host_still_answers_keeps_its_pods_for_a_minute():
     [
         ((), EVICTION, False, EVICTION),
         ((), EVICTION, True, limits.ANSWERING_EVICTION_SECONDS),
-        ((), 20, False, 20),  # the setting was another when the pod was made
+        ((), 20, False, 20),  # the setting was different when the pod was created
         ((), 20, True, limits.ANSWERING_EVICTION_SECONDS),
         ((Toleration(key=NOT_READY_TAINT, operator="Exists"),), EVICTION, True, limits.ANSWERING_EVICTION_SECONDS),
         ((Toleration(key=UNREACHABLE_TAINT, operator="Exists", effect="NoExecute", toleration_seconds=6),), 3, True, 6),
@@ -323,7 +323,7 @@ def test_a_new_leader_does_not_take_its_own_grace_for_a_sign_of_life():
 def test_a_new_leader_gives_every_node_a_full_lease():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
-    cluster.seconds += 3_600  # all masters were away
+    cluster.seconds += 3_600  # all masters were down
     cluster.judge = FailureDetector(cluster, cluster.seconds, hosts=cluster)
     cluster.look()
     cluster.seconds += LEASE - 1
@@ -476,7 +476,7 @@ def test_the_next_look_is_when_the_lease_would_end():
 
 
 def ordered_pod(cluster: Cluster, name: str, on: str) -> Pod:
-    """A running pod of a StatefulSet."""
+    """Create a running pod that belongs to a StatefulSet."""
     owner = OwnerReference(api_version="apps/v1", kind="StatefulSet", name="db", uid="u-db", controller=True)
     created = cluster.put(pod(name, on=on, owner_references=(owner,)))
     return cluster.set_ready(created)
@@ -491,7 +491,7 @@ def test_a_pod_of_a_stateful_set_keeps_its_name_until_its_silent_node_is_fenced(
     assert kept is not None and kept.metadata.deletion_timestamp is not None
     revision = cluster.state.revision
     cluster.pass_time(60)
-    assert cluster.state.revision == revision  # asked once, not every second
+    assert cluster.state.revision == revision  # the deletion is requested once, not every second
     fenced = cluster.get(Node, "n1", "")
     taint = Taint(key=OUT_OF_SERVICE_TAINT, value="nodeshutdown", effect="NoExecute")
     cluster.change(fenced, spec={"taints": (*fenced.spec.taints, taint)})

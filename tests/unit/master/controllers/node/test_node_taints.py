@@ -1,4 +1,4 @@
-"""A node's conditions and the taints that stand for them."""
+"""Tests of the taints that are derived from a node's conditions."""
 
 from __future__ import annotations
 

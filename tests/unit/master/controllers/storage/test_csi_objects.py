@@ -1,4 +1,4 @@
-"""What the masters do with the objects of CSI drivers as they change."""
+"""Tests of how the scheduler and the controllers react to changes of CSI objects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test what an external provisioner waits for, from a new claim to the end of its volume."""
+"""Tests of the annotations and phases that an external provisioner relies on."""
 
 from __future__ import annotations
 

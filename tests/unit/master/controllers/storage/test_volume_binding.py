@@ -1,4 +1,4 @@
-"""Test which volume a claim gets, and what it is told while it gets none."""
+"""Tests of binding claims to volumes, and of the events for claims that stay pending."""
 
 from __future__ import annotations
 

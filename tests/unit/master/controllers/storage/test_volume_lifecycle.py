@@ -1,4 +1,4 @@
-"""Test what becomes of claims and volumes in the end, and what keeps them until then."""
+"""Tests of releasing and deleting claims and volumes, and of the finalizers that protect them."""
 
 from __future__ import annotations
 

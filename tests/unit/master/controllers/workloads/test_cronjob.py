@@ -1,4 +1,4 @@
-"""CronJobs make each run once, make up for the newest that was missed, and keep a few finished Jobs."""
+"""Tests of the CronJob controller: scheduling, missed runs, concurrency policies and history limits."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MINUTE = int(EPOCH.timestamp()) // 60
 
 
 class Clockwork(World):
-    """A CronJob that is due at minutes 20, 25, 30 and so on after the start of the world, which begins at 16:40."""
+    """A CronJob that is due every five minutes. The world starts 16 min 40 s after ``EPOCH``, so minute 20 is first."""
 
     def __init__(self, **spec: Any) -> None:
         super().__init__()
@@ -39,7 +39,7 @@ class Clockwork(World):
         return cron_job
 
     def jobs(self) -> list[str]:
-        """Names, of each the minute since the start of the world."""
+        """Return the scheduled time of each Job, in minutes since ``EPOCH``."""
         return [str(int(job.metadata.name.rpartition("-")[2]) - MINUTE) for job in self.list(Job)]
 
     def at(self, minute: float) -> Plan:

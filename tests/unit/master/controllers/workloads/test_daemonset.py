@@ -1,4 +1,4 @@
-"""DaemonSets: one pod on every node that fits, updates within their bounds, and revisions to go back to."""
+"""Tests of the DaemonSet controller: node selection, rolling updates and revisions."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def rolling(**values: Any) -> DaemonSetUpdateStrategy:
 
 
 class Cluster(World):
-    """A world whose nodes start and end pods when a test says so."""
+    """A world in which the test starts and terminates the pods."""
 
     def __init__(self, *nodes: str) -> None:
         super().__init__()
@@ -69,7 +69,7 @@ class Cluster(World):
                 self.remove(pod)
 
     def run_all(self) -> None:
-        """Run until every pod is ready and nothing moves."""
+        """Run until every pod is ready and nothing changes."""
         for _ in range(100):
             before = self.state.revision
             self.look()
@@ -276,7 +276,7 @@ def test_revisions_are_kept_to_go_back_to_and_named_on_their_pods() -> None:
         cluster.update(image)
         cluster.run_all()
     newest = max(cluster.list(ControllerRevision), key=lambda each: each.revision)
-    assert len(cluster.list(ControllerRevision)) == 2  # what runs, and one to go back to
+    assert len(cluster.list(ControllerRevision)) == 2  # the current revision and one for rollback
     assert newest.data["spec"]["template"]["spec"]["containers"][0]["image"] == "web:1"
     label = "controller-revision-hash"
     assert cluster.list(Pod)[0].metadata.labels[label] == newest.metadata.labels[label]
@@ -291,7 +291,7 @@ def test_revisions_are_kept_to_go_back_to_and_named_on_their_pods() -> None:
 def test_an_update_keeps_its_bounds_whatever_pods_do(
     bounds: tuple[int | str, int | str], nodes: int, turns: list[tuple[str, int]]
 ) -> None:
-    """Check that no more nodes than allowed ever have no available pod, or two.
+    """The number of nodes with no available pod stays within maxUnavailable, and with two pods within maxSurge.
 
     Every pod is healthy once it has started.
     """

@@ -27,7 +27,7 @@ def look(world):
 
 
 def work(world, *, ready=True):
-    """All controllers look and all pods become ready, until nothing changes any more."""
+    """Run the controllers and mark pods ready until nothing changes."""
     for _ in range(200):
         before = world.state.revision
         look(world)
@@ -42,7 +42,7 @@ def work(world, *, ready=True):
 
 
 def sets(world):
-    """Image to size, oldest first."""
+    """Map each ReplicaSet's image to its replica count, oldest revision first."""
     return {
         each.spec.template.spec.containers[0].image: each.spec.replicas
         for each in sorted(world.list(ReplicaSet), key=revisions.revision_number)
@@ -312,7 +312,7 @@ def test_a_plan_made_for_an_old_spec_is_refused():
 @settings(max_examples=60, deadline=None)
 @given(st.data())
 def test_a_rolling_update_never_breaks_its_promises_whatever_pods_do(data):
-    """Controllers look in any order and number, pods change between such rounds."""
+    """Controllers reconcile in any order and any number of times. Pods change between these rounds."""
     replicas = data.draw(st.integers(1, 6))
     surge, unavailable = data.draw(st.integers(0, 3)), data.draw(st.integers(0, 3))
     world = rolled_out(replicas, surge=surge, unavailable=unavailable)
@@ -348,7 +348,7 @@ def available(world):
 
 
 def look_of(world, who):
-    """0: the Deployment; otherwise the ReplicaSet of that number, if there is one."""
+    """Reconcile the Deployment if ``who`` is 0, and otherwise the ReplicaSet with that number, if it exists."""
     if who == 0:
         look(world)
         return

@@ -1,4 +1,4 @@
-"""Test what disruption budgets allow, and that evictions never take more."""
+"""Tests of PodDisruptionBudget status, and that evictions never exceed a budget."""
 
 from __future__ import annotations
 
@@ -183,7 +183,7 @@ def test_a_pod_wakes_the_budgets_over_it_and_a_workload_all_of_its_namespace() -
 def test_an_eviction_never_leaves_fewer_than_the_budget_wants(
     spec: dict[str, Any], turns: list[tuple[str, int]]
 ) -> None:
-    """Check the budget whether or not the controller has looked in between."""
+    """The budget must hold whether or not the controller has reconciled between evictions."""
     cluster = Cluster(5, 5)
     cluster.put(budget(**spec))
     for turn, number in turns:

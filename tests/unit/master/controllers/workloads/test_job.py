@@ -1,4 +1,4 @@
-"""A Job has as many pods as it needs, counts how they end, and ends itself once and for all."""
+"""Tests of the Job controller: pod creation, counting of finished pods, and completion."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ def test_a_job_that_takes_too_long_fails_with_all_its_pods() -> None:
     cluster.seconds += 30
     pods = cluster.pods()
     cluster.look()
-    # Both are on their way out; the Job has not failed before they are gone.
+    # Both pods are terminating. The Job is not Failed until they are gone.
     assert cluster.conditions == [("FailureTarget", "DeadlineExceeded")]
     assert (cluster.numbers, cluster.job.status.terminating) == ((0, 0, 2), 2)
     cluster.delete(*pods, grace_seconds=0)

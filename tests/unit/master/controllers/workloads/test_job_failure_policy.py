@@ -1,4 +1,4 @@
-"""Test what a failed pod means (for its index, by exit code, by conditions) and when few successes are enough."""
+"""Tests of a Job's pod failure policy, per-index backoff limit and success policy."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ IGNORE_DISRUPTION = {"action": "Ignore", "onPodConditions": [{"type": "Disruptio
         ([rule("Ignore", "In", 42)], 42, (), 0, None),
         ([IGNORE_DISRUPTION], 137, DISRUPTED, 0, None),
         ([IGNORE_DISRUPTION], 137, (), 1, None),
-        ([rule("Count", "In", 42), rule("FailJob", "NotIn", 1)], 42, (), 1, None),  # the first that matches decides
+        ([rule("Count", "In", 42), rule("FailJob", "NotIn", 1)], 42, (), 1, None),  # the first matching rule wins
     ],
 )
 def test_a_policy_says_what_a_failure_means(
@@ -72,7 +72,7 @@ def test_each_index_has_its_own_limit_and_its_own_pauses() -> None:
     cluster.look()
     first = cluster.pod(1)
     cluster.end(first, code=1)
-    # The failed pod tells how often its index has failed, so it stays uncounted until the next one is there.
+    # The failed pod holds the failure count of its index, so it stays uncounted until its replacement exists.
     cluster.delete(first)
     plan = cluster.look()
     assert plan.wake_at == cluster.now.wall + timedelta(seconds=10)
@@ -145,6 +145,6 @@ def test_some_indexes_may_be_enough(success: list[Any], indexes: tuple[int, ...]
         return
     assert cluster.conditions == [("SuccessCriteriaMet", "SuccessPolicy"), ("Complete", "SuccessPolicy")]
     assert cluster.job.status.conditions[0].message == f"Matched rules at index {rule_number}"
-    # Pods that are not needed any more have not failed.
+    # Pods that are no longer needed do not count as failed.
     assert cluster.numbers == (0, len(indexes), 0)
     assert len(cluster.list(Pod)) == len(indexes)

@@ -1,4 +1,4 @@
-"""Test that a Job counts each end once and has no more pods than it may, whatever happens to pods and masters."""
+"""Tests that a Job counts each finished pod once and never has too many pods, despite pod and master failures."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from tests.support.controllers.job.cluster import SUM, Cluster, is_there
 
 
 class Life(Cluster):
-    """A Job whose pods meet with everything that can happen to them, drawn from a seed."""
+    """A Job whose pods start, finish, are deleted or are lost at random, based on a seed."""
 
     def __init__(self, seed: int, **spec: object) -> None:
         super().__init__(seed, **spec, backoffLimit=10_000)
         self.rng = random.Random(seed)
 
     def lead(self, transactions_done: int = 1_000) -> None:
-        """One look of a leader that may be gone before its whole plan is carried out."""
+        """Reconcile once, as a leader that fails after committing ``transactions_done`` transactions."""
         plan = decide(self.view, SUM, self.now, self.names)
         parts = transactions.transactions(self.view, SUM, plan, self.now.wall, self.names)
         for txn in parts[:transactions_done]:
@@ -66,7 +66,7 @@ class Life(Cluster):
             self.change(self.job, spec={"suspend": not self.job.spec.suspend})
 
     def _goes_on(self, pod: Pod) -> None:
-        """Advance the pod, as its node reports."""
+        """Advance the pod to its next phase, as its node would report."""
         if pod.metadata.deletion_timestamp is not None:
             self._is_lost(pod)
         elif pod.status.phase == "Pending":
@@ -93,7 +93,7 @@ def test_each_pod_that_has_ended_is_counted_once(
     seed: int, completions: int, parallelism: int, mode: str, policy: str
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        # So that also small plans are cut into transactions, between which a leader may be lost.
+        # Split even small plans into several transactions, so that the leader can fail between them.
         patch.setattr(transactions, "GUARDED_WRITES", 2)
         patch.setattr(job_status, "_BATCH_PODS", 1)
         life = Life(
@@ -104,7 +104,7 @@ def test_each_pod_that_has_ended_is_counted_once(
             life.lead(life.rng.choice((0, 1, 1_000)))
             life.check()
         life.change(life.job, spec={"suspend": False})
-        for _ in range(200):  # then nothing bad happens any more
+        for _ in range(200):  # from here on, no more faults occur
             life.seconds += 400
             life.lead()
             for pod in life.list(Pod):

@@ -207,7 +207,7 @@ def test_whatever_happens_to_pods_the_wanted_number_is_reached(data):
             world.change(chosen, spec={"node_name": "n1"})
         else:
             world.remove(chosen)
-    world.seconds += 3_600  # pods that failed lately hold creation up
+    world.seconds += 3_600  # wait out the backoff caused by recently failed pods
     settle(world)
     assert len(active(world)) == wanted
     assert world.get(ReplicaSet, "web").status.replicas == wanted

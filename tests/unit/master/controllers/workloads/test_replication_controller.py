@@ -1,4 +1,4 @@
-"""A ReplicationController keeps its pods as a ReplicaSet does; its selector is a plain map."""
+"""Tests of ReplicationControllers, which work like ReplicaSets but have a plain map as selector."""
 
 from __future__ import annotations
 

@@ -60,7 +60,7 @@ def test_one_step_never_takes_available_pods_below_the_minimum(bound, new, old):
 
 @given(_bounds, st.lists(_shares(), min_size=1, max_size=4))
 def test_a_rollout_can_always_go_on(bound, old):
-    """Check that when everything asked for is available, some step is left until only new pods are asked for."""
+    """If all desired pods are available, every step makes progress until only new pods are desired."""
     new, sizes = 0, [share.replicas for share in old]
     for _ in range(200):
         if new == bound.replicas and not any(sizes):

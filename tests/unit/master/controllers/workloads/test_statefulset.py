@@ -1,4 +1,4 @@
-"""StatefulSets: one pod after the other, never a name twice, updates from the highest number down, claims that stay."""
+"""Tests of the StatefulSet controller: ordered scaling, unique pod names, rolling updates and claims."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def rolling(**values: Any) -> StatefulSetUpdateStrategy:
 
 
 class Cluster(World):
-    """A world whose nodes start and end pods when a test says so."""
+    """A world in which the test starts and terminates the pods."""
 
     def names_now(self) -> list[str]:
         return sorted(pod.metadata.name for pod in self.list(Pod))
@@ -56,7 +56,7 @@ class Cluster(World):
         self.fail_probes(*names, state=ContainerState(waiting=ContainerStateWaiting(reason="CrashLoopBackOff")))
 
     def end_what_is_leaving(self) -> list[str]:
-        """Remove the terminating pods, as the nodes' agents do; pods that no node has are gone at once already."""
+        """Remove the terminating pods, as the node agents would. Unscheduled pods were already deleted at once."""
         leaving = [pod for pod in self.list(Pod) if pod.metadata.deletion_timestamp is not None]
         for pod in leaving:
             self.remove(pod)
@@ -64,7 +64,7 @@ class Cluster(World):
         return sorted(pod.metadata.name for pod in leaving)
 
     def run_all(self) -> None:
-        """Run until every wanted pod is ready and nothing moves."""
+        """Run until every desired pod is ready and nothing changes."""
         for _ in range(100):
             before = self.state.revision
             self.look()
@@ -139,7 +139,7 @@ def test_a_set_neither_grows_nor_shrinks_while_its_pods_are_not_ready() -> None:
     cluster.change(cluster.get(StatefulSet, "db"), spec={"replicas": 0})
     cluster.look()
     assert (cluster.end_what_is_leaving(), cluster.status.replicas, cluster.status.ready_replicas) == ([], 3, None)
-    cluster.start("db-0", "db-1")  # the highest does not wait for itself
+    cluster.start("db-0", "db-1")  # the highest ordinal is deleted even if it is not ready itself
     assert [cluster.end_what_is_leaving() for _ in range(3)] == [["db-2"], ["db-1"], ["db-0"]]
 
 
@@ -304,7 +304,7 @@ def test_going_back_reuses_the_revision_and_history_is_bounded() -> None:
         cluster.change(cluster.get(StatefulSet, "db"), spec={"template": template(image)})
         cluster.run_all()
     revisions = {each.metadata.name: each.revision for each in cluster.list(ControllerRevision)}
-    assert len(revisions) == 2  # what runs, and one to go back to
+    assert len(revisions) == 2  # the current revision and one for rollback
     assert revisions[cluster.status.update_revision] == max(revisions.values()) == 4
     assert first not in revisions or first == cluster.status.update_revision
 

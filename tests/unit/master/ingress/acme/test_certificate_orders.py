@@ -1,4 +1,4 @@
-"""Test which certificates are ordered, and when they are renewed."""
+"""Tests of which certificates are ordered for Ingresses, and when they are renewed."""
 
 from __future__ import annotations
 

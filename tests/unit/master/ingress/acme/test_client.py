@@ -1,4 +1,4 @@
-"""Test the client against an authority in memory that checks what RFC 8555 requires."""
+"""Tests of the ACME client against an in-memory CA that checks the requirements of RFC 8555."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ async def test_what_is_no_directory_is_told(autojump_clock: MockClock) -> None:
 
 
 def test_the_thumbprint_is_that_of_the_specification() -> None:
-    """Follow RFC 7638: the members of an EC key in alphabetical order, without blanks."""
+    """RFC 7638 hashes the members of an EC key in alphabetical order, without whitespace."""
     key = AccountKey(new_key_pem())
     canonical = json.dumps(dict(sorted(key.jwk.items())), separators=(",", ":"))
     digest = hashes.Hash(hashes.SHA256())

@@ -1,4 +1,4 @@
-"""Order a certificate from Debian's pebble on 127.0.0.1, which asks for an external account and checks no names."""
+"""Tests of external account binding against Debian's pebble on 127.0.0.1, with name validation disabled."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def _listens(port: int) -> bool:
 
 @pytest.fixture(scope="module")
 def pebble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
-    """Yield the settings that lead to it."""
+    """Start pebble and yield the ACME settings that point to it."""
     folder, now, key = tmp_path_factory.mktemp("pebble"), dt.datetime.now(dt.UTC), ca.new_key()
     authority = ca.create(now)
     (folder / "crt").write_bytes(

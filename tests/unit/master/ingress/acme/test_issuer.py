@@ -1,4 +1,4 @@
-"""Test when the issuer asks an authority: after failures, after Retry-After, and for renewals. Time is virtual."""
+"""Tests of when the issuer contacts the CA: after failures, after Retry-After and for renewals. Time is virtual."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MINUTE, HOUR = 60, 3_600
 
 
 class World(Authority):
-    """Play the authority, the proxy and DNS. ``orders`` has what was ordered; ``refusal`` answers orders if set."""
+    """A fake CA, proxy and DNS. ``orders`` records the orders. If ``refusal`` is set, it is their response."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         super().__init__()
@@ -131,7 +131,7 @@ async def test_a_certificate_is_renewed_when_the_authority_says_so(
     assert 60 <= (renew_at - NOW).days < 62
     await trio.sleep(2.5 * HOUR)
     assert world.asked_about == [first] * 3 and world.store.revision == revision
-    world.window_days = (-2, -1)  # it is about to revoke
+    world.window_days = (-2, -1)  # the CA is about to revoke the certificate
     await trio.sleep(3 * HOUR)
     assert [order.get("replaces") for order in world.orders] == [None, first]
     assert certificate_id(world.secret.data["tls.crt"]) not in ("", first)

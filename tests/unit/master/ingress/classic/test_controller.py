@@ -1,4 +1,4 @@
-"""Test what the controller of Ingress writes."""
+"""Tests of the objects that the Ingress controller writes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that the annotations of ingress-nginx have their effect in real HAProxy, or are named."""
+"""Tests that real HAProxy honours the ingress-nginx annotations, and that unsupported ones are reported."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def asking(serve):
 
 @pytest.fixture
 def own_backend(proxy, echoes):
-    """Return a function that starts an echo at an address of its own and returns a Service for it."""
+    """Return a function that starts an echo server on its own address and returns a Service for it."""
 
     def start(name, port, **how):
         address, _ = echoes.start(name, address=(proxy.address.replace("127.77.", "127.96."), port), **how)
@@ -224,7 +224,7 @@ def test_hostile_text_in_annotations_paths_and_names_costs_no_neighbour(serve):
     names += [f"session-cookie-{each}" for each in ("name", "path", "max-age")]
 
     def text():
-        return hostile(rng).replace("\ud800", "")  # which JSON does not carry
+        return hostile(rng).replace("\ud800", "")  # JSON cannot encode a lone surrogate
 
     bad = [web({**valid, name: text()}, name=f"a{n}", host=f"a{n}.com") for n, name in enumerate(names * 12)]
     bad += [web({"use-regex": str(n % 2 == 0)}, f"/{text()}", name=f"p{n}", host=f"p{n}.com") for n in range(100)]

@@ -1,4 +1,4 @@
-"""Test that what one namespace puts into its Ingresses, Services and Secrets does not affect others' sites."""
+"""Tests that one namespace's Ingresses, Services and Secrets cannot affect the sites of other namespaces."""
 
 from __future__ import annotations
 
@@ -57,9 +57,9 @@ def served(request, serve, tmp_path):
 
 @contextmanager
 def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
-    """Run the real proxy on this host's loopback.
+    """Run real Caddy on the loopback interface.
 
-    Yield a function that returns the name in the certificate that a host shows, or "" if it shows none.
+    Yield a function that returns the common name of the certificate served for a host, or "" if there is none.
     """
     ports = free_port(), free_port()
     config = caddy.config(view, beside_haproxy=False)

@@ -1,4 +1,4 @@
-"""Test what a set of Ingresses asks for, of real HAProxy and of Caddy's configuration."""
+"""Tests of Ingress routing, with real HAProxy and with Caddy's configuration."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ B = service("b", "10.96.0.2", ("web", 8080), ("admin", 9000))
 
 @pytest.fixture(params=["haproxy", "caddy"])
 def dialled(request, serve):
-    """Return a function that tells where a request is sent, or the status if the proxy answers itself."""
+    """Return a function that returns the backend of a request, or the status if the proxy itself responds."""
 
     def by_haproxy(view: View, host: str, path: str) -> str:
         answer = serve(view).ask(HTTP, host, path)
@@ -30,7 +30,7 @@ def dialled(request, serve):
 
 
 def _by_caddy(view: View, host: str, path: str) -> str:
-    """Return where the configuration, read as Caddy reads it, sends a request, or a status if Caddy answers itself."""
+    """Evaluate the configuration as Caddy would. Return the backend, or the status if Caddy itself responds."""
     config = caddy.config(view, beside_haproxy=False)
     return _first(config["apps"]["http"]["servers"]["http"]["routes"], host, path)
 
@@ -54,7 +54,7 @@ def _matches(match: dict[str, Any], host: str, path: str) -> bool:
     return re.search(match["path_regexp"]["pattern"], path) is not None
 
 
-# Kubernetes, "Ingress", Examples: the kind and path of a rule, the request's path, whether it matches
+# From the examples on the Kubernetes page "Ingress": path type, rule path, request path, whether it matches.
 TRUTH = [
     ("Prefix", "/", "/any/path", True),
     ("Exact", "/foo", "/foo", True),

@@ -1,4 +1,4 @@
-"""Who loses what when the proxies' configuration is full."""
+"""Tests of which routes are dropped when the proxy configuration reaches its size limit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from orchestr8.master.status.problems.proxies import ingress_problems
 from tests.support.ingress.gateway.lab import POOL
 from tests.support.ingress.gateway.manifests import ALL, gateway, ingress, listener, route, rule
 
-ROOM_BYTES = 36_100 + len(SUPERVISOR)  # of which some 12,000 are left for routes
+ROOM_BYTES = 36_100 + len(SUPERVISOR)  # about 12,000 bytes of this are left for routes
 
 
 @pytest.fixture(autouse=True)
@@ -23,7 +23,7 @@ def little_room(monkeypatch):
 
 
 def heavy(number):
-    """Return five paths, which take some 2,600 bytes when compressed."""
+    """Return five paths that compress to about 2,600 bytes."""
     return [f"/{random.Random(5 * number + each).randbytes(450).hex()}" for each in range(5)]
 
 

@@ -1,4 +1,4 @@
-"""Which certificates are ordered for listeners, and that the authority's challenge is answered."""
+"""Tests of certificate orders for Gateway listeners, and of serving the ACME challenge."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.ingress.gateway.manifests import (
     rule,
 )
 
-DIRECTORY = "https://ca.invalid/directory"  # never asked
+DIRECTORY = "https://ca.invalid/directory"  # never contacted
 
 
 @pytest.fixture

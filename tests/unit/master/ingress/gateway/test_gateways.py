@@ -1,4 +1,4 @@
-"""Classes, Gateways and their listeners: what they say of themselves, and where they are reached."""
+"""Tests of GatewayClasses, Gateways and listeners: their status and their addresses."""
 
 from __future__ import annotations
 
@@ -241,7 +241,7 @@ def test_without_a_chosen_node_nothing_is_programmed(lab):
 
 
 def test_a_certificate_may_come_later_as_cert_manager_brings_it(lab):
-    """Its solver is a route for the token's exact path, which wins over a redirect of everything."""
+    """cert-manager's solver is a route for the token's exact path, which takes precedence over a catch-all redirect."""
     redirect = rule([], filters=[filter_of("RequestRedirect", scheme="https")])
     token = "/.well-known/acme-challenge/Zm9v-_"
     lab.apply(

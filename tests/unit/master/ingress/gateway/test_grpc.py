@@ -1,4 +1,4 @@
-"""GRPCRoutes, between a client and servers of the real gRPC library."""
+"""Tests of GRPCRoutes with a client and servers from the real gRPC library."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def method(**named):
 
 
 @conformance("GRPCExactMethodMatching", "GRPCRouteNamedRule")
-@pytest.mark.program("gRPC", "ran its main job", "called its own servers through a Gateway, in the clear and over TLS")
+@pytest.mark.program("gRPC", "ran its main job", "called gRPC servers through a Gateway, in cleartext and over TLS")
 def test_a_call_finds_its_backend_by_service_and_method(lab, call):
     add, drop = (method(service="shop.Cart", method=name) for name in ("Add", "Drop"))
     lab.apply(gateway(listener(), https()), grpc_route(rule("g1", add, name="add"), rule("g2", drop)))

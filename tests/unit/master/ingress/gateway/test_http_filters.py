@@ -1,4 +1,4 @@
-"""What filters and timeouts of an HTTPRoute do, and the protocols of backends."""
+"""Tests of HTTPRoute filters, timeouts and backend protocols."""
 
 from __future__ import annotations
 

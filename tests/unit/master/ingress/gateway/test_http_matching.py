@@ -1,4 +1,4 @@
-"""Which rule of which HTTPRoute a request reaches."""
+"""Tests of matching requests to HTTPRoute rules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an HTTPRoute may be attached to and lead to, and what it says when it may not."""
+"""Tests of an HTTPRoute's parent and backend references, and of its status when they are invalid."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def test_a_rule_that_cannot_be_served_costs_no_other(lab):
 
 
 def test_only_the_endpoints_of_a_service_without_an_address_reach_the_proxy(lab):
-    """Nothing is dialled here: endpoints cannot be on loopback."""
+    """This test only reads the configuration, because endpoints cannot have loopback addresses."""
 
     def endpoints(service, address):
         part = core("EndpointSlice", service, addressType="IPv4", endpoints=[{"addresses": [address]}])
@@ -180,5 +180,5 @@ def test_the_route_that_would_give_a_gateway_too_many_matches_is_refused_alone(m
     told = [lab.parents(name)[0]["Accepted"] for name in ("wide", "web", "any", "small")]
     assert told == ["not UnsupportedValue", "Accepted", "not UnsupportedValue", "Accepted"]
     assert lab.reaches("h1.test/a", "h1.test/0/0") == "v1 v3"
-    lab.apply(route(rule("v1"), hostnames=hosts))  # nothing is left over for wider routes now
+    lab.apply(route(rule("v1"), hostnames=hosts))  # this update frees enough of the limit for the route "any"
     assert (lab.parents("any")[0]["Accepted"], lab.reaches("h1.test/0/0", "/0/0")) == ("Accepted", "v1 v2")

@@ -1,4 +1,4 @@
-"""Switching Gateway API on and off, beside definitions of others."""
+"""Tests of enabling and disabling Gateway API, also when its CRDs were installed by another party."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ListenerSets: which a Gateway takes, who wins a conflict, and the routes on them."""
+"""Tests of ListenerSets: attachment to a Gateway, conflicts and routes."""
 
 from __future__ import annotations
 

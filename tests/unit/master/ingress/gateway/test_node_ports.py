@@ -1,4 +1,7 @@
-"""Without a pool: the oldest Gateway beside Ingress on the nodes' ports, which are 8080 and 8443 here."""
+"""Tests of clusters without an address pool, where the oldest Gateway shares the nodes' ports with Ingress.
+
+These tests use the ports 8080 and 8443.
+"""
 
 from __future__ import annotations
 

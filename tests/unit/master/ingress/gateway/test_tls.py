@@ -1,4 +1,4 @@
-"""TLSRoutes, certificates of clients, and TLS to backends."""
+"""Tests of TLSRoutes, client certificates and TLS to backends."""
 
 from __future__ import annotations
 

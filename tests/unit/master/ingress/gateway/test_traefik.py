@@ -1,4 +1,4 @@
-"""Another controller of Gateway API beside ours: the real Traefik, against our API over HTTPS."""
+"""Tests of running a second Gateway API controller, real Traefik, against our API over HTTPS."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ def backend_at(address):
         connection.close()
 
 
-@pytest.mark.program("Traefik", "ran its main job", "served a Gateway of its own class, and a route shared with ours")
+@pytest.mark.program(
+    "Traefik", "ran its main job", "served a Gateway of its own class and a route shared with an orchestr8 Gateway"
+)
 def test_both_controllers_serve_one_route_and_leave_each_other_s_status_alone(lab, tmp_path):
     lab.apply(custom("GatewayClass", "traefik", controllerName=THEIRS), gateway())
     lab.apply(
@@ -49,7 +51,8 @@ def test_both_controllers_serve_one_route_and_leave_each_other_s_status_alone(la
             for each in parents
             if any(current <= condition.items() for condition in each["conditions"])
         )
-        return [each for each in accepted if each != (THEIRS, "main")]  # Traefik 3.7 answers for our Gateway too
+        # Traefik 3.7 also writes a status for our Gateway
+        return [each for each in accepted if each != (THEIRS, "main")]
 
     with lab.portal.wrap_async_context_manager(kubectl_for(lab.api, tmp_path)) as kubectl:
         with subprocess.Popen(command, env={"KUBECONFIG": str(kubectl.kubeconfig())}, cwd=tmp_path) as traefik:

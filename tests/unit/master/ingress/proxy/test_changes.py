@@ -1,4 +1,4 @@
-"""Test what lives through changes, refusals and restarts, with real HAProxy under its supervisor."""
+"""Tests of reloads, rejected configurations and restarts, with real HAProxy under its supervisor."""
 
 from __future__ import annotations
 
@@ -161,7 +161,7 @@ def test_after_a_reload_the_supervisor_rests_before_the_next(tmp_path, echoes):
     with running_proxy(tmp_path, REST_SECONDS="3600") as proxy:
         proxy.serve(routes(echoes.start("first")))
         proxy.hand_over(haproxy.configuration(routes(echoes.start("second"))))
-        looked_until = time.monotonic() + 0.3  # thirty looks, were it not resting
+        looked_until = time.monotonic() + 0.3  # thirty polls, if there were no cooldown
         while time.monotonic() < looked_until:
             assert proxy.ask(HTTP, "h.com").backend == "first"
 

@@ -1,4 +1,4 @@
-"""Test what rules do to requests and answers, in real HAProxy."""
+"""Tests of how rules modify requests and responses, in real HAProxy."""
 
 from __future__ import annotations
 
@@ -219,7 +219,7 @@ def test_backends_are_spoken_to_in_their_protocol_and_verified_where_asked(proxy
     assert (call.backend, call.trailers, ask("/gone", http2=True).status) == ("h2c", {"grpc-status": "0"}, 503)
     assert [ask(path).backend for path in ("/any", "/h2", "/client")] == ["secure", "h2", "demanding"]
     assert ask("/verified").seen["server_name"] == "b.com"
-    with ThreadPoolExecutor() as together:  # each is tried for some seconds
+    with ThreadPoolExecutor() as together:  # each request is retried for a few seconds
         assert [each.status for each in together.map(ask, ("/name", "/other", "/system"))] == [503] * 3
 
 
@@ -252,7 +252,7 @@ def test_a_name_outside_is_not_dialled_once_it_leads_to_a_forbidden_address(prox
                 outside("good", RuleBackend(addresses=(a,))),
             )
             ask = serve(proxy, *rules, forbidden=("127.78.0.0/16",))
-            known["turning.example."] = forbidden  # after the proxy has got its configuration
+            known["turning.example."] = forbidden  # change DNS after the proxy has loaded its configuration
             assert [ask(path).status for path in ("/good", "/turning", "/unknown")] == [200, 503, 503]
             assert {ask("/good1").backend for _ in range(40)} == {"outside", "a"}
         finally:

@@ -1,4 +1,7 @@
-"""Send hostile text through every field of the model into real HAProxy: it stays text, or costs only its own rule."""
+"""Tests of hostile text in every field of the model, with real HAProxy.
+
+The text must either be treated literally or invalidate only its own rule.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ EXPRESSION_PIECES = [
 
 
 def full_rules(address) -> list[m.Rule]:
-    """Return rules in which every field for text is used. Their backends are never dialled."""
+    """Return rules that use every string field. Their backends are never contacted."""
     changes = m.HeaderChanges(set=(("a", "b"),), add=(("c", "d"),), remove=("e",))
     values = (m.ValueMatch(name="a", value="b"), m.ValueMatch(name="c", value="d", regex=True))
     tls = m.BackendTls(server_name="b.com", authorities=TRUST)
@@ -50,7 +53,7 @@ def full_rules(address) -> list[m.Rule]:
 
 
 def with_each_text(value, make):
-    """Yield ``value`` once for each text in it, with ``make()`` in that text's place."""
+    """Yield one copy of ``value`` per string in it, with that string replaced by ``make()``."""
     if isinstance(value, str):
         yield make()
     elif isinstance(value, tuple):
@@ -58,7 +61,7 @@ def with_each_text(value, make):
             yield from ((*value[:index], each, *value[index + 1 :]) for each in with_each_text(item, make))
     elif isinstance(value, msgspec.Struct):
         for name in value.__struct_fields__:
-            if name not in ("path_type", "kind"):  # ours
+            if name not in ("path_type", "kind"):  # these fields never hold user input
                 yield from (replace(value, **{name: each}) for each in with_each_text(getattr(value, name), make))
 
 

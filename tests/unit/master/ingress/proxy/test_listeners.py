@@ -1,4 +1,4 @@
-"""Test which listener and which certificate a connection gets, in real HAProxy."""
+"""Tests of how real HAProxy selects the listener and the certificate for a connection."""
 
 from __future__ import annotations
 

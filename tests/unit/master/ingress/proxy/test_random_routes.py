@@ -1,4 +1,4 @@
-"""Test random routes: real HAProxy must choose as a matcher does that is written down from the two APIs' rules."""
+"""Tests of random routes: real HAProxy must agree with a reference matcher for Ingress and Gateway API."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def random_match(rng: random.Random) -> Match:
 def random_listeners(rng: random.Random, port: int) -> list[Listener]:
     numbers = itertools.count()
 
-    def rule() -> Rule:  # it says its number, and needs no backend for that
+    def rule() -> Rule:  # redirects to its own number, so it needs no backend
         matches = tuple(random_match(rng) for _ in range(rng.randint(1, 2)))
         return Rule(matches=matches, redirect=Redirect(host=f"rule{next(numbers)}"))
 

@@ -1,4 +1,4 @@
-"""What ResourceClaims take of a quota of devices."""
+"""Tests of how ResourceClaims count towards device quotas."""
 
 from __future__ import annotations
 

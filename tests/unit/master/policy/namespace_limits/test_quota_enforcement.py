@@ -1,4 +1,4 @@
-"""Test what quotas refuse, and that two writes never get the same last place."""
+"""Tests of quota enforcement, including concurrent writes that compete for the remaining quota."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_what_has_gone_makes_room_before_the_controller_has_looked() -> None:
 
 
 def _write(world: World, view: View, subject: Key, plan: Plan) -> None:
-    """Write as a master does whose newest state is ``view``; the write may be overtaken."""
+    """Write as a master whose latest state is ``view``. Conflicts are ignored."""
     try:
         for txn in transactions(
             view, subject, within_namespace_limits(view, subject, plan, world.now.wall), world.now.wall, world.names
@@ -106,7 +106,7 @@ def test_use_never_exceeds_a_quota_however_old_what_masters_know(turns: list[tup
     world = World()
     world.put(quota("pods", "requests.cpu", most="3"))
     world.settle(resource_quotas.decide, QUOTA)
-    revisions = [world.state.revision]  # a master has whole transactions only
+    revisions = [world.state.revision]  # a master only ever sees complete transactions
     for number, (turn, lag, size) in enumerate(turns):
         known = world.view.at(revisions[max(0, len(revisions) - 1 - lag)])
         if turn == "remove":

@@ -1,4 +1,4 @@
-"""Test how much of a quota objects use, and which pods its scopes mean."""
+"""Tests of how much quota each object uses, and of which pods a quota's scopes match."""
 
 from __future__ import annotations
 

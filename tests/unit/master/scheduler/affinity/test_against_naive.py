@@ -1,4 +1,4 @@
-"""Counts by domain, kept change by change, against the definitions spelled out over all pods of small clusters."""
+"""Tests that compare the incremental per-domain counts with a naive implementation, on small clusters."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def made_of(nodes: list[tuple[bool, str]], pods: list[dict[str, Any]]) -> tuple[
 def test_the_nodes_that_fit_are_those_of_the_definition(
     some: list[tuple[bool, str]], asked: list[dict[str, Any]], data: st.DataObject
 ) -> None:
-    """Check this after changes, too: counts asked for earlier follow pods that come, go and are labelled anew."""
+    """Check after each change too, because cached counts must follow pods that move, are removed or are relabelled."""
     nodes, pods = made_of(some, asked)
     made = cluster(nodes, pods)
     by_name = {each.metadata.name: each for each in nodes}

@@ -1,4 +1,4 @@
-"""Pods near, apart from and spread among other pods: where they may go, where they go, and what is said of it."""
+"""Tests of pod affinity, anti-affinity and topology spread: filtering, scoring and explanations."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ TEAM = Namespace(metadata=ObjectMeta(name="team", labels={"team": "1"}))
 
 
 def fitting(new: Pod, *there: Pod, nodes: list[Node] | None = None) -> str:
-    """The names of the nodes that other pods leave open to ``new``, each one letter."""
+    """Return the one-letter names of the nodes on which the other pods allow ``new``."""
     made = cluster(nodes or HOSTS, [*there, new])
     made.put(TEAM)
     (facts,) = waiting(made)
@@ -53,12 +53,12 @@ V1, V2 = {"app": "web", "hash": "1"}, {"app": "web", "hash": "2"}
         ({"near": [to(HOST)], "labels": OTHER}, [web("w", "a")], "a"),
         ({"near": [to(ZONE)], "labels": OTHER}, [web("w", "a")], "ab"),
         ({"near": [to(ZONE)], "labels": OTHER}, [], ""),
-        ({"near": [to(ZONE)]}, [], "abc"),  # the first of its own group
+        ({"near": [to(ZONE)]}, [], "abc"),  # the first pod of its own group
         ({"near": [to(ZONE)]}, [web("w", "c")], "c"),
         ({"near": [to(ZONE)]}, [web("w", "a", phase="Succeeded")], "abc"),
         ({"near": [to(ZONE), to(HOST)], "labels": OTHER}, [web("w", "a")], "a"),
         ({"near": [to(ZONE), to(HOST, "db")], "labels": OTHER}, [web("w", "a"), web("d", "b", labels=OTHER)], ""),
-        ({"near": [to(HOST)]}, [web("w", "a", namespace="team")], "abc"),  # another namespace is not meant
+        ({"near": [to(HOST)]}, [web("w", "a", namespace="team")], "abc"),  # other namespaces do not match by default
         ({"near": [to(HOST, namespaces=("team",))]}, [web("w", "a", namespace="team")], "a"),
         ({"near": [to(HOST, namespace_selector=labelled(team="1"))]}, [web("w", "a", namespace="team")], "a"),
         ({"near": [to(HOST, namespace_selector=LabelSelector())]}, [web("w", "a", namespace="team")], "a"),
@@ -70,7 +70,7 @@ V1, V2 = {"app": "web", "hash": "1"}, {"app": "web", "hash": "2"}
         ({"apart": [to(ZONE), to(HOST, "db")]}, [web("w", "a"), web("d", "c", labels=OTHER)], ""),
         ({"apart": [to(HOST, mismatch_label_keys=("hash",))], "labels": V1}, [web("w", "a", labels=V1)], "abc"),
         ({"apart": [to(HOST, mismatch_label_keys=("hash",))], "labels": V1}, [web("w", "a", labels=V2)], "bc"),
-        # ... of pods that run already
+        # required anti-affinity of existing pods
         ({}, [web("d", "a", labels=OTHER, apart=[to(ZONE)])], "c"),
         ({"labels": OTHER}, [web("d", "a", labels=OTHER, apart=[to(ZONE)])], "abc"),
         ({}, [web("d", "a", labels=OTHER, apart=[to(ZONE)], phase="Failed")], "abc"),
@@ -86,7 +86,7 @@ V1, V2 = {"app": "web", "hash": "1"}, {"app": "web", "hash": "2"}
         ({"spread": [even(ZONE, min_domains=2)]}, [web("w", "a"), web("v", "c")], "abc"),
         ({"spread": [even(ZONE, match_label_keys=("hash",))], "labels": V1}, [web("w", "a", labels=V2)], "abc"),
         ({"spread": [even(ZONE)]}, [web("w", "a", namespace="team")], "abc"),
-        ({"spread": [even(ZONE)], "selector": {HOST: "a"}}, [web("w", "a")], "abc"),  # only x has a node for it
+        ({"spread": [even(ZONE)], "selector": {HOST: "a"}}, [web("w", "a")], "abc"),  # only zone x has an eligible node
         ({"spread": [even(ZONE, node_affinity_policy="Ignore")], "selector": {HOST: "a"}}, [web("w", "a")], "c"),
     ],
 )
@@ -132,7 +132,8 @@ def test_a_spread_over_zones_holds_through_a_round() -> None:
         ({"likes": [(50, to(HOST))]}, [web("w", "b")], "b"),
         ({"likes": [(10, to(HOST)), (90, to(HOST, "db"))]}, [web("w", "b"), web("d", "c", labels=OTHER)], "c"),
         ({"dislikes": [(50, to(ZONE))]}, [web("w", "b")], "c"),
-        ({}, [web("d", "c", labels=OTHER, likes=[(50, to(HOST))])], "c"),  # the other one wants to be near it
+        # the existing pod prefers to be near the new one
+        ({}, [web("d", "c", labels=OTHER, likes=[(50, to(HOST))])], "c"),
         ({}, [web("d", "a", labels=OTHER, dislikes=[(50, to(ZONE))])], "c"),
         ({"spread": [even(ZONE, must=False)]}, [web("w", "b")], "c"),
     ],
@@ -189,11 +190,12 @@ def test_every_refusal_says_why(asked: dict[str, Any], there: list[Pod], summary
 def test_who_waits_for_others_is_tried_again_when_they_change() -> None:
     near = asking("near", labels=OTHER, near=[to(HOST, namespace_selector=labelled(tier="1"))])
     made = cluster(HOSTS, [near])
-    assert made.put_pod(web("w", "a")) == ClusterEvent.NONE  # nobody has asked yet
+    assert made.put_pod(web("w", "a")) == ClusterEvent.NONE  # no term has been evaluated yet
     assert placed(made) == {}
     assert ClusterEvent.POD_AFFINITY in made.put_pod(web("v", "b"))
     assert made.put_pod(web("v", "b")) == ClusterEvent.NONE
-    assert made.put_pod(asking("other", labels=OTHER, gates=["g"])) == ClusterEvent.NONE  # it is nowhere yet
+    # this pod is not on a node yet
+    assert made.put_pod(asking("other", labels=OTHER, gates=["g"])) == ClusterEvent.NONE
     made.put(Namespace(metadata=ObjectMeta(name="default", labels={"tier": "1"})))
     assert placed(made)["near"] in ("a", "b")
     assert ClusterEvent.POD_AFFINITY in made.remove_pod("default", "v")

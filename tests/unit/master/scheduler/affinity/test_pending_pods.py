@@ -1,4 +1,4 @@
-"""Pods that wait for others are placed as soon as those are, round after round."""
+"""Tests that a pod blocked by affinity rules is scheduled as soon as other pods satisfy them."""
 
 from __future__ import annotations
 

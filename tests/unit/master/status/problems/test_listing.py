@@ -1,4 +1,4 @@
-"""What was silent before is in the one list: each problem with its cause, since when, whom it hurts and its remedy."""
+"""Tests of the problem list: each problem has a cause, a start time, an affected object and a remedy."""
 
 from __future__ import annotations
 

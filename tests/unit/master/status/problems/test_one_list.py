@@ -1,4 +1,4 @@
-"""Each kind of trouble is in the list with all its parts, and status, doctor, /metrics and notifications agree."""
+"""Tests that status, doctor, /metrics and notifications report the same complete list of problems."""
 
 from __future__ import annotations
 
@@ -151,4 +151,4 @@ async def test_all_masters_list_what_one_knows_and_many_readers_share_one_comput
             for _ in range(20):
                 nursery.start_soon(browser)
         assert all(each is read[0] for each in read)
-        assert list(read[0].problems.values()) == [found]  # since when, too, has stayed
+        assert list(read[0].problems.values()) == [found]  # the start time is unchanged too

@@ -1,4 +1,4 @@
-"""Test why a pod does not run: one sentence, and what to type."""
+"""Tests of the cause and the remedy that are reported for a pod that is not running."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A problem has a lasting id and a subject, by which each user sees those of what he may read."""
+"""Tests of a problem's stable id and its subject, which determines who may see the problem."""
 
 from __future__ import annotations
 
