@@ -1,2 +1,1 @@
-"""Replace the outside world in the simulation and in unit tests: each fake serves the interface of a real thing, in
-memory."""
+"""In-memory implementations of external interfaces, for the simulation and the unit tests."""

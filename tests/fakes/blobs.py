@@ -1,4 +1,4 @@
-"""The parts of images loaded by hand, in memory."""
+"""An in-memory store for the blobs of manually loaded images."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orchestr8.worker.agent.host.blobs import PIECE_BYTES, Blob
 
 
 class FakeBlobs:
-    """``BlobStore`` in memory."""
+    """An in-memory ``BlobStore``."""
 
     def __init__(self) -> None:
         self.parts: dict[str, bytes] = {}

@@ -1,4 +1,4 @@
-"""A folder of the agent's own in memory. It outlives the agent, as a disk does."""
+"""An in-memory file store. It outlives the agent, as a disk does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The host in memory, for simulation and for tests of the agent. It outlives the agent, as a disk does."""
+"""An in-memory host for the simulation and the agent tests. It outlives the agent, as a disk does."""
 
 from __future__ import annotations
 
@@ -24,8 +24,11 @@ GIB = 1024**3
 
 
 class FakeHost:
-    """``http``: answers probes with a status, or raises ProbeFailed; ``files``: (pod uid, volume) -> files;
-    ``reaches``: which addresses of other hosts answer."""
+    """A fake host.
+
+    ``http`` returns the status for a probe or raises ProbeFailed. ``files`` maps (pod UID, volume) to files.
+    ``reaches`` returns whether another host's address responds to pings.
+    """
 
     def __init__(self, *, boot_id: str = "boot-1", cpu_count: int = 4, memory_bytes: int = 8 * GIB) -> None:
         self.boot_id = boot_id

@@ -1,4 +1,4 @@
-"""Keep container images in memory (``ImageStore``)."""
+"""An in-memory ``ImageStore``."""
 
 from __future__ import annotations
 
@@ -26,13 +26,12 @@ _REF_NAME = "org.opencontainers.image.ref.name"
 
 
 class FakeImages:
-    """Pull, list and remove fake images.
+    """An image store that pulls, lists and removes fake images.
 
-    ``here`` holds the images on the host, and ``registry`` those that can be pulled; None means that everything can.
-    ``logins`` holds the credentials that a reference needs. The pull of a reference in ``stalled`` begins and then
-    stands still. ``pulled`` lists every pull that a registry answered, in order. ``used`` and ``in_use()`` are the
-    images of which containers are made. ``verb`` is awaited before each method does anything: it takes the time, and
-    raises what should fail.
+    ``here`` holds the images on the host, and ``registry`` those that can be pulled (None for all). ``logins`` holds
+    the credentials that a reference requires. A pull of a reference in ``stalled`` starts and then hangs. ``pulled``
+    lists, in order, every pull that a registry responded to. ``used`` and ``in_use()`` are the images that containers
+    use. Each method first awaits ``verb``, which adds latency and raises injected errors.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Replace the node's DNS server, without sockets."""
+"""A fake of the node's DNS server, without sockets."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from orchestr8.worker.dns.base import DnsData
 
 
 class FakeNames:
-    """Remember what the agent tells the cluster's DNS; nobody asks it anything."""
+    """A DNS server that records the agent's updates and serves no queries."""
 
     def __init__(self) -> None:
         self.known: DnsData | None = None

@@ -1,4 +1,4 @@
-"""Keep the node's network in memory, for simulation and for tests of the agent."""
+"""An in-memory node network for the simulation and the agent tests."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 
 
 class FakeNetwork:
-    """Record what the agent does with its network (``PodNetwork``). It outlives the agent, as the kernel does.
+    """A ``PodNetwork`` that records the agent's changes. It outlives the agent, as the kernel does.
 
-    The last state can be read: ``pids`` and ``addresses`` by pod uid, ``routes``, ``ports``. ``problem`` says why there
-    is no WireGuard, or is "". ``paths`` are the results of probes, and ``findings`` the host's problems. ``moved_to``
-    are the host's addresses after a move. With ``refuses_policies``, the kernel accepts no policies. ``lose`` removes a
-    sandbox that died, with its link.
+    Tests can read the latest state from ``pids`` and ``addresses`` (by pod UID), ``routes`` and ``ports``. ``problem``
+    is the reason why WireGuard is unavailable, or "". ``paths`` holds the results of path probes, ``findings`` the
+    host's problems, and ``moved_to`` the host's addresses after a move. With ``refuses_policies``, loading policies
+    fails. ``lose`` removes the link of a sandbox that died.
     """
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ class FakeNetwork:
             on_change()
 
     def move(self, *ips: str) -> None:
-        """Give the host these addresses from now on, and report the change as the kernel does."""
+        """Change the host's addresses, and report the change as the kernel does."""
         self.moved_to = ips
         self._moved.set()
 
@@ -113,7 +113,7 @@ class FakeNetwork:
         self.policies = policies
 
     async def dial(self, network_pid: int, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
-        """Connect to a server that repeats everything, which listens on ``echo_ports`` of every pod."""
+        """Connect to the echo server that listens on ``echo_ports`` in every pod."""
         await trio.lowlevel.checkpoint()
         if network_pid not in self.pids.values():
             raise NetworkFailed(f"the network namespace of process {network_pid} is gone")

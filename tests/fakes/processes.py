@@ -1,8 +1,8 @@
-"""Run the processes of the fake runtime: a small subset of a shell, on trio's clock.
+"""The processes of the fake runtime: a small subset of a shell that runs on trio's clock.
 
-It understands these commands, separated by ``;`` or new lines: ``sleep N``, ``echo TEXT`` (with ``$NAME``, ``>&2``),
+It supports these commands, separated by ``;`` or newlines: ``sleep N``, ``echo TEXT`` (with ``$NAME``, ``>&2``),
 ``exit N``, ``true``, ``false``, ``cat``, ``trap 'exit N' TERM``, ``trap '' TERM``, ``while true; do ...; done``. Any
-other command runs for ever, like a server.
+other command runs forever, like a server.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Exit(Exception):
 
 
 class Process:
-    """Run a command line. ``terminate`` is SIGTERM, which a container's first process ignores unless it traps it."""
+    """A fake process. ``terminate`` sends SIGTERM, which a container's PID 1 ignores unless it sets a trap."""
 
     def __init__(self, argv: Sequence[str], env: Mapping[str, str], write: Write) -> None:
         self.argv = tuple(argv)
@@ -44,7 +44,7 @@ class Process:
         self._signalled: int | None = None
 
     async def run(self) -> int:
-        """Run the process to its end and return the exit code."""
+        """Run the process to completion and return its exit code."""
         with self._scope:
             try:
                 if self.argv[:1] and self.argv[0] in _SHELLS and self.argv[1:2] == ("-c",):

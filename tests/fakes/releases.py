@@ -1,4 +1,4 @@
-"""Make release files of a few hundred bytes, signed and laid out like real ones. Their command prints its version."""
+"""A builder of tiny release files, signed and laid out like real ones. Their command prints its version."""
 
 from __future__ import annotations
 

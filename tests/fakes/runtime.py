@@ -1,8 +1,8 @@
-"""Run containers in memory under the same contract as Podman's runtime, on trio's (virtual) clock.
+"""An in-memory container runtime with the same contract as the Podman runtime, on trio's clock.
 
-The runtime outlives the agent that uses it, as containers do, so it is opened once per host. processes.py runs its
-processes. Latencies come from a seeded source, and ``fail`` may make any method fail. ``lose_power`` is a host that
-goes down: everything stops at once, and only what a disk holds is left.
+Like real containers, the runtime outlives the agent, so it is opened once per host. processes.py runs its processes.
+Latencies come from a seeded random source, and ``fail`` can make any method fail. ``lose_power`` simulates a power
+failure: all processes stop at once, and only the state on disk remains.
 """
 
 from __future__ import annotations
@@ -73,12 +73,11 @@ class _Container:
 
 
 class FakeRuntime:
-    """Run fake containers (``Runtime``).
+    """A fake ``Runtime``.
 
-    If ``available`` is False, every call is refused. If ``hangs`` is set, every call runs into its deadline.
-    ``delay_seconds(verb)`` makes calls slower.
-    ``images.here`` holds the images on the host, and ``images.registry`` those that can be pulled; None means that
-    everything can.
+    If ``available`` is False, every call fails. If ``hangs`` is set, every call times out. ``delay_seconds(verb)`` adds
+    latency to a call. ``images.here`` holds the images on the host, and ``images.registry`` those that can be pulled
+    (None for all).
     """
 
     def __init__(self, nursery: trio.Nursery, clock: Clock, random: Random) -> None:
@@ -99,7 +98,7 @@ class FakeRuntime:
         self._subscribers: set[trio.MemorySendChannel[RuntimeEvent]] = set()
         self._next_pid = 100
 
-    # -- what a test does to the host ---------------------------------------------------------------------
+    # -- fault injection ----------------------------------------------------------------------------------------
 
     def kill(self, container_id: str, *, oom: bool = False) -> None:
         """Send SIGKILL from outside."""
@@ -118,7 +117,7 @@ class FakeRuntime:
                 subscriber.send_nowait(event)
 
     def lose_power(self) -> None:
-        """End every process. Nobody sees the exit codes."""
+        """Kill every process without recording its exit code."""
         for sandbox in self._sandboxes.values():
             self._sandboxes[sandbox.id] = msgspec.structs.replace(sandbox, network_pid=0)
         for container in self._containers.values():
@@ -129,7 +128,7 @@ class FakeRuntime:
                 )
                 process.kill()
 
-    # -- the verbs ------------------------------------------------------------------------------------------
+    # -- Runtime interface --------------------------------------------------------------------------------------
 
     async def ping(self) -> None:
         await self._verb("ping")
@@ -236,7 +235,7 @@ class FakeRuntime:
         self.all_pods_limits = limits
 
     def limits(self, container_id: str) -> ResourceLimits:
-        """Return the limits that are in force."""
+        """Return the container's current limits."""
         return self._containers[container_id].spec.limits
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:
@@ -304,7 +303,7 @@ class FakeRuntime:
             container.watchers.discard(session)
             session.leave()
 
-    # -- inside -----------------------------------------------------------------------------------------------
+    # -- internals ----------------------------------------------------------------------------------------------
 
     async def _verb(self, verb: str) -> None:
         seconds = VERB_SECONDS.get(verb, 0.002) * self._random.uniform(0.7, 1.5)
@@ -330,7 +329,7 @@ class FakeRuntime:
         for session in container.watchers:
             session.end()
         if container.process is not process:
-            return  # the host went down under it
+            return  # the host lost power while the process ran
         container.process = None
         container.state = msgspec.structs.replace(
             container.state,

@@ -1,4 +1,4 @@
-"""Attach clients to a fake container's own process, and run commands beside it."""
+"""Attach and exec sessions of the fake runtime."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.fakes.processes import EXIT_CODE_NOT_FOUND, Process
 
 
 class _Screen:
-    """Hold the output to be received and the size of the terminal."""
+    """The pending output and the terminal size of a session."""
 
     def __init__(self) -> None:
         self._sender, self._receiver = trio.open_memory_channel[tuple[str, bytes]](1024)
@@ -29,7 +29,7 @@ class _Screen:
 
 
 class FakeAttachment(_Screen):
-    """Attach to a container's own process (``Attachment``)."""
+    """An ``Attachment`` to a container's main process."""
 
     def __init__(self, spec: AttachSpec, container: ContainerSpec, process: Process) -> None:
         super().__init__()
@@ -59,7 +59,7 @@ class FakeAttachment(_Screen):
 
 
 class FakeExec(_Screen):
-    """Run a command as a process of processes.py (``ExecSession``)."""
+    """An ``ExecSession`` that runs its command as a fake process."""
 
     def __init__(self, spec: ExecSpec, container: ContainerSpec) -> None:
         super().__init__()

@@ -1,5 +1,4 @@
-"""Say what the containers of the fake runtime use: the amounts that a test sets, or else a little that grows with
-time."""
+"""Resource usage of fake containers: the values that a test sets, or else small defaults."""
 
 from __future__ import annotations
 
@@ -12,10 +11,10 @@ _CPU_SHARE = 0.01  # of one core
 
 
 class FakeStats:
-    """Measure the fake containers.
+    """The statistics of the fake containers.
 
-    ``running()`` returns (uid of the pod, state, seconds it has run) for each. ``memory``, ``processes`` and
-    ``written`` hold what a container uses, by its name or its pod's uid.
+    ``running()`` returns (pod UID, state, seconds running) for each container. ``memory``, ``processes`` and
+    ``written`` hold a container's usage, keyed by its name or its pod's UID.
     """
 
     def __init__(

@@ -1,6 +1,6 @@
-"""Stand in for a host during an upgrade: its inboxes, and root with its trial. Time passes only in ``tick``.
+"""A fake host for upgrades, with its inboxes and the root helper's trial. Time advances only in ``tick``.
 
-tests/unit/upgrade/ holds the real ones to the same behaviour.
+tests/unit/upgrade/ checks that the real implementations behave the same way.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def manifest_of(version: str, upgrades_from: str = "1.0") -> ReleaseManifest:
 
 
 class FakeUpgradeHost:
-    """Holds one host. ``restart`` is called whenever its version has changed; ``history`` has all that it has run."""
+    """A fake host. ``restart`` is called after each version change, and ``history`` lists the versions it has run."""
 
     def __init__(self, name: str, version: str, restart: Callable[[], None] = lambda: None) -> None:
         self.name = name
@@ -81,7 +81,7 @@ class FakeUpgradeHost:
         return {}
 
     def tick(self, now: float) -> None:
-        """Do what root would have done by now."""
+        """Process pending requests and the trial's deadline, as the root helper would."""
         requests, self._requests = self._requests, {}
         for role, request in requests.items():
             if self.trial is not None:
@@ -116,7 +116,7 @@ class FakeUpgradeHost:
 
 
 class FakeInbox:
-    """Holds one role's end of a host."""
+    """The inbox of one role on a host."""
 
     def __init__(self, host: FakeUpgradeHost, role: str) -> None:
         self.version = host.version

@@ -1,4 +1,4 @@
-"""Volumes in memory, for simulation and for tests of the agent. They outlive the agent, as a disk does."""
+"""In-memory volumes for the simulation and the agent tests. They outlive the agent, as a disk does."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, NfsShare,
 
 
 class FakeVolumes:
-    """``data``: name -> bytes; ``mounted``: (pod uid, place) -> what is there; ``owned``: (pod uid, volume) -> gid."""
+    """A fake ``VolumeHost``.
+
+    ``data`` maps a volume's name to its bytes, ``mounted`` maps (pod UID, mount name) to the source, and ``owned`` maps
+    (pod UID, volume) to the group ID.
+    """
 
     root = "/fake/volumes"
 
@@ -19,7 +23,7 @@ class FakeVolumes:
         self.data: dict[str, bytes] = {}
         self.mounted: dict[tuple[str, str], str] = {}
         self.owned: dict[tuple[str, str], int] = {}
-        self.filled: dict[str, str] = {}  # path of a volume -> from where in an image
+        self.filled: dict[str, str] = {}  # path of a volume -> source path in the image
 
     async def directories(self) -> frozenset[str]:
         await trio.lowlevel.checkpoint()

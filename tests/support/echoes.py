@@ -1,7 +1,7 @@
-"""Backends on 127.0.0.0/8 that say who they are and what they were asked, over HTTP/1.1, WebSocket and HTTP/2.
+"""Echo backends on 127.0.0.0/8 that return their name and the request, over HTTP/1.1, WebSocket and HTTP/2.
 
-They obey the headers ``x-echo-delay: SECONDS`` and ``x-echo-set-header: Name:value,Name:value``. At ``/stream`` they
-send back each piece of the request's body as it arrives, until it ends.
+They honour the headers ``x-echo-delay: SECONDS`` and ``x-echo-set-header: Name:value,Name:value``. At ``/stream``, they
+echo each chunk of the request body as it arrives.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def load_certificate(context: ssl.SSLContext, certificate: Certificate) -> None:
 
 
 def joined(headers) -> dict[str, str]:
-    """Return headers by their names in lower case; the values of one name are joined by commas."""
+    """Return headers by lowercase name, with repeated values joined by commas."""
     found: dict[str, str] = {}
     for raw_name, raw_value in headers:
         name, value = (each.decode() if isinstance(each, bytes) else each for each in (raw_name, raw_value))
@@ -41,7 +41,7 @@ def joined(headers) -> dict[str, str]:
 
 
 class _ClosingSocket(ssl.SSLSocket):
-    """Closes itself: ``wrap_socket`` drops one open if its peer has reset the connection before the handshake."""
+    """A socket that closes itself, because ``wrap_socket`` leaks it if the peer resets before the handshake."""
 
     def __del__(self) -> None:
         self.close()
@@ -70,7 +70,9 @@ class Echoes:
         clients: str = "",
         address: tuple[str, int] = ("127.0.0.1", 0),
     ) -> tuple[str, int]:
-        """Start a backend and return its address. ``clients``: PEM of the authority whose certificate it demands."""
+        """Start a backend and return its address. ``clients`` is the PEM of a CA whose client certificates it
+        requires.
+        """
         context = None
         if tls is not None:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -1,4 +1,4 @@
-"""Serve a real git repository over HTTP or HTTPS, with git's own http-backend."""
+"""A real Git repository served over HTTP or HTTPS by git http-backend."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from orchestr8.pki import ca, certificates
 
 
 class Repository:
-    """``login``: the ``user:password`` that it wants. ``answer``: a function that answers in git's place."""
+    """A test repository. ``login`` is the required ``user:password``, and ``answer`` overrides Git's responses."""
 
     def __init__(self, folder):
         self.folder = folder / "shop.git"
@@ -29,7 +29,7 @@ class Repository:
         return subprocess.check_output(["git", *who, *words], cwd=self.folder, env=self.environment, text=True).strip()
 
     def commit(self, files, message="Change the shop"):
-        """Commit objects or bytes under their paths, where None removes a file; return the commit's id."""
+        """Commit objects or bytes by path, and return the commit ID. A value of None deletes the file."""
         for name, content in files.items():
             path = self.folder / name
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -83,9 +83,10 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def git_server(folder, *, tls=False, host="127.0.0.1", name="", inside=lambda make, *arguments: make(*arguments)):
-    """Yield an empty repository. ``inside`` opens the socket, in another network namespace if it likes.
+    """Yield an empty repository.
 
-    ``name`` replaces the address in the URL and in the certificate.
+    ``inside`` opens the socket, and may do so in another network namespace. ``name`` replaces the address in the URL
+    and in the certificate.
     """
     name = name or host
     repository = Repository(folder)

@@ -1,4 +1,4 @@
-"""Real HAProxy under the product's own supervisor, on an address of its own in 127.0.0.0/8, and a client for it."""
+"""Real HAProxy under the product's supervisor, on a unique address in 127.0.0.0/8, and a client for it."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Answer:
 
     @property
     def backend(self) -> str:
-        """The name of the echo that has answered; "" if the proxy has itself."""
+        """The name of the echo backend that responded, or "" if the proxy itself did."""
         return self.headers.get("x-echo-backend", "")
 
     @property
@@ -50,13 +50,14 @@ class Answer:
 
 
 class Proxy:
-    """``nameserver``: the only one that it asks, instead of this host's.
+    """A supervised HAProxy.
 
-    ``denied``: the signals that it may not send from its next start on, as ``denied_signals.py`` takes them.
+    ``nameserver`` is the only DNS server that it queries. ``denied`` names the signals that it may not send from its
+    next start on, in the format of ``denied_signals.py``.
     """
 
     def __init__(self, folder: Path, run: Path, environment: Mapping[str, str]) -> None:
-        number = free_port()  # no other test process has it
+        number = free_port()  # unique among the test processes
         self.address = f"127.77.{number // 256}.{number % 256}"
         self.nameserver = f"{self.address}:{number}"
         self._config, self._data, self._run, self._log = folder / "config", folder / "data", run, folder / "proxy.log"
@@ -75,16 +76,16 @@ class Proxy:
 
     @property
     def pid(self) -> int:
-        """The process that has taken the last configuration."""
+        """The PID of the process that loaded the latest configuration."""
         return int((self._run / "pid").read_text())
 
     def serve(self, routes: Routes) -> None:
-        """Return when ``routes`` are served."""
+        """Configure ``routes`` and wait until they are served."""
         said = self.offer(haproxy.configuration(routes))
         assert said.startswith("proxy: serves"), f"{said}\n{(self._run / 'errors').read_text()}"
 
     def hand_over(self, files: Mapping[str, str]) -> str:
-        """Put the files in place as a node does, and return their version."""
+        """Write the files as a node does, and return their version."""
         main = files[haproxy.MAIN_FILE].replace("parse-resolv-conf", f"nameserver test {self.nameserver}")
         data = secret.packed({**files, haproxy.MAIN_FILE: main})
         for name in (secret.ARCHIVE_KEY, secret.VERSION_KEY):
@@ -93,7 +94,7 @@ class Proxy:
         return data[secret.VERSION_KEY].decode().strip()
 
     def offer(self, files: Mapping[str, str]) -> str:
-        """Hand the files over, and return the supervisor's word about them."""
+        """Write the files, and return the supervisor's log line about them."""
         known, before = len(self.log), self.pid if self._supervisor and self._pids else None
         version = self.hand_over(files)
         start, self._version = 0 if version == self._version and self._supervisor else known, version
@@ -122,7 +123,7 @@ class Proxy:
         return self._supervisor.wait(_SECONDS)
 
     def kill(self) -> None:
-        """End all of it as the end of a container does; the next ``offer`` starts it again."""
+        """Kill all processes, as stopping the container does. The next ``offer`` starts them again."""
         if self._supervisor is not None:
             self._supervisor.kill()
             self._supervisor.wait()
@@ -145,7 +146,7 @@ class Proxy:
         client: Certificate | None = None,
         http2: bool = False,
     ) -> socket.socket:
-        """Open a connection. ``trust``: PEM by which the certificate is verified; it is not unless given."""
+        """Open a connection. The server's certificate is verified only if ``trust`` holds a CA in PEM."""
         plain = socket.create_connection((self.address, port), _SECONDS)
         if not (tls or trust):
             return plain
@@ -172,7 +173,7 @@ class Proxy:
         http2: bool = False,
         **how: Any,
     ) -> Answer:
-        """Send one request on a connection of its own. ``how``: as for ``connect``."""
+        """Send one request on a new connection. ``how`` is passed to ``connect``."""
         name = host.partition(":")[0] if server_name is None else server_name
         with self.connect(port, name, http2=http2, **how) as peer:
             if http2:
@@ -203,7 +204,7 @@ class Http2Stream:
         self._http.send_headers(1, [*first.items(), *((name.lower(), value) for name, value in headers.items())])
 
     def exchange(self, data: bytes) -> bytes:
-        """Send ``data`` and return as many bytes of the answer."""
+        """Send ``data`` and return the same number of bytes from the response."""
         self._http.send_data(1, data)
         known = len(self._answer.body)
         while len(self._answer.body) < known + len(data):
@@ -220,7 +221,7 @@ class Http2Stream:
         self._peer.sendall(self._http.data_to_send())
         head = self._exactly(9)
         frame = head + self._exactly(int.from_bytes(head[:3]))
-        if head[3] == 7:  # GOAWAY lets open streams go on, which the library does not know
+        if head[3] == 7:  # GOAWAY lets open streams continue, which h2 does not support
             return
         for event in self._http.receive_data(frame):
             if isinstance(event, h2.events.ResponseReceived):
@@ -245,7 +246,10 @@ class Http2Stream:
 
 
 def _has_ended(pid: int) -> bool:
-    """Tell whether all threads have: the first shows no sockets any more while another still holds them open."""
+    """Return whether all threads have exited.
+
+    The main thread stops listing its sockets while another thread may still hold them open.
+    """
     try:
         return "\nState:\tZ" in (status := Path(f"/proc/{pid}/status").read_text()) and "\nThreads:\t1\n" in status
     except OSError:
@@ -267,8 +271,8 @@ def _listens(pid: int) -> bool:
 
 @contextlib.contextmanager
 def running_proxy(folder: Path, **environment: str) -> Iterator[Proxy]:
-    """Yield a proxy that starts with its first routes. ``environment``: settings of the supervisor."""
-    with tempfile.TemporaryDirectory(prefix="o8-proxy-") as run:  # short enough for the names of sockets
+    """Yield a proxy that starts when it gets its first routes. ``environment`` configures the supervisor."""
+    with tempfile.TemporaryDirectory(prefix="o8-proxy-") as run:  # short enough for Unix socket paths
         proxy = Proxy(folder, Path(run), environment)
         try:
             yield proxy

@@ -1,4 +1,4 @@
-"""Run a small HTTP proxy on loopback. It alone knows the test servers' names, which all lead to 127.0.0.1."""
+"""A small HTTP proxy on loopback. Only the proxy resolves the test servers' names, all to 127.0.0.1."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _AUTHORIZATION = b"proxy-authorization: basic " + base64.b64encode(b"ann:p@ss").
 
 
 class Proxy(ThreadingTCPServer):
-    """``requests`` holds the method and the ``host:port`` of every request that had the right login."""
+    """The proxy server. ``requests`` holds the method and ``host:port`` of every authenticated request."""
 
     daemon_threads = True
 

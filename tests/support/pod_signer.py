@@ -1,4 +1,4 @@
-"""Answer PodCertificateRequests as a signer does that somebody has installed."""
+"""A sample third-party signer for PodCertificateRequests."""
 
 from __future__ import annotations
 

@@ -1,18 +1,18 @@
-"""Give out ports for programs that cannot be handed a socket."""
+"""A port allocator for programs that cannot inherit a socket."""
 
 from __future__ import annotations
 
 import socket
 from contextlib import suppress
 
-# Below the range from which the kernel gives ports to connections and to port 0: a number from that range can be taken
-# by any other process before the program binds it, and one that is free for UDP need not be so for TCP.
+# These ports are below the kernel's ephemeral range. Any other process could take an ephemeral port before the program
+# binds it, and a port that is free for UDP may be in use for TCP.
 _PORTS = range(20_000, 30_000)
 _claims: list[socket.socket] = []
 
 
 def free_port(address: str = "127.0.0.1") -> int:
-    """Return a port that is free for TCP and UDP, and that no test process is given again while this one lives."""
+    """Return a port that is free for TCP and UDP, and reserve it among the test processes until this one exits."""
     for port in _PORTS:
         claim = socket.socket(socket.AF_UNIX)
         with suppress(OSError), socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:

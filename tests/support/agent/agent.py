@@ -1,4 +1,4 @@
-"""Helpers that test_agent.py shares with other tests."""
+"""A helper that reads pod logs over a node's session."""
 
 from __future__ import annotations
 

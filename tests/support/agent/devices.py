@@ -1,4 +1,4 @@
-"""Helpers that test_devices.py shares with other tests."""
+"""Sample host devices and a device manager that has discovered them."""
 
 from __future__ import annotations
 

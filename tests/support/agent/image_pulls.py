@@ -1,4 +1,4 @@
-"""Helpers that test_image_pulls.py shares with other tests."""
+"""A sample pull secret and a helper that reads a container's waiting message."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_status.py shares with other tests."""
+"""Helpers that build a pod's status from sample observations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_sync.py shares with other tests."""
+"""Builders of observed pods and containers, and a helper that returns the next sync steps."""
 
 from __future__ import annotations
 

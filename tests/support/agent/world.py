@@ -1,4 +1,4 @@
-"""A node in memory: the real agent on a fake runtime, host and network, with masters that remember what they hear."""
+"""An in-memory node: the real agent with a fake runtime, host and network, and masters that record its reports."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from tests.simulation.network import SimNetwork
 
 IMAGE = "localhost/web:1"
 EPOCH_SECONDS = 1_800_000_000.0
-WAIT_SECONDS = 600  # of virtual time: whatever is waited for will not come any more
+WAIT_SECONDS = 600  # virtual time after which a wait fails
 
 
 def pod(name: str = "web", uid: str = "", *, containers: tuple[Container, ...] = (), **spec: Any) -> Pod:
@@ -48,7 +48,7 @@ def container(name: str = "main", script: str = "serve", **fields: Any) -> Conta
 
 
 class Cluster:
-    """Hold what all masters of a test share: the objects of this node, and what the node said."""
+    """State shared by all masters of a test: the node's objects and its reports."""
 
     def __init__(self) -> None:
         self.objects: dict[tuple[str, str, str], Object] = {}
@@ -75,7 +75,7 @@ class Cluster:
         self.wake()
 
     def delete(self, obj: Pod, clock: Clock, grace_seconds: int = 30) -> None:
-        """Delete as the API server does: the object is marked, and removed when the node says that it is finished."""
+        """Delete a pod as the API server does: mark it now, and remove it when the node reports it as finished."""
         marked = msgspec.structs.replace(
             obj.metadata, deletion_timestamp=clock.now(), deletion_grace_period_seconds=grace_seconds
         )
@@ -105,7 +105,7 @@ class Cluster:
         return next((known.status for known in self.node_status.conditions if known.type == type_), "")
 
     def waiting(self, uid: str, index: int = 0) -> str:
-        """The reason why a container waits; empty when it does not."""
+        """Return the reason why a container is waiting, or an empty string."""
         statuses = self.statuses[uid].container_statuses if uid in self.statuses else ()
         state = statuses[index].state if statuses else None
         return (state.waiting.reason or "") if state is not None and state.waiting is not None else ""
@@ -116,7 +116,7 @@ class Cluster:
 
 
 class Master:
-    """``connections``: those of nodes that are open now."""
+    """A fake master. ``connections`` holds the open connections of nodes."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.cluster, self.name = cluster, name
@@ -124,7 +124,7 @@ class Master:
         self.out_of_contact = False
         self.takes_heartbeats_apart = True
         self.knows = ["m1:7443", "m2:7443"]
-        self.service = RpcService()  # while it serves; tests include more
+        self.service = RpcService()  # replaced by serve(); tests add their own methods to it
 
     async def serve(self, network: Any, *, task_status: trio.TaskStatus[str]) -> None:
         service = RpcService(
@@ -230,7 +230,7 @@ class World:
         self.names = FakeNames()
         self.host = FakeHost()
         self.masters = {name: Master(self.cluster, name) for name in ("m1", "m2")}
-        self.last_beat: Heartbeat | None = None  # as the thread is told that speaks for a busy loop
+        self.last_beat: Heartbeat | None = None  # the last heartbeat passed to the heartbeat thread
         self._nursery = nursery
         self._agent: trio.CancelScope | None = None
         self._shutdown: Shutdown | None = None
@@ -275,14 +275,14 @@ class World:
         self.last_beat = beat
 
     async def kill_agent(self) -> None:
-        """Kill the agent as SIGKILL does: whatever it had under way ends in the middle."""
+        """Kill the agent as SIGKILL does, which interrupts all work in progress."""
         assert self._agent is not None
         self._agent.cancel()
         self.wire.kill("w1")
         await trio.testing.wait_all_tasks_blocked()
 
     async def shutdown(self) -> None:
-        """Simulate the host's shutdown: the agent stops its pods and is then ended."""
+        """Simulate a host shutdown, in which the agent stops its pods."""
         assert self._shutdown is not None
         await self._shutdown.run()
 
@@ -296,7 +296,7 @@ class World:
         return [state for state in await self.containers(uid) if state.phase is ContainerPhase.RUNNING]
 
     def connection(self) -> RpcConnection:
-        """The masters' end of the node's session."""
+        """Return the master's end of the node's session."""
         return next(connection for master in self.masters.values() for connection in master.connections)
 
 

@@ -1,4 +1,4 @@
-"""Helpers that test_columns.py shares with other tests."""
+"""A helper that renders the table cells of an object."""
 
 from __future__ import annotations
 

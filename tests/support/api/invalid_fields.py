@@ -1,4 +1,4 @@
-"""Changes that make a valid object invalid, each with the field that the answer names."""
+"""Changes that make a valid object invalid, each with the field that the error names."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.support.api.valid_objects import NONE, REQUIRED, SPREAD, SPREADS, TER
 
 C = "spec.containers[0]"
 STORAGE = "spec.resources.requests"
-# kind, path of the change, its value, path that the answer names, a part of its message
+# kind, path to change, new value, path in the error, part of the error message
 BROKEN: list[tuple[str, str, Any, str, str]] = [
     ("Pod", "metadata.name", "Web", "metadata.name", 'Invalid value: "Web": a lowercase RFC 1123 subdomain'),
     ("Pod", "metadata.name", "", "metadata.name", "Required value: name or generateName is required"),

@@ -1,4 +1,4 @@
-"""Helpers that test_official_schemas.py shares with other tests."""
+"""A loader of the official Kubernetes JSON schemas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A valid object of every kind, and what makes others of them."""
+"""A valid object of every kind, and helpers that derive variants of it."""
 
 from __future__ import annotations
 
@@ -382,7 +382,7 @@ def changed(kind: str, path: str, value: Any) -> Any:
 
 
 def changed_json(kind: str, path: str, value: Any) -> Any:
-    """The good object of a kind with the value at a path (``a.b[0].c``) replaced, or removed for NONE."""
+    """Return the valid object of a kind with the value at a path (``a.b[0].c``) replaced, or removed if NONE."""
     whole = copy.deepcopy(GOOD[kind])
     place: Any = whole
     steps = [int(step) if step.isdigit() else step for step in path.replace("]", "").replace("[", ".").split(".")]

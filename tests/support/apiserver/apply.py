@@ -1,4 +1,4 @@
-"""Helpers that test_apply.py shares with other tests."""
+"""A helper that scales a Deployment through its scale subresource."""
 
 from __future__ import annotations
 

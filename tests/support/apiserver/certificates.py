@@ -1,4 +1,4 @@
-"""Helpers that test_certificates.py shares with other tests."""
+"""Paths, constants and a builder of CertificateSigningRequests."""
 
 from __future__ import annotations
 

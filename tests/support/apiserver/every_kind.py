@@ -1,4 +1,4 @@
-"""Helpers that test_every_kind.py shares with other tests."""
+"""The collection path and a valid example object of every kind."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def example(kind: str, name: str = "", labels: dict[str, str] | None = None) -> 
         body["spec"]["trustBundle"] = AUTHORITY.certificate_pem.decode()
     if kind == "PodCertificateRequest":
         body["spec"]["stubPKCS10Request"] = pod_signer.stub_request()
-    if kind == "CustomResourceDefinition" and name:  # its name tells plural and group
+    if kind == "CustomResourceDefinition" and name:  # a CRD's name consists of its plural and group
         body["spec"]["names"] = {"plural": name.partition(".")[0], "kind": name.partition(".")[0].title()}
     return body
 

@@ -1,4 +1,4 @@
-"""Provide fakes for what the API server needs: one State, workers that send what a test says, and a WebSocket."""
+"""Fakes of the API server's dependencies: the store, a worker, a WebSocket and the masters."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def get(path: str, query: str = "", **headers: str) -> Request:
 
 
 class FakeStore:
-    """Hold a state that is always current: a read barrier has nothing to wait for."""
+    """A read-only store that is always current, so a read barrier never waits."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -65,9 +65,10 @@ class FakeStore:
 
 
 class FakeWorker:
-    """Act as one worker. It sends ``says`` in order; then it ends, fails, or goes on when ``quiet``.
+    """A worker that sends the messages in ``says`` in order, then closes the stream or raises ``failure``.
 
-    ``replies`` has its answers to messages of the master, by their first key.
+    With ``quiet``, the stream stays open instead. ``replies`` maps the first key of a message from the master to the
+    worker's response.
     """
 
     def __init__(self, *says: Any, failure: Orchestr8Error | None = None, quiet: bool = False) -> None:
@@ -107,7 +108,7 @@ class FakeWorker:
 
 
 class FakeSocket:
-    """Act as a client that sends ``says``, then leaves, or waits for the end when ``stays``."""
+    """A WebSocket client that sends ``says`` and then disconnects, or stays connected if ``stays`` is set."""
 
     def __init__(self, *says: bytes, stays: bool = True, gone: bool = False) -> None:
         self.heard: list[bytes] = []
@@ -134,7 +135,7 @@ AUTHORITY = ca.create(dt.datetime(2026, 1, 1, tzinfo=dt.UTC))
 
 
 class FakeMasters:
-    """Record the requested changes, or raise ``failure`` instead."""
+    """A membership API that records the requested changes, or raises ``failure``."""
 
     def __init__(self) -> None:
         self.asked: list[Any] = []

@@ -1,4 +1,4 @@
-"""Fixtures for the apiserver tests."""
+"""Fixtures for the API server tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_http.py shares with other tests."""
+"""A minimal HTTP/1.1 client for tests of the API's HTTP server."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import trio.testing
 
 
 class Client:
-    """Act as one connection to a server whose handler is ``answer``; ``headers`` are those of the last response."""
+    """A client on one connection. ``headers`` holds the headers of the last response."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self.stream = stream
@@ -47,7 +47,7 @@ class Client:
                 return status, body
 
     async def rest(self) -> bytes:
-        """Return everything until the server closes."""
+        """Read until the server closes the connection, and return the data."""
         found = b""
         while data := await self.stream.receive_some(65536):
             found += bytes(data)

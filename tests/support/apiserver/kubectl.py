@@ -1,4 +1,4 @@
-"""Run the real kubectl against the handler and its local store, over HTTPS on a loopback address."""
+"""A runner of the real kubectl against the in-memory API server, over HTTPS on loopback."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ class Kubectl:
         code: int | None = 0,
         editor: str = "",
     ) -> subprocess.CompletedProcess[str]:
-        """``code``: how it must end; None: any way. ``editor``: the command that ``edit`` opens a file with."""
+        """Run kubectl and check that it exits with ``code``, unless that is None.
+
+        ``editor`` is the command with which ``kubectl edit`` opens a file.
+        """
         home = str(self._folder)
         environment = {"HOME": home, "TMPDIR": home, "PATH": os.defpath, "KUBE_EDITOR": editor}
         with trio.fail_after(_SECONDS):
@@ -57,7 +60,7 @@ class Kubectl:
         return result
 
     async def start(self, nursery: trio.Nursery, *words: str) -> trio.Process:
-        """A command that runs on; it is killed with the nursery. Its output can be read."""
+        """Start a long-running command with readable output. It is killed when the nursery is cancelled."""
         command = self._command(certificates.admin(), words)
         run = partial(trio.run_process, command, check=False, stdout=subprocess.PIPE, env={"HOME": str(self._folder)})
         process: trio.Process = await nursery.start(run)

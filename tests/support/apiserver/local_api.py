@@ -1,4 +1,4 @@
-"""Run the handler on a store of one process and the real state machine, without a socket or Raft."""
+"""The API handler on an in-process store with the real state machine, without sockets or Raft."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ ADMIN = ClientCertificate("kubernetes-admin", ("system:masters",))
 
 
 class LocalStore:
-    """Keep the state in memory. When ``lagging``, a write from elsewhere is seen only after a read barrier."""
+    """An in-memory store. While ``lagging`` is set, writes of other clients appear only after a read barrier."""
 
     def __init__(self) -> None:
         self.barriers = 0
@@ -122,7 +122,7 @@ class _Changes:
 
 
 class Answered:
-    """Hold a complete response, as a test wants to look at it."""
+    """A complete response in a form that is convenient for assertions."""
 
     def __init__(self, response: Response) -> None:
         self.status = response.status
@@ -137,7 +137,7 @@ class Answered:
 
 
 class Api:
-    """Serve the API from a store with the namespaces default and other; the clock starts at EPOCH_SECONDS."""
+    """An API server with the namespaces default and other, and a clock that starts at EPOCH_SECONDS."""
 
     def __init__(self) -> None:
         self.store = LocalStore()
@@ -201,7 +201,7 @@ class Api:
         return Answered(answer)
 
     async def made(self, method: str, path: str, body: Any = None, **how: Any) -> Any:
-        """Return the JSON of a response that must be a success."""
+        """Send a request, assert that it succeeds, and return the JSON of the response."""
         answer = await self.call(method, path, body, **how)
         assert answer.status < 300, answer.body
         return answer.value

@@ -1,4 +1,4 @@
-"""Say where the API serves an object of a built-in kind."""
+"""Helpers that return the collection path of a built-in kind and build a RoleBinding."""
 
 from orchestr8.api import kinds
 from orchestr8.master.apiserver.object_client import path_of

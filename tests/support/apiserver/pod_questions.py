@@ -1,4 +1,4 @@
-"""Helpers that test_route.py shares with other tests."""
+"""Helpers that grant read access to the user ann and impersonate her."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Make bodies that a client would send."""
+"""Sample request bodies and their collection paths."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_unsupported.py shares with other tests."""
+"""A node of a given version and hardened cluster settings, for tests of unsupported fields."""
 
 from __future__ import annotations
 

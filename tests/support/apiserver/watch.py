@@ -1,4 +1,4 @@
-"""Helpers that test_watch.py shares with other tests."""
+"""Helpers that open a watch and collect its events."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MERGE = "application/merge-patch+json"
 
 
 class Seen:
-    """Collect the events of one watch."""
+    """The events of one watch."""
 
     def __init__(self) -> None:
         self.events: list[dict[str, Any]] = []
@@ -34,12 +34,12 @@ class Seen:
         self._more = trio.Event()
 
     async def settle(self) -> list[tuple[str, str]]:
-        """Return (type, name) of the events since the last call, once no more come by themselves."""
+        """Wait until all tasks are blocked, and return the (type, name) of each event since the last call."""
         await trio.testing.wait_all_tasks_blocked()
         return self._taken()
 
     async def until(self, count: int) -> list[tuple[str, str]]:
-        """Return events like ``settle``, once there are ``count``: for events that wait for a socket."""
+        """Wait for ``count`` events and return them like ``settle``. Use this if events depend on a real socket."""
         with trio.fail_after(60):
             while len(self.events) < count:
                 await self._more.wait()

@@ -1,4 +1,4 @@
-"""Helpers that test_websocket.py shares with other tests."""
+"""A minimal WebSocket client on a trio stream."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Client:
             self.ws.receive_data(bytes(data) or None)
 
     async def closed(self) -> int:
-        """Return the code with which the server closes; the client closes, too."""
+        """Wait for the server's close frame, acknowledge it, and return its code."""
         event = await self.receive()
         assert isinstance(event, events.CloseConnection), event
         await self.send(event.response())

@@ -1,4 +1,4 @@
-"""Helpers that test_adapters.py shares with other tests."""
+"""Builders of custom and external metrics, their APIServices and adapter responses."""
 
 from __future__ import annotations
 

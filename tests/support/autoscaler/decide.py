@@ -1,4 +1,4 @@
-"""Helpers that test_decide.py shares with other tests."""
+"""An in-memory cluster with a Deployment and an autoscaler, for tests of scaling decisions."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ def resource(name: str = "cpu", container: str = "", **target: Any) -> dict[str,
 
 
 class Cluster(World):
-    """A Deployment whose pods request 1 CPU and 100 MiB each, and an autoscaler. ``loads``: cores that a pod uses."""
+    """An autoscaler and a Deployment whose pods request 1 CPU and 100 MiB each.
+
+    ``loads`` is the CPU usage of each pod in cores.
+    """
 
     def __init__(self, *loads: float | None, replicas: int | None = None, metrics: Any = None, **spec: Any) -> None:
         super().__init__()
@@ -58,7 +61,7 @@ class Cluster(World):
         )
 
     def load(self, *loads: float | None) -> None:
-        """Create as many ready pods as ``loads``, all started an hour ago."""
+        """Set the loads and create a ready pod, started an hour ago, for each additional one."""
         for number in range(len(self.loads), len(loads)):
             requests = ResourceRequirements(requests={"cpu": "1", "memory": "100Mi"})
             made = pod(f"web-{number}", on="n1")

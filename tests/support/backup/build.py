@@ -1,4 +1,4 @@
-"""Build a small cluster's state and one backup of it."""
+"""Builders of a small cluster state and its backup."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run one master's backups without Raft, on a store that applies at once and a clock that the test sets."""
+"""A master's backup manager without Raft, on a synchronous store and a clock that the test sets."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.support.store.build import put, run, txn
 
 
 class Pause:
-    """Record in ``restores`` for which restores users' writes wait."""
+    """A fake write pause. ``restores`` holds the IDs of the restores that block user writes."""
 
     def __init__(self) -> None:
         self.restores: set[str] = set()
@@ -45,9 +45,9 @@ class Pause:
 
 
 class LocalStore:
-    """Apply proposals to ``state``, which several masters may share.
+    """A store that applies proposals to ``state``, which several masters may share.
 
-    ``refuse`` returns the error for a command, or None.
+    ``refuse`` returns the error to raise for a command, or None.
     """
 
     def __init__(self, state: State | None = None, members: tuple[str, ...] = ("m1",)) -> None:

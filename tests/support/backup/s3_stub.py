@@ -1,7 +1,7 @@
-"""Serve a strict S3 store on loopback, which computes every signature by itself from the bytes that arrived.
+"""A strict S3 server on loopback that verifies every signature independently from the received bytes.
 
-It is written from AWS' description of Signature Version 4 and not from the signer under test: the canonical request is
-built from the raw request line and headers. Objects are in memory; lists have pages of two.
+It is written from the AWS description of Signature Version 4, not from the signer under test, and builds the canonical
+request from the raw request line and headers. Objects are kept in memory, and listings have two keys per page.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def accepted(self) -> bytes | None:
-        """Return the body of a correctly signed request, or None after a refusal."""
+        """Return the body of a correctly signed request. Otherwise send an error response and return None."""
         body = self.rfile.read(int(self.headers.get("content-length", "0")))
         if self.server.answer_with is not None:
             self.refuse(*self.server.answer_with, "as told")
@@ -91,7 +91,7 @@ def key_of(path: str) -> str:
 
 
 def problem_of(method: str, target: str, headers: dict[str, str], body: bytes) -> str:
-    """Return what is wrong with a request's signature, "" if nothing is."""
+    """Return the problem with a request's signature, or "" if it is valid."""
     headers = {name.lower(): value for name, value in headers.items()}
     algorithm, _, rest = headers.get("authorization", "").partition(" ")
     fields = dict(part.strip().split("=", 1) for part in rest.split(",") if "=" in part)

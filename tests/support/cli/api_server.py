@@ -1,4 +1,4 @@
-"""A small API server over real TLS for tests of the command line: objects in a dict, no rules of its own."""
+"""A small API server over real TLS for CLI tests. It stores objects in a dict and validates nothing."""
 
 from __future__ import annotations
 
@@ -51,7 +51,11 @@ _WEBSOCKET_GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 
 class ApiServer:
-    """``objects``: path -> object. ``canned``: (method, path) -> (code, JSON or bytes), before anything else."""
+    """The state of the fake server.
+
+    ``objects`` maps a path to its object. ``canned`` maps (method, path) to a (code, JSON or bytes) response, and takes
+    precedence.
+    """
 
     def __init__(self) -> None:
         self.objects: dict[str, dict[str, Any]] = {}
@@ -59,10 +63,12 @@ class ApiServer:
         self.requests: list[tuple[str, str, Any]] = []
         self.clients: set[str] = set()  # the addresses that requests came from
         self.hang_up_on: set[str] = set()
-        self.ends_after: set[str] = set()  # requests after whose answer the connection ends without a word
-        self.always: dict[str, str] = {}  # headers of every answer
-        self.marks: dict[str, str] = {}  # headers of answers to reads with resourceVersion=0
-        self.shell: Callable[[list[bytes]], list[bytes]] | None = None  # exec: messages heard so far -> what to say now
+        # requests after whose response the server closes the connection without notice
+        self.ends_after: set[str] = set()
+        self.always: dict[str, str] = {}  # headers added to every response
+        self.marks: dict[str, str] = {}  # headers added to responses to reads with resourceVersion=0
+        # for exec: maps the messages received so far to those to send now
+        self.shell: Callable[[list[bytes]], list[bytes]] | None = None
         self.heard: list[bytes] = []
         self.revision = 100
 
@@ -130,7 +136,7 @@ class ApiServer:
 
 
 class ReplacedMaster(ApiServer):
-    """Refuse every request, as a master does after the cluster was recovered without it."""
+    """A server that rejects every request, as a master does after the cluster was recovered without it."""
 
     def answer(self, method: str, target: str, body: Any, content_type: str, accept: str) -> tuple[int, Any]:
         self.requests.append((method, target, body))
@@ -155,7 +161,7 @@ MASTER = TlsIdentity(
 
 @contextmanager
 def serving(api: ApiServer) -> Iterator[str]:
-    """The ``https://`` address at which ``api`` answers."""
+    """Serve ``api`` in a thread and yield its ``https://`` address."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"

@@ -1,4 +1,4 @@
-"""Helpers that test_changing_verbs.py shares with other tests."""
+"""A sample Deployment for tests of commands that modify objects."""
 
 from __future__ import annotations
 

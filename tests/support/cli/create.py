@@ -1,4 +1,4 @@
-"""Helpers that test_create.py shares with other tests."""
+"""A helper that normalises JSON output for comparison with kubectl's."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 
 def shown(text: str) -> Any:
-    """Go writes empty fields, too."""
+    """Parse JSON and drop empty fields, which Go also writes."""
     return _without_empty(json.loads(text))
 
 

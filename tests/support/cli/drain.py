@@ -1,4 +1,4 @@
-"""Helpers that test_drain.py shares with other tests."""
+"""A builder of controller-owned pods for tests of drain."""
 
 from __future__ import annotations
 

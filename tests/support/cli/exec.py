@@ -1,4 +1,4 @@
-"""Helpers that test_exec.py shares with other tests."""
+"""A running pod and the final status message, for tests of exec."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def web_1(api):
 
 
 def ended(code=0):
-    """The last message: how the command ended."""
+    """Return the final message of an exec stream, which holds the command's exit status."""
     said = {"status": "Success"}
     if code:
         causes = [{"reason": "ExitCode", "message": str(code)}]

@@ -1,4 +1,4 @@
-"""Fixtures for the cli tests."""
+"""Fixtures for the CLI tests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.cli import api_server
 
 @dataclass
 class Cli:
-    """``orchestr8`` as a user types it, against ``api``."""
+    """A runner of ``orchestr8`` command lines against ``api``."""
 
     api: api_server.ApiServer
     kubeconfig: Path

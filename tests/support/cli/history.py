@@ -1,4 +1,4 @@
-"""Helpers that test_history.py shares with other tests."""
+"""A helper that runs a command line in a thread and checks its exit code."""
 
 from __future__ import annotations
 

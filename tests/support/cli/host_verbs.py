@@ -1,4 +1,4 @@
-"""Helpers that test_host_verbs.py shares with other tests."""
+"""Helpers for tests of host commands: a CLI runner, an initialised master and a join service."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def ok(*words, home="/nowhere"):
 
 @pytest.fixture
 def first(tmp_path):
-    """(the configuration of a first master that was set up, what was printed)."""
+    """Initialise a first master, and return its configuration file and the command's output."""
     file = tmp_path / "etc" / "master.toml"
     result = ok(
         *("master", "init", "--name", "m1", "--address", "127.0.0.1", "--member", "m2=127.0.0.2:7443"),
@@ -58,7 +58,10 @@ class Founders(dict):
 
 @contextmanager
 def desk_of(folder, members, now=None):
-    """A master's desk that serves joins, in a thread, before there is a quorum. ``now``: by its clock."""
+    """Run a master's certificate service in a thread, without a quorum, and yield its address.
+
+    ``now`` is the time at which the master's certificate is issued.
+    """
     authority = files.load_authority(folder / "pki")
     identity = join.master_identity(folder / "pki", Authorities(authority), "m1", ["127.0.0.1"], now or today())
     tls = TlsNetwork(

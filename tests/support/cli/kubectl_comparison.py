@@ -1,6 +1,6 @@
-"""The real kubectl and our command line, each against an API server of its own that holds the same.
+"""A harness that runs the real kubectl and our CLI against two API servers with the same contents.
 
-Both must say the same and leave the same behind.
+Both programs must print the same output and leave the same state.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from orchestr8.cli.main import main
 from tests.support.apiserver.kubectl import Kubectl, kubectl_for
 from tests.support.apiserver.local_api import Api
 
-# What is drawn or counted anew for each object, and who sent it.
+# Fields that are generated for each object or that identify the client.
 _OWN = ("uid", "resourceVersion", "creationTimestamp", "managedFields", "generation")
 _OWN_OF_SPEC = ("clusterIP", "clusterIPs")
 
@@ -32,7 +32,7 @@ State = dict[tuple[str, str, str], Any]
 
 
 class BothPrograms:
-    """``theirs``, ``ours``: the servers. Calling it runs the words with both programs."""
+    """A runner of one command with both programs. ``theirs`` and ``ours`` are their API servers."""
 
     def __init__(self, theirs: Api, ours: Api, kubectl: Kubectl, kubectl_on_ours: Kubectl) -> None:
         self.theirs, self.ours = theirs, ours
@@ -50,13 +50,13 @@ class BothPrograms:
     async def __call__(
         self, *words: str, stdin: str = "", fails: bool = False, editor: str = "", own_words: bool = False
     ) -> str:
-        """Return what both wrote to standard output. With ``own_words``, ours says the same in another way."""
+        """Run and compare both programs, and return our stdout. With ``own_words``, the output may differ."""
         results: dict[str, Any] = {}
 
         async def run(name: str, program: Callable[..., Awaitable[Any]], **how: Any) -> None:
             results[name] = await program(*words, stdin=stdin, editor=editor, **how)
 
-        async with trio.open_nursery() as nursery:  # at once: each has a server of its own
+        async with trio.open_nursery() as nursery:  # each program has its own server, so they can run concurrently
             nursery.start_soon(partial(run, "theirs", self.kubectl, code=None))
             nursery.start_soon(run, "ours", self.cli)
         theirs, ours = results["theirs"], results["ours"]
@@ -75,12 +75,12 @@ class BothPrograms:
 
 
 def _lines(text: str) -> list[str]:
-    """Return the lines without ages, and without what kubectl puts behind the last column."""
+    """Return the lines without ages and without kubectl's trailing padding."""
     return [_AGE.sub("0s ", line).rstrip(" ") for line in text.split("\n")]
 
 
 def left_by(api: Api) -> State:
-    """Every object as far as a user decides about it."""
+    """Return every stored object without its server-generated fields."""
     view = api.store.view()
     state: State = {}
     for kind in view.kinds():
@@ -89,7 +89,7 @@ def left_by(api: Api) -> State:
             metadata, spec = document["metadata"], document.get("spec")
             name = (kind, metadata.get("namespace", ""), metadata["name"])
             document["metadata"] = {key: value for key, value in metadata.items() if key not in _OWN}
-            if "deletionTimestamp" in metadata:  # each server has a clock of its own
+            if "deletionTimestamp" in metadata:  # each server has its own clock
                 document["metadata"]["deletionTimestamp"] = "set"
             if kind == "Service" and spec.get("clusterIP") != "None":
                 document["spec"] = {key: value for key, value in spec.items() if key not in _OWN_OF_SPEC}
@@ -119,7 +119,7 @@ async def both(folder: Path) -> AsyncIterator[BothPrograms]:
 
 
 async def _end_pods(api: Api) -> None:
-    """Do what the nodes do about deleted pods: they tell when all has ended."""
+    """Remove terminating pods at once, as nodes do when their containers have stopped."""
     async with api.store.watch(api.store.revision) as changes:
         async for batch in changes:
             for change in batch:

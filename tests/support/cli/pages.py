@@ -1,4 +1,4 @@
-"""Helpers that test_dashboard_pages.py shares with other tests."""
+"""Helpers that find the dashboard page for a command line."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def parsed(line: str) -> click.Context:
 
 
 def page_of(line: str, applied: dashboard_pages.Applied = ()) -> str:
-    """Return what stands behind ``#/`` in the address that the command prints."""
+    """Return the part after ``#/`` of the address that the command prints."""
     context = parsed(line)
     namespace = context.params.get("namespace") or "default"
     address = dashboard_pages.address_of(context, "https://m1", namespace, CATALOGUE.find, applied)

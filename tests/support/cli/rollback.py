@@ -1,4 +1,4 @@
-"""Helpers that test_rollback.py shares with other tests."""
+"""A helper that creates a workload with a revision history."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ APPS = "/apis/apps/v1/namespaces/default"
 
 
 async def with_revisions(api, kind, *images):
-    """Make the workload web with the last image, and a revision for each, as its controller does."""
+    """Create the workload web with the last image, and a revision for each image, as its controller does."""
     for number, image in reversed(list(enumerate(images, 1))):
         document = samples.deployment()
         document["spec"]["template"]["spec"]["containers"][0]["image"] = image

@@ -1,4 +1,4 @@
-"""Helpers that test_terminal.py shares with other tests."""
+"""A pseudo-terminal and an API server that sends escape sequences, for tests of output sanitising."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from orchestr8.cli import main
 from tests.support.cli import api_server
 from tests.support.cli.fixtures import write_kubeconfig
 
-# A title, a cleared screen, a question that the terminal answers as if typed, a colour, text in another order.
+# Sequences that set the title, clear the screen, make the terminal type a reply, set a colour and reorder text.
 HOSTILE = "\x1b]0;title\x07\x1b[2J\x9b5n\x1b[35mred\rover\u202eend\x08"
 
 
 @contextmanager
 def terminal(monkeypatch):
-    """Standard output and error are one terminal in the block; the list holds what it got, afterwards."""
+    """Redirect stdout and stderr to a pseudo-terminal. After the block, the yielded list holds the output."""
     ours, theirs = pty.openpty()
     tty.setraw(theirs)
     got: list[bytes] = []
@@ -46,7 +46,7 @@ def terminal(monkeypatch):
 
 
 class Hostile(api_server.ApiServer):
-    """``refuses``: every request, in its own words; else whatever text it has in an answer ends hostile."""
+    """A server that appends HOSTILE to the strings in its responses. With ``refuses``, it rejects requests."""
 
     refuses = False
 
@@ -93,13 +93,13 @@ def hostile(tmp_path, monkeypatch):
 
 
 def typed(line, monkeypatch):
-    """Run the command line and return what a terminal shows of it."""
+    """Run the command line and return the output that reaches the terminal."""
     with terminal(monkeypatch) as got:
         monkeypatch.setattr(sys, "argv", ["orchestr8", *line.split()])
         try:
             main.run()
         except SystemExit:
             pass
-        except (KeyError, TypeError) as error:  # an answer that makes no sense: what Python would print of it
+        except (KeyError, TypeError) as error:  # the response is malformed; print what Python would
             print(error, file=sys.stderr)
     return b"".join(got).decode()

@@ -1,4 +1,4 @@
-"""Helpers that test_verbs.py shares with other tests."""
+"""Sample Deployments and ReplicaSets for CLI tests."""
 
 from __future__ import annotations
 

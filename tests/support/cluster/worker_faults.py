@@ -1,4 +1,4 @@
-"""Helpers that test_worker_faults.py shares with other tests."""
+"""A context manager that breaks Podman on one host."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.cluster.lab import Host
 
 @contextmanager
 def broken_podman(host: Host) -> Iterator[None]:
-    """Replace podman, on this host alone, with a program that fails."""
+    """Replace podman, only on this host, with a program that fails."""
     host.run(["mount", "--bind", "/bin/false", "/usr/bin/podman"])
     try:
         yield

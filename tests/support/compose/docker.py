@@ -1,4 +1,4 @@
-"""Ask the real Docker Compose how it reads a project, and bring its answer and our reading into one form."""
+"""Helpers that load a project with the real Docker Compose and normalise its result and ours for comparison."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _SECTIONS = ("services", "networks", "volumes", "secrets", "configs")
 
 
 class Refused(Exception):
-    """Docker Compose does not take the project."""
+    """Docker Compose rejected the project."""
 
 
 def schema() -> dict[str, Any]:
@@ -28,7 +28,7 @@ def schema() -> dict[str, Any]:
 
 
 def config(options: Options, chosen: tuple[str, ...] = ()) -> dict[str, Any]:
-    """Return what `docker compose config` prints in the present folder. Raises Refused."""
+    """Return the output of `docker compose config` in the current directory. Raises Refused."""
     assert PROGRAM.exists(), "`make test-packages` installs it"
     flags = {"-f": options.files, "--env-file": options.env_files, "--profile": options.profiles}
     flags |= {"-p": [options.name], "--project-directory": [options.folder]}
@@ -37,11 +37,11 @@ def config(options: Options, chosen: tuple[str, ...] = ()) -> dict[str, Any]:
     done = subprocess.run(command, env=dict(options.environ), capture_output=True, text=True, check=False)
     if done.returncode:
         raise Refused(done.stderr)
-    return json.loads(done.stdout.replace("$$", "$"))  # it prints a file that is to be read again
+    return json.loads(done.stdout.replace("$$", "$"))  # the output is itself a Compose file, so it escapes $
 
 
 def theirs(answer: dict[str, Any]) -> dict[str, Any]:
-    """Return Docker's answer, which is all in the long syntax, with its sizes and durations as numbers."""
+    """Normalise Docker's output, which uses the long syntax, with sizes and durations as numbers."""
     return _comparable(answer["name"], shapes.long_form(answer, keys.FILE))
 
 
@@ -55,7 +55,7 @@ def ours(project: Project) -> dict[str, Any]:
 
 
 def _comparable(project: str, model: dict[str, Any]) -> dict[str, Any]:
-    """Leave out what is not carried out, and fill in what only one side writes although both mean it."""
+    """Drop unsupported keys, and fill in defaults that only one side writes."""
     result = {"name": project} | {key: _done(model.get(key, {}), keys.FILE[key]) for key in _SECTIONS}
     for section in _SECTIONS[1:]:
         for name, each in result[section].items():

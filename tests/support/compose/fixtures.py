@@ -1,4 +1,4 @@
-"""Fixtures for the compose tests."""
+"""Fixtures for the Compose tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The present folder, that of a project named shop."""
+    """Change to the directory of an empty project named shop, and return it."""
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     return Path.cwd()

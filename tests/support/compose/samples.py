@@ -1,4 +1,4 @@
-"""Name the sample projects, and write and convert small ones."""
+"""Sample Compose projects, and helpers that write and convert small ones."""
 
 from __future__ import annotations
 

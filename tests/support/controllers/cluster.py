@@ -1,7 +1,7 @@
-"""A small cluster in memory: the real state, a store around it, and nodes that are as healthy as a test wants.
+"""A small in-memory cluster for controller tests, with the real state machine and sample objects.
 
-``World`` runs deciders and applies their plans at once, for tests of decisions. ``LocalStore`` is what the loop needs
-of the replicated store, without replication.
+``World`` runs a controller's ``decide`` and applies the plan at once. ``LocalStore`` implements the part of the
+replicated store that the controller loop needs, without replication.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class World:
         return Moment(EPOCH + timedelta(seconds=self.seconds), self.seconds)
 
     def put(self, obj: Object) -> Any:
-        """Writes the object as it is, filled in as the API server would."""
+        """Store the object with the defaults and metadata that the API server would add."""
         meta = obj.metadata
         if not meta.uid:
             obj = with_metadata(obj, uid=self.names.uid(), creation_timestamp=self.now.wall, generation=1)
@@ -82,7 +82,7 @@ class World:
         return self.view.list(cls)
 
     def change(self, obj: Any, **parts: Any) -> Any:
-        """The newest version of ``obj`` with fields of its spec or status (``status=``) replaced, written."""
+        """Update fields of the latest version of ``obj``, given as ``spec={...}`` or ``status={...}``."""
         new = self.get(type(obj), obj.metadata.name, obj.metadata.namespace)
         for part, changes in parts.items():
             new = msgspec.structs.replace(new, **{part: msgspec.structs.replace(getattr(new, part), **changes)})
@@ -91,7 +91,7 @@ class World:
         return self.put(new)
 
     def step(self, decide: Any, subject: Key, *arguments: Any) -> Plan:
-        """One look of a controller, its plan carried out."""
+        """Reconcile ``subject`` once and apply the plan."""
         plan = within_namespace_limits(
             self.view, subject, decide(self.view, subject, self.now, *arguments), self.now.wall
         )
@@ -100,7 +100,7 @@ class World:
         return plan
 
     def settle(self, decide: Any, subject: Key, *arguments: Any) -> None:
-        """Looks until there is nothing left to do."""
+        """Reconcile ``subject`` until nothing changes."""
         for _ in range(50):
             before = self.state.revision
             self.step(decide, subject, *arguments)
@@ -163,7 +163,7 @@ def pod(name: str, on: str | None = None, **meta: Any) -> Pod:
 
 
 class LocalStore:
-    """The replicated store's verbs over one State. ``refuse``: called before each proposal, may raise."""
+    """The replicated store's interface over one State. ``refuse`` is called before each proposal and may raise."""
 
     def __init__(self, state: State, refuse: Callable[[Txn], None] | None = None) -> None:
         self.state = state
@@ -190,7 +190,7 @@ class LocalStore:
         return result
 
     def notify(self) -> None:
-        """The state was changed behind the store's back."""
+        """Wake the watchers after a direct change to the state."""
         self._changed.set()
         self._changed = trio.Event()
 

@@ -1,4 +1,4 @@
-"""Helpers that test_published_objects.py shares with other tests."""
+"""A helper that runs a controller for the keys affected by recent changes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.support.controllers.cluster import World
 
 
 def follow(world: World, controller: Any, since: int, *arguments: Any) -> None:
-    """Run a controller for the keys that the changes since a revision wake, until nothing changes."""
+    """Reconcile the keys affected by the changes since a revision, until nothing changes."""
     while changes := list(world.state.since(since)):
         since = world.state.revision
         for woken in [each for change in changes for each in controller.affected(change, world.view)]:

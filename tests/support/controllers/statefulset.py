@@ -1,4 +1,4 @@
-"""Helpers that test_statefulset.py shares with other tests."""
+"""A builder of StatefulSets."""
 
 from __future__ import annotations
 

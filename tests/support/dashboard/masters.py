@@ -1,4 +1,4 @@
-"""Several masters on one store in memory, each with its own links, and a browser that keeps a cookie and a key."""
+"""Masters that share an in-memory store but issue their own login links, and a browser with a session."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def masters(count: int = 2, **further_deps) -> list[Api]:
 
 
 class Browser:
-    """Holds the session that an answer began. ``how`` are the arguments for a request with it."""
+    """The session that a login response started. ``how`` holds the arguments for a request in that session."""
 
     def __init__(self, answer) -> None:
         assert answer.status == 200, answer.body
@@ -87,7 +87,7 @@ async def open_link(api: Api, code: str):
 
 
 async def let_edit(api: Api, user: str, namespace: str) -> str:
-    """Return the path of the new binding."""
+    """Bind the role edit to a user, and return the path of the binding."""
     path = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}/rolebindings"
     role, subject = {"kind": "ClusterRole", "name": "edit"}, {"kind": "User", "name": user}
     await api.made("POST", path, {"metadata": {"name": user}, "roleRef": role, "subjects": [subject]})

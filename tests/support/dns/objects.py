@@ -1,4 +1,4 @@
-"""Build short Services and EndpointSlices as a node gets them."""
+"""Builders of Services and EndpointSlices as a node receives them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Facts of a host on which all is well, for tests to spoil."""
+"""Facts of a healthy host, and helpers that change them."""
 
 from __future__ import annotations
 

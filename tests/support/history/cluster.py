@@ -1,4 +1,4 @@
-"""The API with a history, on a store that stamps the time as a master's does."""
+"""An API server with change history, on a store that timestamps transactions as a master does."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class HistoryApi(Api):
         self.handler = ApiHandler(self.deps)
 
     async def history_call(self, what, subject="", method="GET", who=ANN, **query):
-        """``subject`` is RESOURCE/NAMESPACE/NAME."""
+        """Call a history endpoint. ``subject`` is RESOURCE/NAMESPACE/NAME."""
         named = dict(zip(("resource", "namespace", "name"), subject.split("/"), strict=True)) if subject else {}
         return await self.call(method, f"/orchestr8/v1/history/{what}?{urlencode(named | query)}", who=who)
 
@@ -57,7 +57,7 @@ class HistoryApi(Api):
         return [tuple(each[name] for name in fields) for each in reversed(entries)]
 
     async def revert(self, subject, **how):
-        """Return the plan, after it was carried out without a problem."""
+        """Plan and apply a revert, assert that every step succeeded, and return the plan."""
         plan = await self.read("revert", subject, **how)
         done = await self.read("revert", subject, method="POST", plan=plan["plan"], **how)
         assert [each["problem"] for each in done["steps"]] == [""] * len(plan["steps"])
@@ -91,12 +91,12 @@ class HistoryApi(Api):
 
 
 async def establish_definitions(api):
-    """Do the work of the controller of definitions, until cancelled."""
+    """Mark new CRDs as established, as their controller does, until cancelled."""
     async with api.store.watch(0) as batches:
         async for batch in batches:
             for change in batch:
                 if change.key.kind == "CustomResourceDefinition" and change.before is None:
-                    await trio.sleep(0.05)  # as the controller, it is not done when the request is answered
+                    await trio.sleep(0.05)  # like the real controller, finish only after the response is sent
                     made = msgspec.json.decode(change.after.json)
                     established = {"type": "Established", "status": "True"}
                     status = {**made["status"], "acceptedNames": made["spec"]["names"], "conditions": [established]}

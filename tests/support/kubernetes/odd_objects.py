@@ -1,4 +1,4 @@
-"""Helpers that test_odd_objects.py shares with other tests."""
+"""The kinds for which tests compare the handling of unusual objects with Kubernetes."""
 
 from __future__ import annotations
 

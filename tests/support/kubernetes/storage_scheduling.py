@@ -1,4 +1,4 @@
-"""Helpers that test_storage_scheduling.py shares with other tests."""
+"""Scheduling cases for volume limits and storage capacity, and their builders."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def room(*, tracked: bool = True, **fields: Any) -> list[Manifest]:
     return [storage("CSIDriver", DRIVER, spec={"storageCapacity": tracked}), capacity | fields, unbound("a")]
 
 
-# The objects, the claims of each pod, and what becomes of each pod. The node takes two volumes of each driver.
+# Each case has the objects, the claims of each pod, and each pod's outcome. The node allows two volumes per driver.
 CASES: dict[str, tuple[list[Manifest], list[str], list[str]]] = {
     "limit": ([*bound("a"), *bound("b"), *bound("c")], ["a", "b", "c", "ab"], [PLACED, PLACED, FULL, PLACED]),
     "limit-of-new": ([*bound("a"), unbound("b"), unbound("c")], ["a", "bc", "b"], [PLACED, FULL, PLACED]),

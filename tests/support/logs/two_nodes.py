@@ -1,4 +1,4 @@
-"""The API in memory in front of two real agents on fake runtimes, on one clock."""
+"""An in-memory API server with two real agents on fake runtimes, all on one clock."""
 
 from __future__ import annotations
 
@@ -29,7 +29,11 @@ LOGS = "/orchestr8/v1/logs/namespaces/default"
 
 
 class Site:
-    """``older``: nodes that know no new stream; ``away``: nodes that no master hears; ``silent``: nodes that hang."""
+    """An API server and its nodes.
+
+    Nodes in ``older`` support only the stream pod.logs, nodes in ``away`` are not connected to any master, and nodes in
+    ``silent`` hang.
+    """
 
     def __init__(self, nursery: trio.Nursery, worlds: dict[str, World]) -> None:
         self.worlds, self.nursery = worlds, nursery
@@ -93,7 +97,7 @@ class Site:
         self.api.store.commit(Txn("", (), (Delete(Key("Pod", "default", made.metadata.name)),)))
 
     def user(self, name: str, *rules: PolicyRule) -> ClientCertificate:
-        """Return somebody who has these rights in the namespace default."""
+        """Return the certificate of a user who has these permissions in the namespace default."""
         meta = ObjectMeta(name=name, namespace="default")
         self.api.store.put(Role(metadata=meta, rules=rules))
         role = RoleRef(api_group="rbac.authorization.k8s.io", kind="Role", name=name)

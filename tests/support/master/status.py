@@ -1,4 +1,4 @@
-"""Helpers that test_status.py shares with other tests."""
+"""Sample Raft and audit statuses, and a builder of store views."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_store_health.py shares with other tests."""
+"""Sample statistics of a healthy store."""
 
 from __future__ import annotations
 

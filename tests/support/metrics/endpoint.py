@@ -1,4 +1,4 @@
-"""Helpers that test_metrics_endpoint.py shares with other tests."""
+"""A sample crashing pod, the path of promtool, and a parser of Prometheus metrics."""
 
 from __future__ import annotations
 

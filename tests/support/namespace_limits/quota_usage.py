@@ -1,4 +1,4 @@
-"""Helpers that test_quota_usage.py shares with other tests."""
+"""Builders of pods and ResourceQuotas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A replicated store in one process and a network in memory: what the master's side of workers stands on in tests."""
+"""An in-process store and an in-memory network, for tests of the masters' node service."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ EPOCH_SECONDS = 1_770_000_000.0
 
 
 class FakeStore:
-    """One State; every proposal is applied after a turn of the loop. ``before_apply`` may slip in other writes."""
+    """A store that applies each proposal after a checkpoint. ``before_apply`` can inject concurrent writes."""
 
     def __init__(self) -> None:
         self.state = State(kinds.LEVEL)
@@ -37,7 +37,7 @@ class FakeStore:
         self.failures: list[Exception] = []
         self.before_apply: Callable[[], None] = lambda: None
         self.watchers = 0
-        self.cut_off = False  # from the other masters: nothing confirms that what is here is new
+        self.cut_off = False  # cut off from the other masters, so read barriers block
         self._news = trio.Event()
 
     @property
@@ -111,7 +111,7 @@ def key_of(obj: Any) -> Key:
 
 
 class FakeNetwork:
-    """All hosts of one test. ``cut`` (pairs of address and dialler) refuses dials and breaks what is open."""
+    """The network of all hosts in a test. ``cut`` holds the (caller, address) pairs that cannot connect."""
 
     def __init__(self) -> None:
         self.handlers: dict[str, tuple[StreamHandler, trio.Nursery]] = {}
@@ -122,7 +122,7 @@ class FakeNetwork:
         return FakeHost(self, peer)
 
     async def cut_off(self, *pairs: tuple[str, str]) -> None:
-        """(dialler's name, address): the stream ends and cannot be dialled again."""
+        """Close the streams of these (caller, address) pairs and refuse new connections."""
         self.cut |= set(pairs)
         for name, address, stream in list(self.open):
             if (name, address) in self.cut:

@@ -1,4 +1,4 @@
-"""Helpers that test_feed.py shares with other tests."""
+"""A fake worker that applies assignment messages."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Seen = dict[tuple[str, str, str], dict[str, Any]]
 
 
 class Worker:
-    """Hold what a worker knows after the messages that it got."""
+    """The objects that a worker knows from the messages that it received."""
 
     def __init__(self) -> None:
         self.objects: Seen = {}

@@ -1,4 +1,4 @@
-"""Helpers that test_service.py shares with other tests."""
+"""Helpers that register a node and build its status reports."""
 
 from __future__ import annotations
 

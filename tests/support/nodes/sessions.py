@@ -1,4 +1,4 @@
-"""Helpers that test_sessions.py shares with other tests."""
+"""A fake worker's RPC service with log and exec streams."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.nodes.fakes import Masters
 
 
 async def logs(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-    """Three lines of a container that exists; what happens here happens on the worker."""
+    """Send three log lines for the pod u1, as a worker does."""
     if params["uid"] != "u1":
         raise NotFound(f"no pod {params['uid']} on this node")
     for i in range(3):
@@ -30,5 +30,5 @@ def worker_service(**streams: Any) -> RpcService:
 
 
 async def settled(made: Masters) -> None:
-    """Links are up and reports were exchanged."""
+    """Wait until the masters are connected and have exchanged reports."""
     await trio.sleep(3)

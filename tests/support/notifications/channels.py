@@ -1,4 +1,4 @@
-"""Helpers that test_channels.py shares with other tests."""
+"""Sample notification channels and notices."""
 
 from __future__ import annotations
 

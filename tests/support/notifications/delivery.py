@@ -1,4 +1,4 @@
-"""Helpers that test_delivery.py shares with other tests."""
+"""A helper that delivers a sample notification."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.support.notifications.channels import ENVELOPE, MAIL, notice_of, pars
 
 
 async def outcome(url, guard=None, **keys):
-    """Return "" if the message was taken, else why not."""
+    """Return "" if the message was accepted, or else the error message."""
     settings = parsed({**(MAIL if url.startswith("smtp") else {}), "url": url, **keys})
     write = message.mail if settings.address.is_mail else message.webhook_body
     try:

@@ -1,4 +1,4 @@
-"""A real web server and a real mail server, which keep what they are sent."""
+"""A real web server and a real mail server that record what they receive."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def server_tls(folder: Path) -> tuple[ssl.SSLContext, str]:
 
 
 class Webhook(ThreadingHTTPServer):
-    """Answers a path such as ``/404`` with that status, and any other with 200. ``got`` has (path, body)."""
+    """A server that responds to a path such as ``/404`` with that status, else with 200. ``got`` lists (path, body)."""
 
     def __init__(self, address: str = "127.0.0.1") -> None:
         super().__init__((address, 0), _Hook)
@@ -40,7 +40,7 @@ class Webhook(ThreadingHTTPServer):
         self.got = []
 
     def server_bind(self) -> None:
-        self.socket.bind(self.server_address)  # without asking anybody for the address's name
+        self.socket.bind(self.server_address)  # skip HTTPServer's reverse DNS lookup
         self.server_port = self.socket.getsockname()[1]
 
     @contextmanager
@@ -70,7 +70,7 @@ class _Hook(BaseHTTPRequestHandler):
 
 
 class Mailbox:
-    """Takes mail for example.org. ``got`` has (envelope, whether it came over TLS, whether after a login)."""
+    """An SMTP server for example.org. ``got`` lists (envelope, used TLS, authenticated)."""
 
     def __init__(self) -> None:
         self.port = free_port()
@@ -103,7 +103,9 @@ class Mailbox:
 
 @contextmanager
 def babbler(line: bytes):
-    """Yield the port of a server that sends ``line`` again and again, and an event for when its client has gone."""
+    """Yield the port of a server that repeats ``line`` forever, and an event that is set when its client
+    disconnects.
+    """
     gone = threading.Event()
 
     def babble():

@@ -1,4 +1,4 @@
-"""Issue certificates for tests."""
+"""Helpers that issue certificates for tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_listing.py shares with other tests."""
+"""Builders of objects, conditions and events that indicate problems."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_shared.py shares with other tests."""
+"""Builders of problems and waiting pods, and a helper that grants permissions."""
 
 from __future__ import annotations
 

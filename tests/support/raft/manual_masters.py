@@ -1,4 +1,4 @@
-"""Run masters whose every message, disk write and tick the test triggers itself."""
+"""Raft replicas whose every message, disk write and tick is triggered by the test."""
 
 from __future__ import annotations
 
@@ -87,12 +87,12 @@ class ManualMasters:
         self.collect(receiver)
 
     def lose(self, *ways: str) -> None:
-        """Drop everything that is on its way, for example "ab" for what a sent to b."""
+        """Drop the messages in flight in these directions, for example "ab" for those from a to b."""
         for way in ways:
             self.wire[way[0], way[1]].clear()
 
     def settle(self, among: Iterable[str] | None = None, rounds: int = 8) -> None:
-        """Deliver and write everything between the masters in ``among``, several times over, in little virtual time."""
+        """Run several rounds of disk writes and deliveries among the masters in ``among``, in little virtual time."""
         group = list(among or self.names)
         for _ in range(rounds):
             self.now += limits.COMMIT_NOTICE_DELAY_SECONDS
@@ -105,12 +105,10 @@ class ManualMasters:
                 self.tick(name)
 
     def elect(self, name: str, among: Iterable[str] | None = None) -> None:
-        """Let ``name`` campaign at once and win with the votes of ``among``, none of whom has heard a leader
-        recently.
-        """
+        """Elect ``name`` with the votes of ``among``, none of which has had recent contact with a leader."""
         group = list(among or self.names)
         self.now += 1.5
-        for each in group:  # nobody else's deadline passes first
+        for each in group:  # keep the other replicas from timing out first
             self.replicas[each].core.election_deadline = self.now + 10.0
         self.replicas[name].core.election_deadline = 0.0
         self.tick(name)
@@ -128,7 +126,7 @@ class ManualMasters:
         self.tick(name)
 
     def holds(self, name: str, what: str) -> bool:
-        """Tell whether the log of ``name`` has that entry."""
+        """Return whether the log of ``name`` contains the entry."""
         return any(what.encode() in command for command, _, _ in self.replicas[name].journal[1:])
 
     def applied(self, name: str, what: str) -> bool:

@@ -1,4 +1,4 @@
-"""Helpers that test_watch.py shares with other tests."""
+"""A state with a short change history, for tests of store watches."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def remembering(changes: int) -> State:
 
 
 class Held:
-    """Hold a state that tells its watchers of each write, as a master does."""
+    """A state that notifies its watchers of each write, as a master does."""
 
     def __init__(self) -> None:
         self.state = remembering(8)

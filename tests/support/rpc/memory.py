@@ -1,4 +1,4 @@
-"""Connect two ends by one in-memory byte stream, each with a live connection, to test RPC without a network."""
+"""A pair of RPC connections over an in-memory stream."""
 
 from __future__ import annotations
 

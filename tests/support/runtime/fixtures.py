@@ -1,7 +1,6 @@
-"""Run one contract with two runtimes: the fake here on a virtual clock, and Podman in the tests of
-tests/cluster/runtime.
+"""Fixtures that run the runtime contract against the fake on a virtual clock, or against Podman.
 
-Those run this folder inside a host, where ORCHESTR8_TEST_PODMAN names the service's socket.
+tests/cluster/runtime runs the contract tests inside a host, where ORCHESTR8_TEST_PODMAN names Podman's socket.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ def virtual_clock(runtime_socket: str) -> trio.abc.Clock | None:
 
 @pytest.fixture
 def open_runtime(runtime_socket: str) -> OpenRuntime:
-    """Open a runtime that has the image and nothing else."""
+    """Return a function that opens a runtime with the test image and no sandboxes."""
 
     @asynccontextmanager
     async def fake() -> AsyncIterator[Runtime]:

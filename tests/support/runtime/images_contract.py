@@ -1,4 +1,4 @@
-"""Helpers that test_images_contract.py shares with other tests."""
+"""Helpers that build and stream a small OCI image archive."""
 
 from __future__ import annotations
 

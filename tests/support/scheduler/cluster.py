@@ -1,4 +1,4 @@
-"""Nodes and pods in one line each, for the tests of the scheduler."""
+"""Builders of nodes, pods and caches for the scheduler tests."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def pod(
     scheduler: str | None = None,
     preempts: bool = True,
 ) -> Pod:
-    """``age`` in seconds before NOON."""
+    """Return a pod that was created ``age`` seconds before NOON."""
     amounts = {**({"cpu": cpu} if cpu else {}), **({"memory": memory} if memory else {}), **(requests or {})}
     affinity = None
     if required is not None or preferred:

@@ -1,4 +1,4 @@
-"""Slices, classes, claims and their pods in one line each, as clients write them."""
+"""Builders of ResourceSlices, DeviceClasses, ResourceClaims and their pods, as clients write them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def selectors(*expressions: str) -> list[Manifest]:
 
 
 def device_class(driver: str, **spec: Any) -> Manifest:
-    """Return the class of all devices of a driver, which has its name."""
+    """Return a DeviceClass, named after the driver, that selects all of the driver's devices."""
     return manifest("DeviceClass", driver, {"selectors": selectors(f'device.driver == "{driver}"'), **spec})
 
 

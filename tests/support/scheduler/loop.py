@@ -1,4 +1,4 @@
-"""Helpers that test_loop.py shares with other tests."""
+"""Helpers that run the scheduler loop on a fake store and read its results."""
 
 from __future__ import annotations
 

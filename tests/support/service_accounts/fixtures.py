@@ -1,4 +1,4 @@
-"""Fixtures for the service accounts tests."""
+"""Fixtures for the service account tests."""
 
 from __future__ import annotations
 

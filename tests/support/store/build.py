@@ -1,4 +1,4 @@
-"""Build small objects and commands for the tests of the state."""
+"""Builders of small objects and commands for tests of the state machine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run the decider against hosts in memory, a second at a time, and check after each what must always hold."""
+"""A model that runs the upgrade logic against in-memory hosts and checks its invariants after each second."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ RESTART_SECONDS = 3
 
 
 class Model:
-    """Holds a cluster. Hosts that are ``off`` do nothing; those in ``sick`` answer under NEW, but are not healthy."""
+    """A model cluster. Hosts in ``off`` do nothing, and hosts in ``sick`` respond but are unhealthy under NEW."""
 
     def __init__(self, masters: str = "m1 m2 m3", workers: str = "m1 w1 w2 w3 w4 w5", **options: object) -> None:
         self.masters, self.workers = masters.split(), workers.split()
@@ -40,7 +40,7 @@ class Model:
         return FakeUpgradeHost(name, OLD, lambda: self.restarts.append((self.now, name)))
 
     def begin(self, **changes: object) -> None:
-        """Begin or resume, as the API does."""
+        """Start or resume the upgrade, as the API does."""
         self._refusals.clear()
         upgrade = replace(self.upgrade, id=f"at-{self.now}", state=RUNNING, message="", **changes)
         self.upgrade = checks.with_steps(upgrade, self.observe())
@@ -71,7 +71,7 @@ class Model:
         )
 
     def elect(self) -> None:
-        """Let another master lead, which remembers nothing but the record."""
+        """Elect another leader, which knows only the stored upgrade record."""
         others = [name for name in self.masters if name != self.leader and self.is_healthy(name)]
         self.leader = others[0] if others else self.leader
         self._stopwatches, self._refusals = Stopwatches(), {}
@@ -126,7 +126,7 @@ class Model:
         raise AssertionError(f"not within {seconds} s: {self.upgrade}")
 
     def run(self, seconds: int = 0) -> str:
-        """Run for so long, and until nothing is under way; return the state."""
+        """Run for ``seconds`` and then until the upgrade is idle, and return its state."""
         for _ in range(seconds):
             self.tick()
         self.run_until(lambda: not self.upgrade.is_busy)
@@ -136,5 +136,5 @@ class Model:
         return {name: host.version for name, host in self.hosts.items()}
 
     def order(self) -> list[list[str]]:
-        """Return the hosts in the order of their restarts, those of one second together."""
+        """Return the hosts in the order of their restarts, grouped by second."""
         return [[name for at, name in self.restarts if at == second] for second in sorted(dict(self.restarts))]

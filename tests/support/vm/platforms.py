@@ -1,4 +1,4 @@
-"""Helpers that test_platforms.py shares with other tests."""
+"""The Debian releases and architectures that the VM tests cover."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_volume_binding.py shares with other tests."""
+"""A helper that runs the volume binding controller."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_lifecycle.py shares with other tests."""
+"""Helpers that run the volume binding and lifecycle controllers."""
 
 from __future__ import annotations
 

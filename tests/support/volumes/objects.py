@@ -1,4 +1,4 @@
-"""Claims, volumes, classes, nodes and pods in one line each, for the tests of volumes."""
+"""Builders of claims, volumes, storage classes, nodes and pods for the volume tests."""
 
 from __future__ import annotations
 

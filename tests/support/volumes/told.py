@@ -1,4 +1,4 @@
-"""Helpers that test_told.py shares with other tests."""
+"""A helper that builds an in-memory cluster from objects."""
 
 from __future__ import annotations
 

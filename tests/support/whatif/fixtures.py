@@ -1,4 +1,4 @@
-"""A cluster in one process and on a virtual clock: the API, the leader's real loops, and nodes that run every pod."""
+"""An in-process cluster on a virtual clock: the API server, the leader's real loops, and fake nodes."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class Live(Api):
             await self.rest()
 
     async def rest(self, seconds=12):
-        await trio.sleep(seconds)  # of the virtual clock, which moves only when every task waits
+        await trio.sleep(seconds)  # virtual time, which advances only when all tasks are blocked
 
     async def whatif(self, action, who=None, **question):
         before = self.store.revision
@@ -84,12 +84,12 @@ class Live(Api):
         return self.store.view().list(Pod)
 
     def placement(self):
-        """Count the pods of each app by their nodes, "" for those that wait."""
+        """Count the pods by (app, node). Unscheduled pods have an empty node name."""
         active = (pod for pod in self.pods() if pod.metadata.deletion_timestamp is None)
         return Counter((pod.metadata.labels["app"], pod.spec.node_name or "") for pod in active)
 
     def foreseen(self, outcome):
-        """Count as ``placement`` does what the outcome promises."""
+        """Return the counts that ``placement`` would give if the outcome's prediction came true."""
         counts = self.placement()
         for pod in outcome["pods"]:
             app = pod["owner"].rpartition("/")[2]

@@ -1,4 +1,4 @@
-"""Control groups of both versions are read alike."""
+"""Tests that cgroup v1 and v2 give the same readings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a worker has systemd do when a master asks. tests/install/ has the same with the real systemd."""
+"""Tests of the systemd commands that a worker runs for a master. tests/install/ uses the real systemd."""
 
 from __future__ import annotations
 

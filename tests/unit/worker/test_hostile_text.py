@@ -1,6 +1,6 @@
-"""Test that any text in an object stays one text in the rule sets, resolv.conf, hosts and settings files made of it.
+"""Tests that text in an object cannot inject lines into rulesets, resolv.conf, hosts or configuration files.
 
-The API refuses such objects; these were stored by who knows whom. Every field is tried by itself.
+The API rejects such objects, but a node must not trust what is stored. Each field is tested separately.
 """
 
 import tomllib
@@ -108,7 +108,7 @@ OBJECTS = {
 
 
 def leaves(value, path=()):
-    """The path of every text in it."""
+    """Yield the path of every string in ``value``."""
     if isinstance(value, str):
         yield path
     for key, item in value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ():
@@ -124,7 +124,7 @@ def with_text(value, path, text):
 
 
 def written(documents):
-    """All that a node writes because of these objects."""
+    """Yield every file and ruleset that a node generates from these objects."""
     objects = {kind: [codec.from_builtins(kind, each) for each in of_kind] for kind, of_kind in documents.items()}
     (pod,) = objects["Pod"]
     yield hosts_file(pod, ("10.70.1.5",), "127.0.0.1 localhost\n").decode()

@@ -1,4 +1,4 @@
-"""One worker on a host, and how it learns that the host shuts down."""
+"""Tests of the single-worker lock and of detecting a host shutdown."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from orchestr8.worker import lifecycle
 
 
 def systemctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str) -> Path:
-    """A stand-in that says this; the folder by which systemd is known to run."""
+    """Install a fake systemctl that prints ``says``. Return the directory that marks systemd as running."""
     program = tmp_path / "systemctl"
     program.write_text(f'#!/bin/sh\n[ "$1" = is-system-running ] && echo {says}\nexit 1\n')
     program.chmod(0o755)

@@ -1,4 +1,4 @@
-"""Test the series of a worker's activity, as Prometheus' own parser reads them."""
+"""Tests of the worker's activity metrics, as read by the Prometheus parser."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_against_kubernetes.py shares with other tests."""
+"""The CEL expressions that tests compare with Kubernetes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Schemas and definitions as clients write them."""
+"""Builders of schemas and CustomResourceDefinitions as clients write them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def schema(**fields: Any) -> JSONSchemaProps:
 
 
 def definition(spec: dict[str, Any] | None = None, **schema_fields: Any) -> CustomResourceDefinition:
-    """Define Things, whose whole schema is ``schema_fields``; ``spec`` replaces parts of a sound one."""
+    """Return a CRD of Things with the schema ``schema_fields``. ``spec`` overrides fields of the valid default."""
     version = {
         "name": "v1",
         "served": True,

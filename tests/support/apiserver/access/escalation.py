@@ -1,4 +1,4 @@
-"""Helpers that test_escalation.py shares with other tests."""
+"""Paths and builders of RBAC roles and bindings."""
 
 from __future__ import annotations
 

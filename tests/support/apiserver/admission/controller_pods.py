@@ -1,4 +1,4 @@
-"""Helpers that test_controller_pods.py shares with other tests."""
+"""An admission rule for pod creation, and a heartbeat source in which all nodes are alive."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_api_services.py shares with other tests."""
+"""The path and a builder of APIService objects."""
 
 from __future__ import annotations
 

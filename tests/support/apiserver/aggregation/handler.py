@@ -1,4 +1,4 @@
-"""Helpers that test_handler.py shares with other tests."""
+"""Helpers that run the availability check of APIServices and wait for its result."""
 
 from __future__ import annotations
 

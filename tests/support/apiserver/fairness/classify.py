@@ -1,4 +1,4 @@
-"""Helpers that test_classify.py shares with other tests."""
+"""A sample path and identity for tests of request classification."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_queues.py shares with other tests."""
+"""Sample request flows and a driver for the fair queues."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ ALICE, BOB = RequestFlow(PriorityLevel.USERS, "alice"), RequestFlow(PriorityLeve
 def served(
     lanes: FairQueues, costs: dict[RequestFlow, float], rounds: int, until: QueuedRequest | None = None
 ) -> dict[RequestFlow, float]:
-    """Return the seconds that each flow got in so many rounds; each request wants more as soon as it has computed.
+    """Return the seconds of service that each flow got in ``rounds`` rounds.
 
-    At the end, no dispatched request is left.
+    Each request is enqueued again as soon as its step finishes. No request is left dispatched at the end.
     """
     had: dict[RequestFlow, float] = defaultdict(float)
     due = lanes.dispatch()

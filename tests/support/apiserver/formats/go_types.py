@@ -1,8 +1,8 @@
-"""The types of a Go program, read from the file: what its JSON and protobuf encoders go by.
+"""A reader of the struct types in a Go binary, which define its JSON and protobuf encodings.
 
-A Go program carries a description of every type that its code may ask for, tags of struct fields included. That of
-kubectl says of each Kubernetes object which protobuf number and which JSON name a field has. Only what is needed here
-is read: structs by name, and the types of their fields. Source: internal/abi/type.go of Go 1.26 and 1.27.
+A Go binary contains a description of every type that is available to reflection, including struct tags. In kubectl,
+these give the protobuf number and JSON name of each field of each Kubernetes object. This module reads only structs by
+name and the types of their fields. Source: internal/abi/type.go of Go 1.26 and 1.27.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ _SPECIAL = {
 
 
 class GoField(NamedTuple):
-    """Describe a field of a struct.
+    """A field of a Go struct.
 
-    ``name`` is its name in JSON, "" when JSON has the struct's fields in its place. ``form`` is its type as in
-    protobuf_schema/. ``struct`` is the address of the struct that the type names, or 0.
+    ``name`` is its JSON name, or "" if the struct's fields are inlined. ``form`` is its type in the notation of
+    protobuf_schema/. ``struct`` is the address of the struct that the type refers to, or 0.
     """
 
     number: int
@@ -38,7 +38,7 @@ class GoField(NamedTuple):
 
 
 class GoProgram:
-    """Read an ELF file that Go has made for 64 bits, little endian."""
+    """A 64-bit little-endian ELF binary built by Go."""
 
     def __init__(self, path: Path) -> None:
         self._data = path.read_bytes()
@@ -46,7 +46,7 @@ class GoProgram:
         count, names_at = struct.unpack_from("<HH", self._data, 60)
         rows = [struct.unpack_from("<IIQQQQ", self._data, headers + 64 * index) for index in range(count)]
         self._sections = {self._until_zero(rows[names_at][4] + row[0]): row[3:6] for row in rows}
-        # Where names are counted from.
+        # Name offsets are relative to this section.
         self._types, self._types_at, self._types_bytes = self._sections.get(".go.type") or self._sections[".rodata"]
 
     def find(self, package: str, name: str) -> int:
@@ -62,7 +62,7 @@ class GoProgram:
         raise KeyError(f"{package}.{name}")
 
     def fields(self, address: int) -> list[GoField]:
-        """Return the fields of the struct at ``address`` that protobuf knows."""
+        """Return the fields of the struct at ``address`` that have a protobuf tag."""
         first, count = self._read("<QQ", address + _TYPE_BYTES + 8)
         go_fields = []
         for index in range(count):
@@ -85,7 +85,7 @@ class GoProgram:
             return "bytes", 0
         form, inner = self._form(item)
         match kind:
-            case 22:  # a pointer: only for what is sent as a value does it tell "not set"
+            case 22:  # a pointer, which marks the field as optional only for scalar values
                 return form if inner or "Time" in form else f"{form}?", inner
             case 21:
                 return ("{ExtraValue}" if form[0] == "*" else f"{{{form}}}"), inner
@@ -104,7 +104,7 @@ class GoProgram:
         return self._name(self._types + self._read("<i", address + 80)[0])[0]
 
     def _name(self, address: int) -> tuple[str, str]:
-        """A name and its tags: a byte of flags, then each with its length before it."""
+        """Return a name and its tags. The encoding is a flag byte followed by length-prefixed strings."""
         at = self._offset(address)
         texts, rest = [], at + 1
         for _ in range(2 if self._data[at] & 2 else 1):

@@ -1,6 +1,6 @@
-"""Encode objects in protobuf as Kubernetes' own encoder does, by the tables that the API server reads them with.
+"""A protobuf encoder that matches that of Kubernetes and uses the API server's schema tables.
 
-That encoder always sends what it cannot tell from "not set": an empty text, 0, false.
+Like the Kubernetes encoder, it always writes the zero values of non-optional fields: "", 0 and false.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Send requests that a stranger might send: the paths and parameters that the API publishes, filled at random.
+"""A request fuzzer that fills the API's published paths and parameters with random values.
 
-Bodies come as JSON, protobuf, YAML and patches, now and then broken. Nothing here knows a kind: a new one is included
-as soon as it is published, and gets further with an entry in ``GOOD``.
+Bodies are JSON, protobuf, YAML or patches, and are sometimes corrupted. The fuzzer has no knowledge of specific kinds.
+It covers a new kind as soon as the kind is published, and reaches deeper code if the kind has an entry in ``GOOD``.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ ACCEPTS = (
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
     "text/plain; q=x;;=",
 )
-# Parameters of streams and deletions, which the documents do not name.
+# Parameters of streams and deletions that the OpenAPI documents do not list.
 PARAMETERS = (
     "allowWatchBookmarks sendInitialEvents resourceVersionMatch timeoutSeconds includeObject pretty "
     "gracePeriodSeconds orphanDependents propagationPolicy preconditions.resourceVersion "
@@ -46,7 +46,7 @@ METHODS = {"create": "POST", "get": "GET", "update": "PUT", "patch": "PATCH", "d
 
 @dataclass(frozen=True)
 class Sent:
-    """Hold a request, with enough to send it again."""
+    """A request, with everything needed to replay it."""
 
     method: str
     path: str
@@ -57,9 +57,9 @@ class Sent:
 
 @dataclass(frozen=True)
 class Operation:
-    """Describe one operation that the API publishes.
+    """An operation that the API publishes.
 
-    ``kind`` has the ``apiVersion`` and ``kind`` of its body; the path may have {namespace} and {name}.
+    ``kind`` holds the ``apiVersion`` and ``kind`` of its body. The path may contain {namespace} and {name}.
     """
 
     method: str
@@ -68,7 +68,7 @@ class Operation:
 
 
 class Requests:
-    """Yield requests without end, always the same ones for the same ``rng`` and responses."""
+    """An endless sequence of requests that is deterministic for the same ``rng`` and responses."""
 
     def __init__(self, api: Api, rng: Random) -> None:
         self._api = api
@@ -78,7 +78,7 @@ class Requests:
         self._parameters: list[str] = []
 
     async def learn(self) -> None:
-        """Read what the server publishes. Leave a valid object of every kind in it, and a running pod."""
+        """Read the server's OpenAPI documents, then create a valid object of every kind and a running pod."""
         parameters = set(PARAMETERS.split())
         for place in (await self._api.made("GET", "/openapi/v3"))["paths"]:
             document = await self._api.made("GET", f"/openapi/v3/{place}")
@@ -103,7 +103,7 @@ class Requests:
         self.remember(await self._tell("PUT", "/api/v1/namespaces/default/pods/web/status", pod | {"status": RUNNING}))
 
     def remember(self, answer: Any) -> None:
-        """Keep an object that the server returned: later requests change it a little."""
+        """Remember an object that the server returned, so that later requests can mutate it."""
         if isinstance(answer, dict) and answer.get("metadata", {}).get("name"):
             self.values.remember(answer.get("kind", ""), answer)
 
@@ -167,7 +167,7 @@ class Requests:
             if draw < 0.3:
                 return "application/yaml", self._broken(yaml.dump(value, Dumper=yaml.CSafeDumper).encode())
         except (AttributeError, KeyError, TypeError, ValueError):
-            pass  # an odd value, or a kind of ours, that the format cannot say
+            pass  # the format cannot encode this odd value or orchestr8-specific kind
         return "application/json", self._broken(json.dumps(value).encode())
 
     def _patch(self, kind: dict[str, str]) -> tuple[str, bytes]:
@@ -187,7 +187,7 @@ class Requests:
         return {"op": verb, "path": pointer, "value": value, "from": "/metadata/labels"}
 
     def _broken(self, data: bytes) -> bytes:
-        """Return ``data``, now and then with a byte changed or its end missing."""
+        """Return ``data``, sometimes truncated or with one byte changed."""
         rng = self._rng
         if not data or rng.random() < 0.9:
             return data

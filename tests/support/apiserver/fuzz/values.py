@@ -1,4 +1,4 @@
-"""Make objects at random: some from the schemas that the server publishes, some valid ones with a change."""
+"""Random objects for fuzzing, generated from the published schemas or by mutating valid objects."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import Any
 
-# What texts may say; many are right somewhere.
+# Candidate string values. Many are valid in some field.
 WORDS = (
     "a b web default other main w1 0 1 -1 80 99999 http metadata.name=web spec.nodeName=w1 app=web app!=a !app a=,b * "
     "registry/main:1 10.0.0.1 10.0.0.0/8 ::1 IPv4 IPv6 TCP UDP ClusterIP NodePort Local Cluster 1Gi 500m 25% 1e3 -5 "
@@ -34,7 +34,7 @@ _KNOWN_AT_MOST = 8
 
 
 class Values:
-    """Make values; ``schemas`` has the published ones by name."""
+    """A generator of random values. ``schemas`` holds the published schemas by name."""
 
     def __init__(self, rng: Random) -> None:
         self.schemas: dict[str, Any] = {}
@@ -53,12 +53,12 @@ class Values:
                 self._kinds[version, kind["kind"]] = schema
 
     def misfits(self, value: dict[str, Any]) -> list[str]:
-        """List where a response differs from the schema of its kind; nothing when it has no schema."""
+        """List the differences between a response and the schema of its kind, if it has one."""
         schema = self._kinds.get((value.get("apiVersion", ""), value.get("kind", "")))
         return list(self._misfits(value, schema, "")) if schema is not None else []
 
     def remember(self, kind: str, value: dict[str, Any]) -> None:
-        """Keep a valid object: later ones resemble it, or have some of its values."""
+        """Remember a valid object, so that later objects can copy it or reuse its values."""
         known = self._known.setdefault(kind, [])
         known.append(value)
         del known[:-_KNOWN_AT_MOST]
@@ -123,7 +123,7 @@ class Values:
                 return
 
     def _spoil(self, value: Any) -> None:
-        """Something in ``value`` is another, is gone, or is there twice."""
+        """Replace, delete or duplicate a random part of ``value``."""
         rng = self._rng
         while isinstance(value, dict | list) and value:
             key = rng.choice(sorted(value)) if isinstance(value, dict) else rng.randrange(len(value))
@@ -143,7 +143,7 @@ class Values:
             return
 
     def _of(self, schema: dict[str, Any], name: str, depth: int, description: str = "") -> Any:
-        """Return a value of the type that ``schema`` says, for a field with this ``name`` and ``description``."""
+        """Return a value that fits ``schema``, for a field with this ``name`` and ``description``."""
         rng = self._rng
         description = schema.get("description", description)
         schema = self._resolved(schema)
@@ -165,7 +165,7 @@ class Values:
                 return rng.random() < 0.5
         if schema.get("format") in _FORMATS and rng.random() < 0.9:
             return _FORMATS[schema["format"]]
-        choices = re.findall(r"\b[A-Z]\w+", description)  # a description names what may be chosen
+        choices = re.findall(r"\b[A-Z]\w+", description)  # descriptions list the allowed values
         return rng.choice(choices) if choices and rng.random() < 0.5 else self.word(name)
 
     def _misfits(self, value: Any, schema: dict[str, Any], path: str) -> Iterator[str]:

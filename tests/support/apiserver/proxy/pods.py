@@ -1,4 +1,4 @@
-"""Serve HTTP from pods in memory, reached as workers reach them, with clients of the API server in front of them."""
+"""In-memory pods that serve HTTP behind fake worker sessions, and clients of the API server's proxy."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ from tests.support.apiserver.http import Client
 from tests.support.apiserver.local_api import ADMIN, Api
 
 NAMESPACE = "/api/v1/namespaces/default"
-PLAIN, TLS = (80, 160, 162, 1080), (443, 460)  # where the pods serve
+PLAIN, TLS = (80, 160, 162, 1080), (443, 460)  # the ports that the pods listen on
 ADDRESS = "10.70.0.2"
 Serve = Callable[[Request], AnyResponse]
 
 
 def repeats(request: Request) -> AnyResponse:
-    """Answer with what the pod was asked."""
+    """Echo the request as JSON."""
     echo = {
         "method": request.method,
         "path": request.path,
@@ -44,15 +44,15 @@ def repeats(request: Request) -> AnyResponse:
 
 
 class Pods:
-    """Act as the sessions of all workers.
+    """A fake of the sessions of all workers.
 
-    ``serve`` answers for every pod at every port; ``opened`` has the requests to the workers, and ``open_now`` the
-    connections.
+    ``serve`` handles requests for every pod and port. ``opened`` lists the streams requested from workers, and
+    ``open_now`` counts the open connections.
     """
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self.serve: Serve = repeats
-        self.ports: list[int] = []  # of the requests, as they came
+        self.ports: list[int] = []  # the port of each request, in order
         self.opened: list[tuple[str, str, dict[str, Any]]] = []
         self.open_now = 0
         self._nursery = nursery
@@ -69,7 +69,7 @@ class Pods:
             self.ports.append(port)
             return self.serve(request)
 
-        here, there = trio.testing.lockstep_stream_pair()  # who is not read has to wait
+        here, there = trio.testing.lockstep_stream_pair()  # a send blocks until the peer reads
         served: trio.abc.Stream = trio.SSLStream(there, self.tls, server_side=True) if port in TLS else there
         http = HttpServer(answer, lambda request: None, trio.Event())
         self._nursery.start_soon(http.serve, served)
@@ -100,13 +100,13 @@ class _Forwarded:
 
 def server_tls() -> ssl.SSLContext:
     now = dt.datetime.now(dt.UTC)
-    authority, key = ca.create(now), ca.new_key()  # nobody knows it
+    authority, key = ca.create(now), ca.new_key()  # a CA that no client trusts
     certificate = certificates.issue(authority, key.public_key(), certificates.master("pod", ("pod",)), now)
     return tls_contexts.api_server(TlsIdentity(authority.certificate_pem, certificate, ca.key_to_pem(key)))
 
 
 class Front:
-    """Serve the API to clients. ``http.stop`` ends it after ``stopping`` is set."""
+    """The API's HTTP server with in-memory clients. ``http.stop`` stops it after ``stopping`` is set."""
 
     def __init__(self, api: Api, pods: Pods, nursery: trio.Nursery) -> None:
         self.api = api

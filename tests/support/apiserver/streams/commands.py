@@ -1,4 +1,4 @@
-"""Helpers that test_commands.py shares with other tests."""
+"""Builders of running pods for tests of logs, exec and attach."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_forward.py shares with other tests."""
+"""Fake workers and WebSocket clients for tests of port forwarding."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.master.apiserver.verbs.streams import spdy
 
 
 class Echo:
-    """Act as workers whose pods send everything back and close when the client's half ends; port 99 is refused."""
+    """Workers whose pods echo all data and close on the client's EOF. Connections to port 99 are refused."""
 
     def __init__(self) -> None:
         self.opened: list[tuple[str, str, dict[str, Any]]] = []
@@ -51,7 +51,7 @@ class EchoStream:
 
 
 class Client:
-    """Act as a WebSocket in memory: ``record`` what the client sends; what it receives is in ``heard``."""
+    """An in-memory WebSocket client. ``record`` sends a message, and ``heard`` lists the received messages."""
 
     def __init__(self) -> None:
         self.heard: list[bytes] = []
@@ -83,7 +83,7 @@ class Client:
 
 
 class Kubectl(Client):
-    """Collect what the received frames say about each stream."""
+    """A SPDY client that collects the data and state of each stream from the received frames."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -103,7 +103,7 @@ class Kubectl(Client):
         await super().send(message)
 
     def open(self, number: int, port: int = 80) -> None:
-        """Streams 4n + 1 (error) and 4n + 3 (data), as kubectl counts."""
+        """Open the streams 4n + 1 (error) and 4n + 3 (data), numbered as by kubectl."""
         for stream, kind in ((4 * number + 1, "error"), (4 * number + 3, "data")):
             self.record(self.writer.open(stream, {"streamType": kind, "port": str(port), "requestID": str(number)}))
 

@@ -1,4 +1,4 @@
-"""Helpers that test_apply.py shares with other tests."""
+"""A CRD with a map-type list, for tests of server-side apply."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Define a custom kind whose two versions differ, and a webhook that converts its objects.
+"""A CRD with two different versions, and its conversion webhook.
 
-v1 has spec.hostPort, "web:80"; v2 has spec.host and spec.port, "web" and "80", and is the storage version.
+v1 has spec.hostPort ("web:80"). v2, the storage version, has spec.host and spec.port ("web" and "80").
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def _in(api_version: str, obj: dict[str, Any]) -> dict[str, Any]:
 
 
 def converting(client: dict[str, Any], storage: str = "v2") -> dict[str, Any]:
-    """Return the definition; ``client`` says where the webhook is."""
+    """Return the CRD, with ``client`` as the webhook's clientConfig."""
     v1, v2 = {"hostPort": TEXT, **REPLICAS}, {"host": TEXT, "port": TEXT, **REPLICAS}
     versions = [
         version(

@@ -1,4 +1,4 @@
-"""Define a custom kind as its users would, and run the controllers for it beside an API server."""
+"""The sample CronTab CRD, and helpers that run its controllers against an API server."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def crontab(name: str = "c", version: str = "v1", status: Any = None, **spec: An
 
 
 def control(api: Api, *which: ModuleType) -> None:
-    """Run the controllers of definitions and deletion until they have nothing left to do."""
+    """Run the CRD, volume and deletion controllers until they have nothing left to do."""
     store, clock = api.store, api.deps.clock
     before = -1
     while before != store.revision:

@@ -1,4 +1,4 @@
-"""Run a webhook for tests: a real HTTPS server on a loopback address, or behind a worker's forwarded connection."""
+"""A test webhook: a real HTTPS server, reached on loopback or through a worker's forwarded connection."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from orchestr8.pki.files import TlsIdentity
 
 HOST = "127.0.0.1"
 CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1"
-Decide = Callable[[dict[str, Any]], dict[str, Any]]  # the request to what the response says besides its uid
+Decide = Callable[[dict[str, Any]], dict[str, Any]]  # maps a request to the response's fields other than uid
 
 
 class Webhook:
-    """Answer reviews.
+    """A webhook that responds to reviews.
 
-    ``asked`` has the requests that it was asked about, and ``forms`` the versions of the reviews; ``busy`` is set while
-    it has one, and it answers as soon as ``open`` is set.
+    ``asked`` lists the received requests, and ``forms`` the API versions of the reviews. ``busy`` is set when a request
+    arrives, and the response is sent once ``open`` is set.
     """
 
     def __init__(self, port: int, authority: ca.Authority, decide: Decide) -> None:
@@ -39,7 +39,7 @@ class Webhook:
         self._authority = authority
 
     def client(self, **service: Any) -> dict[str, Any]:
-        """Return the clientConfig that leads here; with ``service``, by way of that Service."""
+        """Return a clientConfig for this webhook, by URL or through ``service``."""
         bundle = base64.b64encode(self._authority.certificate_pem).decode()
         where = {"service": service} if service else {"url": f"https://{HOST}:{self.port}/ask"}
         return {"caBundle": bundle, **where}
@@ -53,7 +53,7 @@ class Webhook:
         await self.open.wait()
         uid = (
             {} if review["apiVersion"].endswith("/v1beta1") else {"uid": question["uid"]}
-        )  # of old, nobody asked for it
+        )  # v1beta1 did not require the uid
         response = {**uid, **self.decide(question)}
         return Response(body=json.dumps({"response": response}).encode())
 
@@ -80,7 +80,7 @@ async def webhook(decide: Decide, name: str = HOST) -> AsyncIterator[Webhook]:
 
 
 def configuration(client: dict[str, Any], kind: str = "Validating", **webhook: Any) -> dict[str, Any]:
-    """Configure one webhook that is asked about every write of ConfigMaps."""
+    """Return a configuration with one webhook that matches every write of a ConfigMap."""
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps"]}
     one = {"name": "hook.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"], "rules": [rule]}
     return {

@@ -1,4 +1,4 @@
-"""Helpers that test_kubectl_more.py shares with other tests."""
+"""A pattern that finds the port in the output of kubectl proxy."""
 
 from __future__ import annotations
 

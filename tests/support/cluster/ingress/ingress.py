@@ -1,4 +1,4 @@
-"""Helpers that test_ingress.py shares with other tests."""
+"""Builders of Ingresses and backends, and helpers that query a cluster's ingress proxies."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
 
 
 def ingress(name: str, *rules: tuple[str, str, str], **spec: Any) -> dict[str, Any]:
-    """``rules``: host, path (Prefix), service."""
+    """Return an Ingress. Each rule is (host, path prefix, Service name)."""
     made = [
         {
             "host": host,
@@ -53,7 +53,7 @@ def asked_until(address: str, host: str, path: str = "/", *, status: int = 200, 
 
 
 def proxy_on(cluster: Cluster, node: str) -> dict[str, Any]:
-    """Return the status of the container of a node's proxy; {} while it has none."""
+    """Return the container status of a node's proxy, or {} if it has none yet."""
     pods = [pod for pod in cluster.api.items(PROXIES) if pod["spec"]["nodeName"] == node]
     return next((each for pod in pods for each in pod["status"].get("containerStatuses", ())), {})
 

@@ -1,4 +1,4 @@
-"""Helpers that test_services.py shares with other tests."""
+"""Helpers that build a Service port and extract pod names from responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_truth_table.py shares with other tests."""
+"""Named NetworkPolicy cases for the connectivity truth table, and their builders."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_bounds.py shares with other tests."""
+"""A helper that waits for pods to be removed."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from tests.cluster.space import Space
 
 
 def gone(here: Space, *names: str) -> None:
-    """Waits until these pods are."""
+    """Wait until these pods no longer exist."""
 
     def left() -> set[str]:
         return {each["metadata"]["name"] for each in here.objects("Pod")} & set(names)

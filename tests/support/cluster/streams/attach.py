@@ -1,4 +1,4 @@
-"""Helpers that test_attach.py shares with other tests."""
+"""A helper that starts a pod with kubectl and waits until it is ready."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_port_forward.py shares with other tests."""
+"""A pod and a Service with servers for tests of port forwarding."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 from tests.cluster.clients.objects import IMAGE
 from tests.cluster.clients.programs import Program
 
-# The first listens on the pod's localhost only. The second repeats everything and then closes.
+# The first server listens only on the pod's localhost. The second echoes its input and then closes.
 SERVERS = """
 mkdir /tmp/www; cd /tmp/www; echo hello >index.html
 dd if=/dev/urandom of=big bs=1M count=8 2>/dev/null; sha256sum big | cut -d' ' -f1 >sum

@@ -1,4 +1,4 @@
-"""A Job in a small cluster: pods start, end and go when a test says so."""
+"""A Job in a small cluster whose pods start, finish and are deleted under the test's control."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NEVER = {"spec": {**ON_FAILURE["spec"], "restartPolicy": "Never"}}
 
 
 class Cluster(World):
-    """``spec``: of the Job, as JSON says it."""
+    """A cluster with one Job. ``spec`` holds the JSON fields of the Job's spec."""
 
     def __init__(self, seed: int = 0, **spec: Any) -> None:
         super().__init__(seed)
@@ -37,7 +37,7 @@ class Cluster(World):
 
     @property
     def numbers(self) -> tuple[int, int, int]:
-        """Active, succeeded, failed."""
+        """Return the numbers of active, succeeded and failed pods."""
         status = self.job.status
         return status.active or 0, status.succeeded or 0, status.failed or 0
 
@@ -55,7 +55,7 @@ class Cluster(World):
         return next(pod for pod in self.pods() if index_of(pod) == index)
 
     def look(self) -> Plan:
-        """Looks until there is nothing left to do; the last plan."""
+        """Reconcile the Job until nothing changes, and return the last plan."""
         for _ in range(50):
             before = self.state.revision
             plan = self.step(decide, SUM, self.names)
@@ -70,7 +70,7 @@ class Cluster(World):
         self.look()
 
     def end(self, *pods: Pod, code: int = 0, conditions: tuple[PodCondition, ...] = ()) -> None:
-        """Their containers end by themselves."""
+        """Let the containers of the pods exit with ``code``, then reconcile."""
         for pod in pods or self.pods():
             ended = ContainerStateTerminated(exit_code=code, finished_at=self.now.wall)
             status = ContainerStatus(name="main", state=ContainerState(terminated=ended))
@@ -79,7 +79,7 @@ class Cluster(World):
         self.look()
 
     def delete(self, *pods: Pod, grace_seconds: int | None = None) -> None:
-        """Delete the pods as a user or another controller does; with 0 also as a node that has ended them."""
+        """Delete the pods as a user or another controller does. A grace period of 0 skips the wait for the node."""
         for pod in pods:
             outcome = deletion.delete(
                 self.get(Pod, pod.metadata.name), DeleteOptions(grace_period_seconds=grace_seconds), self.now.wall

@@ -1,4 +1,4 @@
-"""Helpers that test_client.py shares with other tests."""
+"""An in-memory ACME server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def plain(text: str) -> bytes:
 
 
 class Authority:
-    """Validate an order as soon as it is asked to, if ``published`` has the right answers."""
+    """An ACME CA that validates a challenge at once if ``published`` holds the right response."""
 
     def __init__(self) -> None:
         self.published: dict[str, str] = {}

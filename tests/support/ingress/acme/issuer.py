@@ -1,4 +1,4 @@
-"""Helpers that test_issuer.py shares with other tests."""
+"""A store with an Ingress and a proxy, for tests of the ACME issuer."""
 
 from __future__ import annotations
 

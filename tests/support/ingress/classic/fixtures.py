@@ -1,4 +1,4 @@
-"""Real HAProxy that serves the Ingresses of a view, with an echo in the place of each address that it would dial."""
+"""A fixture that serves the Ingresses of a view with real HAProxy, with echo servers as the backends."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ from tests.support.ingress.proxy.routes import HTTP, HTTPS
 
 @pytest.fixture(scope="module")
 def serve(proxy, echoes):
-    """Return a function that serves a view on HTTP and HTTPS. An echo is named like the address that it stands for;
-    addresses in 127.96.0.0/16 are dialled as they are."""
+    """Return a function that serves a view over HTTP and HTTPS.
+
+    Each echo server is named after the address that it replaces. Addresses in 127.96.0.0/16 are not replaced.
+    """
     echo = functools.cache(lambda name: "ipv4@{}:{}".format(*echoes.start(name)))
 
     def serving(view):

@@ -1,4 +1,4 @@
-"""Ingresses and what they name, in few words."""
+"""Builders of Ingresses and the objects that they refer to."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def view_of(*objects: dict[str, Any]) -> View:
 def ingress(
     name: str = "web", *rules: tuple[str, str, str, str], minute: int = 0, annotations: Any = None, **spec: Any
 ) -> dict[str, Any]:
-    """``rules``: (host, pathType, path, service:port)."""
+    """Return an Ingress. Each rule is (host, pathType, path, service:port)."""
     made = [
         {
             **({"host": host} if host else {}),
@@ -71,7 +71,7 @@ AUTHORITY = ca.create(NOW)
 
 
 def tls(name: str, *, key: bytes = b"") -> dict[str, Any]:
-    """A certificate with its key, or with another ``key``."""
+    """Return a TLS Secret with a matching key, or with ``key`` if given."""
     own = ca.new_key()
     chain = certificates.issue(AUTHORITY, own.public_key(), certificates.master(name, ["h.com"]), NOW)
     pair = {"tls.crt": chain, "tls.key": key or ca.key_to_pem(own)}

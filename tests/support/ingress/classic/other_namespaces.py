@@ -1,4 +1,4 @@
-"""Helpers that test_other_namespaces.py shares with other tests."""
+"""Helpers for tests of Ingresses in several namespaces."""
 
 from __future__ import annotations
 

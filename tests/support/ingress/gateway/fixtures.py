@@ -1,7 +1,8 @@
-"""One API, one proxy and one set of backends for all tests here; each test finds them as the first did.
+"""The API server, proxy and backends that all Gateway tests share. The state is restored after each test.
 
-Services in default: v1, v2 and v3, in other: far. Port 8080 speaks HTTP/1.1, 8081 h2c, and 8443 TLS with a certificate
-for backend.test and *.example.com. The Secret site holds one for *.example.com, the ConfigMap ca their authority.
+The Services are v1, v2 and v3 in the namespace default, and far in other. Port 8080 serves HTTP/1.1, 8081 h2c, and 8443
+TLS with a certificate for backend.test and *.example.com. The Secret site holds a certificate for *.example.com, and
+the ConfigMap ca holds the CA of both.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ SITE = certificate("site", "*.example.com", "example.com")
 
 
 def own_address():
-    number = free_port()  # no other test process has it
+    number = free_port()  # unique among the test processes
     return f"127.78.{number // 256}.{number % 256}"
 
 

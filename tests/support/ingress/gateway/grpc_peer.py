@@ -1,7 +1,7 @@
-"""Be the real gRPC library on both sides, in a process of its own, since its threads do not mix with the tests' forks.
+"""A real gRPC client and servers, in a separate process because gRPC's threads are not fork-safe.
 
-Arguments: NAME=ADDRESS of each server, which answers every method with its name. Each line of input is a call in JSON,
-and is answered with a line: the server's name, or the status.
+Each argument is the NAME=ADDRESS of a server, which responds to every method with its name. Each input line is a call
+in JSON, and produces one output line with the server's name or the error status.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Take objects through the real API and the real controllers to real HAProxy, without a cluster.
+"""A harness that passes objects through the real API server and controllers to real HAProxy, without a cluster.
 
-Controllers decide only about what a change has woken, as in the master. What nodes do is played here: a proxy's pod
-becomes ready, and a connection to a Gateway's Service goes to the port that its slice names.
+As in the master, controllers reconcile only the keys that a change affects. The harness simulates the nodes: proxy pods
+become ready, and a connection to a Gateway's Service goes to the port in its EndpointSlice.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def path(kind, name=""):
 
 
 class Lab:
-    """Is called without trio; the API runs in the thread of ``portal``, on ``clock``."""
+    """A synchronous facade. The API server runs in the thread of ``portal``, on ``clock``."""
 
     def __init__(self, portal, clock, proxy):
         self.portal, self._clock, self.proxy = portal, clock, proxy
@@ -98,7 +98,7 @@ class Lab:
         return self.run(self.api.call, "GET", path(kind, name)).status == 200
 
     def apply(self, *objects):
-        """Create or replace each, a second after the one before."""
+        """Create or replace the objects, one second apart."""
         for each in objects:
             self._clock.jump(1)
             kind, meta = each["kind"], each["metadata"]
@@ -132,7 +132,7 @@ class Lab:
         self.apply({"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": meta, "spec": spec})
 
     def settle(self):
-        """Run the controllers until no change wakes one."""
+        """Run the controllers until no changes are pending."""
         self.run(self._settle)
 
     def _settle(self):
@@ -149,7 +149,7 @@ class Lab:
         raise AssertionError("the controllers do not come to rest")
 
     def has_missed_nothing(self):
-        """Return whether a look at everything, an hour later, writes nothing."""
+        """Return whether a full reconcile, an hour later, writes nothing."""
         self._clock.jump(3600)
         before = self.api.store.revision
         self.run(self._look_at_everything, ("gateway", "ingress"))
@@ -183,7 +183,7 @@ class Lab:
         return {each.key: each for kind in view.kinds() for each in view.stored_list(kind)}
 
     def restore(self, earlier):
-        """Put back what ``stored`` has returned."""
+        """Restore the state that ``stored`` returned."""
         now = self.stored()
         gone = [Delete(key) for key in now if key not in earlier]
         changed = [Put(key, bytes(each.json)) for key, each in earlier.items() if now.get(key) is not each]
@@ -193,14 +193,14 @@ class Lab:
         self.settle()
 
     def statuses_are_valid(self):
-        """Check that each status, sent by a client, would pass its definition and stay as it is."""
+        """Check that each status, if sent by a client, would pass its CRD's validation unchanged."""
         for key in [key for key in self.stored() if key.kind.endswith(GROUP)]:
             kind, name = key.kind.partition(".")[0], f"{key.namespace}/{key.name}"
             if (status := self.view.stored(*key).obj.status) and kind != "ReferenceGrant":
                 sent = {**self.get(kind, name), "status": status}
                 assert self.run(self.api.made, "PUT", f"{path(kind, name)}/status?dryRun=All", sent)["status"] == status
 
-    # -- what objects say: a condition's reason, after "not " if it is False --
+    # -- conditions, as their reason with the prefix "not " if False --
 
     def says(self, kind, name):
         found = self.get(kind, name)
@@ -222,7 +222,7 @@ class Lab:
     # -- traffic --
 
     def port(self, port=80, gateway="main"):
-        """Bring the proxy up to date, and return the port on it that a port of the Gateway's address leads to."""
+        """Update the proxy, and return the proxy's port that serves ``port`` of the Gateway."""
         namespace, _, name = gateway.rpartition("/")
         service = self.view.get(Service, namespace or "default", f"{name}-orchestr8")
         self._serve("orchestr8-ingress-haproxy" if service is None else "orchestr8-gateway-haproxy")
@@ -246,12 +246,12 @@ class Lab:
             self._offered = data
 
     def ask(self, url="/", *, port=80, gateway="main", **how):
-        """``url``: HOST/PATH, or a path alone."""
+        """Send a request. ``url`` is HOST/PATH or only a path."""
         host, _, rest = url.partition("/")
         return self.proxy.ask(self.port(port, gateway), host or "any.test", f"/{rest}", **how)
 
     def reaches(self, *urls, **how):
-        """Return, separated by spaces, the backend that answers each, else the proxy's status, else "closed"."""
+        """Return the space-separated results for the URLs: the backend's name, the proxy's status, or "closed"."""
         self.port(how.get("port", 80), how.get("gateway", "main"))
         return " ".join(self._reaches(url, how) for url in urls or ("/",))
 

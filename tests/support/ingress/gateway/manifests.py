@@ -1,4 +1,4 @@
-"""Objects of Gateway API in few words. Without a namespace they are in default; the usual Gateway is called main."""
+"""Builders of Gateway API objects. The default namespace is default, and the default Gateway is main."""
 
 from __future__ import annotations
 
@@ -66,14 +66,14 @@ def filter_of(type_, **fields):
 
 
 def rule(to, *matches, **more):
-    """``to``: a Service's name, or backends. A match that is text is a prefix."""
+    """Return a route rule. ``to`` is a Service name or a list of backends, and a string match is a path prefix."""
     backends = [backend(to)] if isinstance(to, str) else to
     asked = [prefix(each) if isinstance(each, str) else each for each in matches]
     return {"backendRefs": backends, **({"matches": asked} if asked else {}), **more}
 
 
 def route(*rules, name="web", kind="HTTPRoute", parents=("default/main",), hostnames=()):
-    """A parent that is text is a Gateway, with ``#NAME`` one listener of it."""
+    """Return a route. A string parent names a Gateway, optionally followed by ``#LISTENER``."""
     references = [
         ref(each.partition("#")[0], **({"sectionName": each.partition("#")[2]} if "#" in each else {}))
         if isinstance(each, str)
@@ -95,7 +95,7 @@ def grant(called, source, target, source_namespace="default", source_group=GROUP
 
 
 def near_grants(source, target, name):
-    """Return grants that each differ in one field from what lets ``source`` refer to ``name`` in other."""
+    """Return grants that each differ in one field from a grant that lets ``source`` refer to ``name`` in other."""
     return [
         grant("default/elsewhere", source, target),
         grant("other/from-group", source, target, source_group="example.com"),

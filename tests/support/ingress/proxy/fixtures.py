@@ -1,4 +1,4 @@
-"""One proxy and one set of backends for each file of tests."""
+"""A proxy and a set of backends for each test module."""
 
 from __future__ import annotations
 

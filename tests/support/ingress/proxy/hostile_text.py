@@ -1,4 +1,4 @@
-"""Helpers that test_hostile_text.py shares with other tests."""
+"""A generator of strings that could inject directives into the HAProxy configuration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Routes and certificates in few words."""
+"""Builders of proxy routes and certificates."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def certificate(name: str, *hosts: str, authority=AUTHORITY) -> Certificate:
 
 
 def shown(proxy, server_name: str, port: int = HTTPS) -> str:
-    """Return the name of the certificate that is shown for ``server_name``, or "" if the handshake fails."""
+    """Return the name in the certificate presented for ``server_name``, or "" if the handshake fails."""
     try:
         with proxy.connect(port, server_name, tls=True) as peer:
             found = x509.load_der_x509_certificate(peer.getpeercert(binary_form=True))

@@ -1,5 +1,4 @@
-"""Simulate kernels in memory: they carry out plans and show the result as ``ObservedOverlay``. Two that know each other
-also complete a handshake."""
+"""Simulated nodes whose in-memory kernels apply overlay plans and complete WireGuard handshakes."""
 
 from __future__ import annotations
 
@@ -51,7 +50,7 @@ def seen(routes: Iterable[Route] = (), links: Iterable[str] = (), **changes: obj
 
 
 def after(desired: DesiredOverlay, before: ObservedOverlay) -> ObservedOverlay:
-    """Return what the kernel shows after the plan was carried out."""
+    """Return the kernel's state after the plan is applied."""
     links = {*desired.wireguard, *desired.keep_links, *(["o8vx"] if desired.vxlan is not None else [])}
     remaining = {name: link for name, link in before.wireguard.items() if name in desired.keep_links}
     made = {name: _with_handshakes(link, before.wireguard.get(name)) for name, link in desired.wireguard.items()}
@@ -63,7 +62,7 @@ def after(desired: DesiredOverlay, before: ObservedOverlay) -> ObservedOverlay:
 
 
 def _with_handshakes(link: WireGuardLink, before: WireGuardLink | None) -> WireGuardLink:
-    """Keep the handshakes of peers for as long as both keys are the same."""
+    """Keep each peer's handshake while both keys are unchanged."""
     spoke = before.peers if before is not None and before.public_key == link.public_key else {}
     peers = {
         key: msgspec.structs.replace(tunnel, handshake=key in spoke and spoke[key].handshake)
@@ -73,7 +72,7 @@ def _with_handshakes(link: WireGuardLink, before: WireGuardLink | None) -> WireG
 
 
 class Node:
-    """Run one node that gets the others' last reports. ``look`` is one pass of its worker."""
+    """A simulated node. ``look`` reconciles it once with the latest reports of the other nodes."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -96,8 +95,7 @@ class Node:
         return peer(self.number, self.keys, self.settled)
 
     def reaches(self, other: Node) -> bool:
-        """Tell whether a packet sent now arrives: the tunnel that it takes must have the other node's key, and the
-        other must have ours."""
+        """Return whether a packet sent now arrives, which requires both ends of its tunnel to have each other's key."""
         (route,) = [each for each in self.seen.routes if each.dst == f"10.70.{other.number}.0/24" and not each.policy]
         own_key = self.seen.wireguard[route.dev]
         return any(
@@ -107,7 +105,7 @@ class Node:
 
 
 def shake_hands(nodes: Iterable[Node]) -> None:
-    """Complete the handshake between every two links that know each other."""
+    """Complete the handshake between every two links that have each other's key."""
     peers = list(nodes)
     for node in peers:
         others = {

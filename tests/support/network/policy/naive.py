@@ -1,5 +1,4 @@
-"""Say whether a packet may pass, directly from the objects and the text of Kubernetes' page. The tests compare other
-results with this."""
+"""A naive NetworkPolicy evaluator, written from the Kubernetes documentation, that serves as a test oracle."""
 
 from __future__ import annotations
 
@@ -15,8 +14,10 @@ from orchestr8.api.pods.pod import Pod
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """Hold the pods and the labels of each namespace. ``version`` is the IP version. What has only an address is
-    outside the cluster."""
+    """The pods, policies and namespace labels of a cluster.
+
+    ``version`` is the IP version. A source or target given as an address is outside the cluster.
+    """
 
     namespaces: Mapping[str, Mapping[str, str]]
     pods: Sequence[Pod]
@@ -43,7 +44,7 @@ class Cluster(msgspec.Struct, frozen=True):
         return any(
             (peer is None or self._is_peer(owners[id(rule)], peer, other))
             and (wanted is None or _has_port(wanted, reached, protocol, port))
-            # Kubernetes leaves this open, and we have decided that a block of addresses has no named ports.
+            # Kubernetes leaves this undefined. In orchestr8, an ipBlock has no named ports.
             and not (direction == "Egress" and peer is not None and peer.ip_block is not None and _is_named(wanted))
             for rule in rules
             for peer in (rule.from_ if direction == "Ingress" else rule.to) or (None,)

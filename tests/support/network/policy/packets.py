@@ -1,4 +1,4 @@
-"""Model what a table of policies does with the first packet of a connection, for the few nft expressions in use."""
+"""A model of how the policy table treats a connection's first packet, for the few nft expressions in use."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _NUMBERS = {"tcp": 6, "udp": 17, "sctp": 132}
 
 
 class Packet(msgspec.Struct, frozen=True):
-    """Describe a packet. ``came`` and ``goes`` are names of links. ``protocol`` is tcp, udp or sctp."""
+    """A packet. ``came`` and ``goes`` are the input and output links, and ``protocol`` is tcp, udp or sctp."""
 
     came: str
     goes: str
@@ -23,7 +23,7 @@ class Packet(msgspec.Struct, frozen=True):
 
 
 def passes(table: dict[str, Any], packet: Packet) -> bool:
-    """Tell whether both directions let the packet pass. ``table`` is a table as ``nft_model.apply`` returns it."""
+    """Return whether the egress and ingress chains allow the packet. ``table`` comes from ``nft_model.apply``."""
     return all(_run(table, chain, packet) != "drop" for chain in ("c_egress", "c_ingress"))
 
 
@@ -37,7 +37,7 @@ def _run(table: dict[str, Any], chain: str, packet: Packet) -> str:
 
 def _verdict(table: dict[str, Any], rule: str, packet: Packet) -> str:
     if rule.startswith("ct state"):
-        return ""  # the packet begins a new connection
+        return ""  # the packet starts a new connection
     if rule == "iifname . oifname @own accept":
         return "accept" if f'"{packet.came}" . "{packet.goes}"' in table["collections"]["own"] else ""
     links = {"iifname": f'"{packet.came}"', "oifname": f'"{packet.goes}"'}

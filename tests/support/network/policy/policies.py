@@ -1,4 +1,4 @@
-"""Helpers that test_policies.py shares with other tests."""
+"""Hypothesis strategies for NetworkPolicies, pods and namespaces."""
 
 from __future__ import annotations
 

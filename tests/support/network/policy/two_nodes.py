@@ -1,9 +1,8 @@
-"""Run masters and two nodes that are told of changes of the cluster. Everything is real except the kernel, which a
-model replaces.
+"""Masters and two nodes that receive the cluster's changes. Everything is real except the kernel, which is a model.
 
-This covers what masters tell nodes, what nodes make of it, and the texts for nft, whole or as differences. ``check``
-asks about each pair of pods and compares the result with a naive reading of the objects. The tests with real packets
-use this module as well.
+This covers the assignments that masters send, their processing on the nodes, and the full or incremental nft scripts.
+``check`` compares the verdict for each pair of pods with the naive evaluator. The tests with real packets also use this
+module.
 """
 
 from __future__ import annotations
@@ -43,8 +42,7 @@ def namespace(name: str, **labels: str) -> Namespace:
 
 
 def pod(namespace: str, name: str, on: str = "w1", *, running: bool = True, host: bool = False, **labels: str) -> Pod:
-    """Return a pod whose addresses follow from its name and node. Its port 80 has a name, which stands for another
-    number in each pod."""
+    """Return a pod whose addresses derive from its name and node. Its port http is 80 or 81, depending on the pod."""
     number = 3 * SPACES.index(namespace) + NAMES.index(name) + 5
     at = NODES.index(on) + 1
     ips = (PodIP(ip=f"10.70.{at}.{number}"), PodIP(ip=f"fd00:{at}::{number:x}"))
@@ -63,7 +61,7 @@ def policy(namespace: str = "x", name: str = "p", **spec: Any) -> NetworkPolicy:
 
 
 class TwoNodes:
-    """Run masters and two nodes that are told of the cluster's changes."""
+    """Masters and two nodes that receive the cluster's changes."""
 
     def __init__(self, *objects: Any) -> None:
         self.world = World()
@@ -79,7 +77,7 @@ class TwoNodes:
         self._told = self.world.view.revision
 
     def record(self) -> None:
-        """Tell the nodes what has changed, as ``Feeds`` does."""
+        """Send the changes to the nodes, as ``Feeds`` does."""
         dirty: dict[str, dict[Any, None]] = {name: {} for name in NODES}
         for change in self.world.state.since(self._told):
             everybody, nodes = affected_nodes(change)
@@ -105,7 +103,7 @@ class TwoNodes:
         self.tables[name] = new
 
     def policies(self, name: str) -> PodPolicies:
-        """Return the policies that the node computes from what it was told."""
+        """Return the policies that the node computes from its assignments."""
         objects = self.known[name]
         return resolve_policies(objects.pods().values(), objects.policies(), objects.peer_sets())
 
@@ -115,7 +113,7 @@ class TwoNodes:
         return Cluster(namespaces, view.list(Pod), view.list(NetworkPolicy), version)
 
     def carries(self, source: Pod | str, target: Pod | str, protocol: str, port: int, version: int) -> bool:
-        """Tell whether the packet passes the rules of the source's node, and then those of the target's."""
+        """Return whether the packet passes the rules of the source's node and then those of the target's node."""
         ends = [each if isinstance(each, Pod) else None for each in (source, target)]
         links = [link_name(each.metadata.uid) if each is not None else WAY_OUT for each in ends]
         ips = [each if isinstance(each, str) else ip_of(each, version) for each in (source, target)]

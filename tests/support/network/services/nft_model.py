@@ -1,4 +1,4 @@
-"""Model what nft does with our texts: enough of its language to compare the tables that two texts make."""
+"""A model of nft that supports enough of its language to compare the tables that two scripts produce."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ Model = dict[str, Any]  # the rules of each chain, the elements of each set or m
 
 
 def apply(model: Model, text: str) -> Model:
-    """Return the table after ``text``. Fail on a line that is not known here, and on one that nft would refuse."""
+    """Return the table after applying ``text``. Fail on an unknown line or on a line that nft would reject."""
     model = deepcopy(model) or {"chains": {}, "collections": {}, "hooks": {}}
     lines = iter(text.splitlines())
     for line in lines:
@@ -82,7 +82,7 @@ def _pairs(text: str) -> dict[str, str]:
 
 
 def _check(model: Model) -> None:
-    """Check that every reference leads to something that exists."""
+    """Check that every referenced chain and set exists."""
     rules = [rule for rules in model["chains"].values() for rule in rules]
     values = [value for each in model["collections"].values() for value in each.values()]
     for target in re.findall(r"(?:goto|jump) ([^\s,}]+)", "\n".join([*rules, *values])):

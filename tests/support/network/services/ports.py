@@ -1,4 +1,4 @@
-"""Helpers that test_ports.py shares with other tests."""
+"""Builders of Services and EndpointSlices, and a helper that translates them to proxy ports."""
 
 from __future__ import annotations
 

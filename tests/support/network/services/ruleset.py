@@ -1,4 +1,4 @@
-"""Helpers that test_ruleset.py shares with other tests."""
+"""A helper that builds the nftables Service table of a sample node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Build what pods ask of each other, in one line each."""
+"""Builders of pods with affinity terms and topology spread constraints."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def asking(
     namespace: str = "default",
     **more: Any,
 ) -> Pod:
-    """A pod of the app "web" unless ``labels`` say otherwise; ``more``: see ``world.pod``."""
+    """Return a pod with the label app=web, unless ``labels`` is given. ``more`` is passed to ``pod``."""
     made = pod(name, **more)
     affinity = Affinity(
         node_affinity=made.spec.affinity.node_affinity if made.spec.affinity is not None else None,

@@ -1,4 +1,4 @@
-"""The whole agent on a virtual clock: real sessions, tasks and decisions, fake runtime, host and network."""
+"""Tests of the whole agent on a virtual clock, with real sessions and a fake runtime, host and network."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ async def test_old_pods_end_before_new_ones_start(autojump_clock: MockClock) -> 
         old, new = pod(uid="uid-old"), pod(uid="uid-new")
         w.cluster.put(old)
         await w.cluster.until(lambda: w.cluster.ready("uid-old"))
-        w.cluster.put(new)  # the same name: the old one has left the set
+        w.cluster.put(new)  # same name, so the old pod is no longer assigned
         while await w.running("uid-old"):
             assert not await w.containers("uid-new")
         await w.cluster.until(lambda: w.cluster.ready("uid-new"))
@@ -197,7 +197,7 @@ async def test_a_restarted_agent_adopts_its_containers_and_restarts_none(autojum
         probe = Probe(http_get=HTTPGetAction(port=80), initial_delay_seconds=5, period_seconds=5)
         w.cluster.put(pod(containers=(container(readiness_probe=probe),)))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        await trio.sleep(2)  # the set on the disk says ready by now
+        await trio.sleep(2)  # by now the saved assignments show the pod as ready
         before = await w.running("uid-web")
         await w.kill_agent()
         w.cluster.told.clear()
@@ -395,7 +395,7 @@ async def test_when_one_of_several_masters_is_back_a_node_is_heard_before_it_cou
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
         for name in ("m1", "m2"):
             await w.stop_master(name)
-        await trio.sleep(300)  # by now it pauses as long as it ever does
+        await trio.sleep(300)  # by now the reconnect backoff is at its maximum
         beats = len(w.cluster.heartbeats)
         began = trio.current_time()
         await w.start_master("m2")

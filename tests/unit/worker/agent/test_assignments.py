@@ -1,4 +1,4 @@
-"""The set that this node was given: whole, in parts, as changes, and from the disk."""
+"""Tests of a node's assignments: full snapshots, chunks, incremental changes and persistence."""
 
 from __future__ import annotations
 

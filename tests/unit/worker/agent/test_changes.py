@@ -1,4 +1,4 @@
-"""Test that the node ends up with what was asked last, whatever changes at whatever moment."""
+"""Tests that the node converges on the latest desired state, whenever changes arrive."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ VOLUMES = (
 
 
 class SlowHost(FakeHost):
-    """Writes files in up to a quarter of a second."""
+    """A host that takes up to 0.25 s to write files."""
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__()
@@ -81,7 +81,7 @@ async def test_files_follow_config_maps_and_secrets_that_change_at_any_moment(
 
 
 class SlowNetwork(FakeNetwork):
-    """Takes up to a quarter of a second for each set of rules, and refuses some."""
+    """A network that takes up to 0.25 s to load each ruleset and sometimes fails."""
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__()
@@ -107,7 +107,7 @@ class SlowNetwork(FakeNetwork):
 
 @pytest.mark.parametrize("seed", range(10))
 async def test_rules_of_the_kernel_follow_what_changes_at_any_moment(autojump_clock: MockClock, seed: int) -> None:
-    """Check that the rules end up as those that a newly started agent sets."""
+    """The final rules must equal those that a newly started agent installs."""
     rng = random.Random(seed)
     async with world(seed, agent=False) as w:
         w.network = SlowNetwork(rng)
@@ -149,7 +149,7 @@ def some_policy(number: int, step: int) -> NetworkPolicy:
 
 @pytest.mark.parametrize("seed", range(6))
 async def test_pods_end_as_they_were_asked_last(autojump_clock: MockClock, seed: int) -> None:
-    """Made, given another image, deleted, restored and removed at any moment, by a runtime that fails now and then."""
+    """Create, update, delete, restore and remove pods at random times, while the runtime sometimes fails."""
     rng = random.Random(seed)
     async with world(seed) as w:
         w.runtime.fail = lambda verb: RuntimeFailed(f"{verb}: it is busy") if rng.random() < 0.05 else None
@@ -192,7 +192,7 @@ async def test_a_change_that_comes_while_files_cannot_be_written_is_tried_at_onc
         async def refuse(pod_uid: str, volume: str, files: Mapping[str, VolumeFile], in_memory: bool) -> str:
             if files["a"].data == b"0":
                 w.cluster.put(msgspec.structs.replace(CONFIG, data={"a": "1"}))
-                await trio.sleep(0.2)  # the node hears of it
+                await trio.sleep(0.2)  # let the change reach the node
                 raise VolumeFailed("it is too large")
             return await write(pod_uid, volume, files, in_memory)
 
@@ -205,7 +205,7 @@ async def test_a_change_that_comes_while_files_cannot_be_written_is_tried_at_onc
 
 
 def test_an_old_look_at_a_container_never_brings_it_back() -> None:
-    """Two looks may be under way at once, and the older one may be answered last."""
+    """Two inspections can be in progress at once, and the older one can finish last."""
     running = RuntimeContainer(
         id="c1", name="main", attempt=0, phase=ContainerPhase.RUNNING, image=IMAGE, created_at=dt.datetime.now(dt.UTC)
     )
@@ -218,7 +218,7 @@ def test_an_old_look_at_a_container_never_brings_it_back() -> None:
 async def test_a_deleted_pod_that_comes_back_undeleted_starts_again(
     autojump_clock: MockClock, policy: str, moment: str
 ) -> None:
-    """Simulate what happens when a backup is restored."""
+    """This happens when a backup is restored."""
     async with world() as w:
         web = pod(restart_policy=policy)
         w.cluster.put(web)
@@ -241,7 +241,7 @@ async def test_a_deleted_pod_that_comes_back_undeleted_starts_again(
 
 
 async def test_a_pod_that_leaves_the_set_for_a_moment_starts_again(autojump_clock: MockClock) -> None:
-    """Simulate what happens when a node is told by a master that has yet to catch up."""
+    """This happens when a node gets its assignments from a lagging master."""
     async with world() as w:
         web = pod()
         w.cluster.put(web)

@@ -1,4 +1,4 @@
-"""Probes and hooks of each sort: what they do to a container, on a virtual clock."""
+"""Tests of the effect of each type of probe and lifecycle hook, on a virtual clock."""
 
 from __future__ import annotations
 

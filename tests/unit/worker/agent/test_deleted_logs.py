@@ -1,4 +1,4 @@
-"""What is kept of deleted pods, on a real folder and out of real log files."""
+"""Tests of the retained logs of deleted pods, with real directories and log files."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ STAMP = "2026-01-01T00:00:00.000000001+00:00"
 
 
 class FileRuntime:
-    """Reads the file that a container's id names."""
+    """A runtime that treats a container's ID as the path of its log file."""
 
     def logs(self, container_id, options):
         return contextlib.aclosing(read_log(container_id, options, trio.sleep_forever))

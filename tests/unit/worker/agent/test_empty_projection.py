@@ -1,4 +1,4 @@
-"""Test that a source without content in a projected volume does not keep its pod from starting."""
+"""Tests that an empty source in a projected volume does not prevent its pod from starting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Environment and specs of containers."""
+"""Tests of container environments and container specs."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def env(
 
 
 def test_variables_that_name_each_other_do_not_grow_without_bound() -> None:
-    """Thirty short lines would be more text than any host can hold."""
+    """Without a limit, thirty short lines would expand to more text than any host can hold."""
     grown = [EnvVar(name=f"K{n}", value=f"$(K{n - 1})" * 4) for n in range(1, 30)]
     with pytest.raises(ConfigMissing, match="would exceed 131072 characters"):
         env(EnvVar(name="K0", value="lol"), *grown)

@@ -1,4 +1,4 @@
-"""Test the texts of statuses and events that scripts and Kubernetes' conformance tests compare word for word."""
+"""Tests of the status and event messages that scripts and the Kubernetes conformance tests match exactly."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The node's part in the network between nodes: what it tells, what it refuses, and that it needs no master for it."""
+"""Tests of the agent's overlay network: status reports, required encryption, and operation without masters."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ async def test_a_node_tells_what_of_its_host_hinders_pods(autojump_clock: MockCl
         await w.cluster.until(lambda: w.cluster.condition("HostFitsPods") == "False")
         (said,) = [each for each in w.cluster.node_status.conditions if each.type == "HostFitsPods"]
         assert (said.reason, said.message) == ("FirewallClosesPort", "mend this\nand this")
-        w.network.moved_to = ("m1",)  # a master is on this host: others must reach it
+        w.network.moved_to = ("m1",)  # a master runs on this host, so other nodes must reach its port
         await w.cluster.until(
             lambda: w.network.doors == (RequiredPort(protocol="tcp", port=7443, purpose="the master on this host"),)
         )

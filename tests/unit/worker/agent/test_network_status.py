@@ -1,4 +1,4 @@
-"""Test what a node says of its network: each condition names what is wrong and what to do."""
+"""Tests that a node's network conditions name each problem and its fix."""
 
 from __future__ import annotations
 

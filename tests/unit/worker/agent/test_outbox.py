@@ -1,4 +1,4 @@
-"""Test that what must reach a master does, once, in batches, and again when somebody spoke over it."""
+"""Tests that the outbox sends each update once, in batches, and resends it after it was overwritten."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WEB = PodName("default", "web", "uid-web")
 
 
 class Master:
-    """Remembers calls; ``failures`` of them are answered with Unavailable first."""
+    """A master that records calls, after failing the first ``failures`` of them with Unavailable."""
 
     def __init__(self, failures: int = 0) -> None:
         self.calls: list[tuple[float, str, dict[str, Any]]] = []

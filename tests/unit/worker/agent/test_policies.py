@@ -1,4 +1,4 @@
-"""Pods and their network policies: never without, whether masters, the kernel or the agent itself were away."""
+"""Tests that pods never run without their network policies, even after a master, kernel or agent failure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def labelled(name: str = "web", **labels: str) -> Pod:
 
 
 def denies(**labels: str) -> NetworkPolicy:
-    """Nobody may come to the pods with these labels."""
+    """Return a policy that denies all ingress to pods with these labels."""
     spec = NetworkPolicySpec(pod_selector=LabelSelector(match_labels=labels), policy_types=("Ingress",))
     namespace = pod().metadata.namespace
     return NetworkPolicy(metadata=ObjectMeta(name="deny", namespace=namespace), spec=spec)

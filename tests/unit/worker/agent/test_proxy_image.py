@@ -1,4 +1,4 @@
-"""The image of the ingress proxy, made of files of the host."""
+"""Tests of the ingress proxy's image, which is built from files on the host."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ async def test_an_image_that_the_node_makes_is_loaded_once_for_all_its_pods(auto
     async with world(agent=False) as w:
 
         async def making(reference: str) -> bytes | None:
-            await trio.sleep(30)  # virtual time: the second pod asks while the image is being built
+            await trio.sleep(30)  # virtual time: the second pod needs the image while it is being built
             return builtin_images.proxy_image(reference, PROGRAM)
 
         w.host.own_image = making  # type: ignore[method-assign]

@@ -1,4 +1,4 @@
-"""Test that a pod which asks for another runtime than the host's never starts."""
+"""Tests that a pod does not start while its RuntimeClass is missing or names an unavailable runtime."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A slow runtime harms no running pod. The whole agent runs on a virtual clock."""
+"""Tests that a slow runtime harms no running pod. The whole agent runs on a virtual clock."""
 
 from __future__ import annotations
 

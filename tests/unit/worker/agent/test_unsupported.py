@@ -1,4 +1,4 @@
-"""Test that a node starts no container of a pod which asks for what is not carried out."""
+"""Tests that a node starts no container of a pod that uses an unsupported feature."""
 
 from __future__ import annotations
 

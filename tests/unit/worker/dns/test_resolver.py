@@ -1,4 +1,4 @@
-"""Test whole messages in and out. The upstream servers are programs on this host's loopback."""
+"""Tests of the DNS resolver with complete messages and upstream servers on loopback."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ OBJECTS = known(
 
 
 class World:
-    """Run an upstream server. ``answer(question)`` returns records as text, or None to stay silent."""
+    """A fake upstream server. It serves ``records``, and does not respond while ``silent`` is set."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -111,7 +111,7 @@ class Clock:
 
 
 class Asker:
-    """Hold a resolver and ask it questions."""
+    """A resolver with a helper for querying it."""
 
     def __init__(self, *worlds: World, split: tuple[tuple[str, tuple[World, ...]], ...] = ()) -> None:
         self.clock = Clock()
@@ -308,7 +308,7 @@ async def test_an_answer_of_a_server_that_is_not_to_be_asked_any_more_is_not_rem
     asker, answer = Asker(world), world.answer
 
     def change(wire: bytes, tcp: bool) -> bytes | None:
-        """Change the settings while the answer is on its way."""
+        """Change the upstream servers while the query is in progress."""
         asker.resolver.use(Upstreams((other.address,)), ())
         return answer(wire, tcp)
 
@@ -352,7 +352,7 @@ async def test_what_users_wrote_wrong_spoils_its_own_answer_alone(host: str) -> 
     assert (await asker.ask("wrong.default.svc.cluster.local")).rcode() == dns.rcode.SERVFAIL
     assert (
         texts(await asker.ask("web.default.svc.cluster.local", "AAAA")) == []
-    )  # an address with a zone is no valid address
+    )  # an address with a zone ID is not valid
     assert len(texts(await asker.ask("api.default.svc.cluster.local"))) == 1
 
 
@@ -423,7 +423,7 @@ async def test_udp_and_tcp_answer_the_cluster_and_the_world(served: tuple[str, i
 
 
 async def test_questions_wait_in_a_socket_that_is_kept_until_the_next_worker_answers(nursery: trio.Nursery) -> None:
-    """Keep the socket as systemd does between two processes of one unit."""
+    """The test keeps the socket open, as systemd does across a restart of the unit."""
     sockets = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     sockets.bind(("127.0.0.1", free_port()))
     address = sockets.getsockname()

@@ -1,4 +1,4 @@
-"""Test the cluster's names, case by case of Kubernetes' DNS specification 1.1."""
+"""Tests of the cluster's DNS zone against each case of the Kubernetes DNS specification 1.1."""
 
 from __future__ import annotations
 

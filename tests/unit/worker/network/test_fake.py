@@ -1,4 +1,4 @@
-"""Test that the network in memory keeps the promises of the real one on which its users rely."""
+"""Tests that the fake network keeps the guarantees of the real one that its users rely on."""
 
 from __future__ import annotations
 

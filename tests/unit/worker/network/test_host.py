@@ -1,4 +1,4 @@
-"""Test settings that the host may refuse, and files that may vanish meanwhile."""
+"""Tests of host commands that cannot start, and of links that vanish while sysctls are being set."""
 
 from __future__ import annotations
 

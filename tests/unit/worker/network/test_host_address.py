@@ -1,4 +1,4 @@
-"""Test which address of the host other nodes use, as links and routes change."""
+"""Tests of how the node's IP address is chosen as links and routes change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that no address is given twice, and that the least recently used one comes first."""
+"""Tests that no IP address is allocated twice, and that the least recently used one comes first."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_a_full_range_says_so_with_its_size() -> None:
 
 @given(st.lists(st.one_of(st.none(), st.integers(0, USABLE - 1)), max_size=60))
 def test_whatever_comes_and_goes_no_address_is_given_twice_or_outside_the_range(steps: list[int | None]) -> None:
-    """Try random steps. None: a pod comes. n: the n-th pod goes."""
+    """Run random steps: None allocates an address, and n releases the n-th address in use."""
     pool, in_use = ipam.pool(CIDR), list[str]()
     for step in steps:
         if step is None and len(in_use) < USABLE:

@@ -1,6 +1,6 @@
-"""Test that the work for a long Service or NetworkPolicy grows with its length, not with the square of its length.
+"""Tests that the cost of a large Service or NetworkPolicy is linear in its size, not quadratic.
 
-Costs are compared with each other in processor time, as others may be busy on the machine.
+The tests compare CPU times with each other, because other processes may load the machine.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from tests.support.network.services.ports import endpoint, part, service, transl
 from tests.support.network.services.ruleset import made
 
 TIMES_LONGER = 10
-TIMES_DEARER = 35  # work that grows with the square would cost a hundred times as much
+TIMES_DEARER = 35  # quadratic work would cost a hundred times as much
 
 
 def _ports(count: int) -> None:

@@ -1,4 +1,4 @@
-"""Test what every runtime promises (worker/runtime/base.py), here with the fake and in a lab with Podman."""
+"""Contract tests of every runtime (worker/runtime/base.py), run here with the fake and in a lab with Podman."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def read(runtime: Runtime, container_id: str, options: LogOptions) -> byte
 
 @asynccontextmanager
 async def ended(runtime: Runtime, container_id: str) -> AsyncIterator[None]:
-    """Leave the block once the runtime has reported that the container has ended. Nothing else asks in the meantime."""
+    """On leaving the block, wait for the runtime's event about the container's exit, without polling."""
     async with runtime.events() as events:
         yield
         with trio.fail_after(ANSWER_SECONDS):
@@ -164,7 +164,7 @@ async def test_what_a_running_container_may_use_is_changed_and_its_process_lives
         before = await runtime.start_container(container_id)
         for limits in (ResourceLimits(memory_bytes=96 << 20, cpu_millis=250, cpu_shares=100), made.limits):
             await runtime.update_container(container_id, limits)
-            await runtime.update_container(container_id, limits)  # once more changes nothing
+            await runtime.update_container(container_id, limits)  # the update is idempotent
         after = await runtime.inspect_container(container_id)
         assert (after.phase, after.started_at) == (ContainerPhase.RUNNING, before.started_at)
         with pytest.raises(ContainerNotFound):
@@ -264,7 +264,7 @@ async def test_exec_in_a_container_that_has_ended_fails(open_runtime: OpenRuntim
 
 
 async def attached_output(runtime: Runtime, container_id: str, said: bytes, spec: AttachSpec) -> bytes:
-    """Return what comes after ``said`` and the end of the client's half, until the container ends."""
+    """Attach, send ``said``, close stdin, and return the output up to the container's exit."""
     output = b""
     with trio.fail_after(ANSWER_SECONDS):
         async with runtime.attach(container_id, spec) as session:

@@ -1,4 +1,4 @@
-"""Test how Podman's reports about a pull are read, and the files that tell it which registries to trust."""
+"""Tests of parsing Podman's pull progress, and of the files that configure registry trust."""
 
 from __future__ import annotations
 

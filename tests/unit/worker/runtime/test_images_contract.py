@@ -1,4 +1,4 @@
-"""Test what every runtime promises about images. See test_contract.py for the rest and for how this runs on Podman."""
+"""Contract tests of every runtime's image store. test_contract.py covers the rest of the runtime."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the names of logs below /var/log, and what is removed there."""
+"""Tests of the names and removal of log files under /var/log."""
 
 from __future__ import annotations
 

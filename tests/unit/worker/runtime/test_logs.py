@@ -1,4 +1,4 @@
-"""Test reading conmon's log files."""
+"""Tests of reading and rotating conmon's log files."""
 
 from __future__ import annotations
 
@@ -97,8 +97,10 @@ async def test_a_file_that_is_not_there_yet_is_empty(tmp_path: Path) -> None:
 
 
 def put(folder: Path, number: int, at: float | None = None) -> bytes:
-    """Write one line to a new file and let go of the previous file, as conmon does. ``at`` is the time; by default
-    times go up."""
+    """Replace the log with a new file of one line, as conmon does.
+
+    ``at`` is the modification time, which by default increases with ``number``.
+    """
     fresh = folder / "ctr.log.tmp"
     fresh.write_bytes(entry(b"stdout", b"F", b"line %d" % number))
     os.utime(fresh, (number, number) if at is None else (at, at))
@@ -156,7 +158,7 @@ async def test_files_older_than_since_are_not_opened(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("looks", [1, 2, 3])
 async def test_a_follower_misses_nothing_over_rotations(tmp_path: Path, looks: int) -> None:
-    """Let conmon fill ``looks`` files between two reads of the follower. Each is put aside in time."""
+    """conmon fills ``looks`` files between two reads of the follower, and each file is rotated in time."""
     log, ended = tmp_path / "ctr.log", trio.Event()
     put(tmp_path, 0)
     rotate_log(log, 10)
@@ -176,7 +178,7 @@ async def test_a_follower_misses_nothing_over_rotations(tmp_path: Path, looks: i
 
 
 async def test_a_follower_whose_file_was_never_put_aside_repeats_nothing(tmp_path: Path) -> None:
-    """Let conmon fill its first file before anybody could link it."""
+    """conmon replaces the follower's file before the worker has linked it."""
     log, ended = tmp_path / "ctr.log", trio.Event()
     put(tmp_path, 0, at=1)
     rotate_log(log, 10)

@@ -1,4 +1,4 @@
-"""Test what is made of Podman's answers about a container that has just ended or is being removed."""
+"""Tests of inspecting a Podman container that has just exited or is being removed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test who runs Podman's service: one of systemd's is waited for, and one of a killed worker is used while it runs."""
+"""Tests of Podman's API service: waiting for the one that systemd runs, and reusing that of a killed worker."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.worker.runtime.base import RuntimeUnavailable
 from orchestr8.worker.runtime.podman import open_podman
 from orchestr8.worker.runtime.podman_service import is_service_answering, open_service
 
-# Answers every request on a Unix socket, as Podman answers its ping.
+# A server that responds to every request on a Unix socket as Podman does to a ping.
 PONG = """
 import socket, sys
 listener = socket.socket(socket.AF_UNIX)
@@ -57,7 +57,7 @@ async def test_the_service_of_a_killed_worker_is_used_and_replaced_when_it_ends(
     command = [sys.executable, "-c", PONG, socket_path, str(starts)]
     monkeypatch.setattr(podman_service, "service_command", lambda _path, *, systemd: command)
     with subprocess.Popen(command) as old, trio.fail_after(20):
-        while not await is_service_answering(socket_path):  # noqa: ASYNC110 - another process makes the socket
+        while not await is_service_answering(socket_path):  # noqa: ASYNC110 - another process creates the socket
             await trio.sleep(0.01)
         async with open_service(socket_path):
             assert starts.read_text() == "x"

@@ -1,4 +1,4 @@
-"""Test processes that end, and containers that are forgotten at that moment."""
+"""Tests of watching container processes and terminating exec monitors."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from orchestr8.worker.runtime.processes import ProcessWatcher
 
 @pytest.fixture
 def process(monkeypatch: pytest.MonkeyPatch) -> Iterator[subprocess.Popen[bytes]]:
-    """Start a process that counts as that of a container."""
+    """Start a process that counts as a container's process."""
     monkeypatch.setattr(processes, "is_in_container", lambda _pid, _container_id: True)
     with subprocess.Popen(["sleep", "1000"]) as started:
         yield started

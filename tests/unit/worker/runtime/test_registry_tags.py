@@ -1,4 +1,4 @@
-"""A tag's digest is had from a registry that wants a token, as public ones do. tests/cluster/images has a real one."""
+"""Tests of tag lookups in a registry with token authentication. tests/cluster/images uses a real registry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test how reports of Podman 4.3 and 5.4 are interpreted."""
+"""Tests of translating to and from the API of Podman 4.3 and 5.4."""
 
 from __future__ import annotations
 
@@ -64,10 +64,10 @@ def test_the_phase_is_what_really_is(
 @pytest.mark.parametrize(
     ("code", "flag", "kills", "verdict"),
     [
-        (137, False, 1, True),  # 4.3: the flag is always false, and the control group counts
+        (137, False, 1, True),  # 4.3: the flag is always false, so the cgroup's counter decides
         (137, True, 0, True),  # 5.4
-        (137, False, 0, False),  # somebody has sent SIGKILL
-        (3, True, 1, False),  # a child ran out of memory, and the main process went on
+        (137, False, 0, False),  # another process sent SIGKILL
+        (3, True, 1, False),  # a child ran out of memory, and the main process kept running
     ],
 )
 def test_out_of_memory_is_the_verdict_only_when_the_main_process_died_of_it(
@@ -81,9 +81,9 @@ def test_out_of_memory_is_the_verdict_only_when_the_main_process_died_of_it(
 @pytest.mark.parametrize(
     ("code", "limit_bytes", "killed", "verdict"),
     [
-        (137, 16 << 20, False, True),  # it took all memory at once and was dead before anybody could look
-        (137, 16 << 20, True, False),  # we have sent SIGKILL
-        (137, 0, False, False),  # it had no limit to exceed
+        (137, 16 << 20, False, True),  # the container ran out of memory before the counter could be read
+        (137, 16 << 20, True, False),  # the worker sent SIGKILL
+        (137, 0, False, False),  # the container had no limit to exceed
         (1, 16 << 20, False, False),
     ],
 )
@@ -169,7 +169,7 @@ def test_variables_of_podman_are_unset_but_not_those_of_the_image(fields, unset)
     ],
 )
 def test_command_and_arguments_take_the_place_of_the_images(command: tuple[str, ...], args: tuple[str, ...]) -> None:
-    """Podman takes what is not given from the image, but not the image's arguments if another command is given."""
+    """Podman takes unset values from the image, but drops the image's arguments if the command is set."""
     sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
     spec = ContainerSpec(name="main", attempt=0, image="i", command=command, args=args)
     body = translate.container_body(sandbox, spec, FREE)

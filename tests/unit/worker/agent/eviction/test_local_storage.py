@@ -1,4 +1,4 @@
-"""Limits of local storage: who breaks them, and what becomes of him."""
+"""Tests of ephemeral storage limits and the evictions that enforce them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The whole agent under pressure: conditions, evictions, what comes before and after them."""
+"""Tests of the agent under node pressure: conditions, evictions and pod admission."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_pods_do_not_get_what_is_kept_for_the_system(autojump_clock: MockC
         w.cluster.put(pod("greedy"))
         w.cluster.put(pod("small"))
         await running(w, "greedy", "small")
-        w.host.memory_used_bytes = 6 * GIB  # of 8: the host itself lacks nothing
+        w.host.memory_used_bytes = 6 * GIB  # of 8 GiB, so the host itself is not short of memory
         w.runtime.stats.memory = {"uid-greedy": 4 * GIB, "uid-small": 10 * MIB}
         await trio.sleep(30)
         assert w.cluster.phase("uid-greedy") == "Running", "it is the system that uses more than is kept for it"

@@ -1,4 +1,4 @@
-"""Test who is ended first, what the message says, and who is let in."""
+"""Tests of eviction order, eviction messages and pod admission under pressure."""
 
 from __future__ import annotations
 
@@ -37,17 +37,17 @@ def names(condition: str, *candidates: Candidate) -> list[str]:
 @pytest.mark.parametrize(
     ("condition", "candidates", "order"),
     [
-        (  # whoever is beyond its request goes before who is not, whatever the priority
+        (  # pods over their request come first, whatever their priority
             MEMORY,
             [candidate("within", 90 * MIB, memory="100Mi"), candidate("beyond", 20 * MIB, priority=9, memory="10Mi")],
             ["beyond", "within"],
         ),
-        (  # of those, the lower priority
+        (  # among pods over their request, lower priority comes first
             MEMORY,
             [candidate("high", 500 * MIB, priority=5), candidate("low", 10 * MIB, priority=1)],
             ["low", "high"],
         ),
-        (  # of equals, who is furthest beyond its request
+        (  # at equal priority, the pod furthest over its request comes first
             MEMORY,
             [
                 candidate("little", 30 * MIB, memory="20Mi"),
@@ -56,7 +56,7 @@ def names(condition: str, *candidates: Candidate) -> list[str]:
             ],
             ["much", "none", "little"],
         ),
-        (  # of those within their requests, the lower priority, then who uses most of its request
+        (  # among pods within their request, lower priority comes first, then the pod closest to its request
             MEMORY,
             [
                 candidate("high", 9 * MIB, priority=5, memory="10Mi"),
@@ -65,7 +65,7 @@ def names(condition: str, *candidates: Candidate) -> list[str]:
             ],
             ["near", "far", "high"],
         ),
-        (  # critical pods last, although beyond their request
+        (  # critical pods come last, even when over their request
             MEMORY,
             [candidate("critical", 900 * MIB, priority=2_000_000_000), candidate("fine", MIB, memory="10Mi")],
             ["fine", "critical"],
@@ -75,7 +75,7 @@ def names(condition: str, *candidates: Candidate) -> list[str]:
             [candidate("asked", 50 * MIB, ephemeral_storage="1Gi"), candidate("wrote", 10 * MIB)],
             ["wrote", "asked"],
         ),
-        (  # there are no requests of processes
+        (  # pods cannot request PIDs
             PIDS,
             [candidate("few", 3, memory="1Mi"), candidate("many", 300, memory="1Gi"), candidate("low", 1, priority=-1)],
             ["low", "many", "few"],

@@ -1,4 +1,4 @@
-"""Thresholds, from settings to what is short; conditions over time."""
+"""Tests of eviction thresholds and of how pressure conditions change over time."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def measured(
 def after(
     *measures: tuple[float, HostMeasurement], settings: NodeSettings | None = None, transition: float = 300
 ) -> Pressure:
-    """The state after measurements at these times."""
+    """Return the pressure state after the given (time, measurement) pairs."""
     state = NO_PRESSURE
     for now, measurement in measures:
         state = advance(
@@ -142,7 +142,7 @@ def test_more_than_the_threshold_is_reclaimed_where_a_minimum_is_asked() -> None
     ],
 )
 def test_pods_may_use_what_is_allocatable_and_no_more(pods: int, settings: NodeSettings, short: list[str]) -> None:
-    """Expect the limit to apply although the host has 4 GiB left."""
+    """The limit applies even though the host has 4 GiB left."""
     level = allocatable_level(settings, 8 * GIB, 7 * GIB, pods)
     state = advance(
         NO_PRESSURE, thresholds(settings), {**signal_levels(measured()), ALLOCATABLE: level}, 0, transition_seconds=300

@@ -1,4 +1,4 @@
-"""Parts of images on a node's disk: both stores keep the same contract."""
+"""Contract tests of the real and fake stores for image blobs."""
 
 from __future__ import annotations
 

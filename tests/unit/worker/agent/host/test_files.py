@@ -1,4 +1,4 @@
-"""Files of pods on a real disk."""
+"""Tests of pod files on a real disk."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from orchestr8.worker.agent.host.files import HostFiles
 
 @pytest.fixture
 def files(tmp_path: Path) -> Iterator[HostFiles]:
-    """Its memory is a folder of /dev/shm, so that nothing has to be mounted."""
+    """Yield files whose in-memory directory is under /dev/shm, so that nothing has to be mounted."""
     memory = Path("/dev/shm") / f"orchestr8-test-{os.getpid()}"
     made = HostFiles(tmp_path / "state", memory, EncryptionKeys(tmp_path / "state" / "pki", Random(1)))
     made.prepare()

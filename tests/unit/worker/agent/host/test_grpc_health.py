@@ -1,4 +1,4 @@
-"""gRPC health checks, byte by byte: against a server written from the RFCs' own words."""
+"""Tests of gRPC health checks against raw HTTP/2 frames written from the RFCs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def data(status: int, *, padding: int = 0) -> bytes:
 
 
 def frames(sent: bytes) -> list[tuple[int, int, int, bytes]]:
-    """(type, flags, stream, payload) of each."""
+    """Return the (type, flags, stream, payload) of each frame."""
     parsed = []
     while sent:
         size = int.from_bytes(sent[:3], "big")

@@ -1,4 +1,4 @@
-"""What the kubelet's API reads on the host: control groups of both versions, and only files below /var/log."""
+"""Tests of what the kubelet API reads on the host: cgroup v1 and v2 counters, and files under /var/log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The real host against what users ask for and what their pods make of it: nothing of it may end the agent."""
+"""Tests that unusual pod specs and pod behaviour cannot crash the agent on a real host."""
 
 from __future__ import annotations
 
@@ -25,18 +25,19 @@ SERVED = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 @pytest.fixture
 def host(tmp_path: Path) -> Iterator[LinuxHost]:
-    """Nothing of it is mounted."""
+    """Yield a host that mounts nothing."""
     volumes = LinuxVolumes(tmp_path, tmp_path / "run")
     volumes.prepare()
     for name in ("pods", "memory"):
         (tmp_path / name).mkdir()
     keys = EncryptionKeys(tmp_path / "pki", Random(0))
     yield LinuxHost(tmp_path, HostFiles(tmp_path, tmp_path / "memory", keys), volumes)
-    subprocess.run(["rm", "-rf", str(tmp_path)], check=True)  # pytest could not, if a test failed
+    # pytest cannot remove the deep tree that a failed test leaves
+    subprocess.run(["rm", "-rf", str(tmp_path)], check=True)
 
 
 def dig(folder: str) -> None:
-    """Folders in folders, as any process can make them."""
+    """Create deeply nested directories, as any process in a pod can."""
     here = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     for _ in range(DEEPER_THAN_PYTHON_CALLS):
         os.mkdir("d", dir_fd=here)
@@ -80,7 +81,7 @@ async def test_what_a_pod_writes_into_its_hosts_file_is_not_read(host: LinuxHost
 
 
 async def ask(host: LinuxHost, answer: bytes, **fields: object) -> tuple[tuple[int, str], bytes]:
-    """Return what the host makes of a server that answers so, and what the server heard."""
+    """Probe a server that sends ``answer``. Return the probe's result and the request that the server received."""
     heard = b""
 
     async def converse(stream: trio.SocketStream) -> None:

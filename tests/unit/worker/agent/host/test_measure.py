@@ -1,4 +1,4 @@
-"""A host inside a limit has what the limit leaves, in control groups of either version."""
+"""Tests of host measurements under cgroup v1 and v2 limits."""
 
 from __future__ import annotations
 

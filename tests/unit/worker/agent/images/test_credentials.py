@@ -1,4 +1,4 @@
-"""Test which logins a pull may use, out of pull secrets and the cluster's settings."""
+"""Tests of the registry credentials and mirrors that a pull gets from pull secrets and cluster settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pulling images on a node in memory: shared pulls, credentials, what pods say meanwhile, and images that go again."""
+"""Tests of image pulls on an in-memory node: shared pulls, credentials, pod status and garbage collection."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def test_an_image_that_goes_while_it_is_looked_for_is_looked_for_again(aut
         async with trio.open_nursery() as nursery:
             nursery.start_soon(images.find, WEB)
             await trio.testing.wait_all_tasks_blocked()
-            images.forget(WEB)  # the runtime says so
+            images.forget(WEB)  # the runtime reports the removal
         del store.here[WEB]
         assert await images.find(WEB) is None
 

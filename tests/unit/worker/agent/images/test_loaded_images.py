@@ -1,4 +1,4 @@
-"""Images loaded by hand, on a node in memory whose masters hand on what another node would have."""
+"""Tests of manually loaded images on an in-memory node whose masters relay blobs from other nodes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def loaded(name: str = "image-1", names: tuple[str, ...] = (NAME,)) -> LoadedIma
 
 
 class Nodes:
-    """Answer as masters do about loaded images. ``cut_after`` says how often a part ends early."""
+    """Fake of the masters' RPC methods for loaded images. ``cut_after`` is the number of transfers to interrupt."""
 
     def __init__(self, w: World) -> None:
         self._w = w
@@ -110,7 +110,7 @@ async def test_masters_that_show_an_older_status_are_told_the_same_bytes_again(a
         await w.start_agent()
         await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
         report_count = len(nodes.told)
-        w.cluster.put(loaded())  # as another node's report shows it that was written before ours
+        w.cluster.put(loaded())  # the status after another node's report that was written before ours
         await w.cluster.until(lambda: len(nodes.told) > report_count)
         assert nodes.told[-1].bytes_received == sum(map(len, PARTS.values()))
 
@@ -159,7 +159,7 @@ async def test_an_image_goes_only_when_a_master_says_that_it_was_removed(autojum
         await w.start_agent()
         await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
         w.runtime.images.add(NAME)
-        w.cluster.remove(loaded())  # or a master of an older version, which does not tell of it
+        w.cluster.remove(loaded())  # an older master that does not send the object looks the same
         beats = len(w.cluster.heartbeats)
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats + 20)
         assert NAME in w.runtime.images.here and w.host.blobs.wholes
@@ -177,7 +177,7 @@ async def test_parts_that_an_operator_is_about_to_load_again_outlive_the_image_t
         await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
         w.cluster.remove(loaded())
         beats = len(w.cluster.heartbeats)
-        await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats + 2)  # no master has said yet that it is gone
+        await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats + 2)  # no master has confirmed the removal yet
         params = {"digest": digest(LAYER), "size_bytes": len(LAYER), "offset": 0}
         async with w.connection().stream("image.blob.put", params) as stream:
             await stream.send_eof()

@@ -1,4 +1,4 @@
-"""Test which images may be removed, and in which order."""
+"""Tests of which images may be removed, and in which order."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def image(name: str, size_bytes: int = 60, *, used: bool = False, names: tuple[s
 
 
 def pulled(*names: str) -> PullRecords:
-    """One after the other, a second each."""
+    """Return the records of images that were pulled one second apart."""
     records = PullRecords()
     for seconds, name in enumerate(names):
         records = records.with_pulled(image(name), f"r.lab/{name}:1", (), float(seconds))

@@ -1,4 +1,4 @@
-"""A node asks for a tag at once and then every six hours, sooner after a failure, and only if it is told to."""
+"""Tests of the opt-in check for updated tags: at once, then every six hours, and sooner after a failure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The masters go on hearing from a worker whose event loop is held up, and no longer than they should."""
+"""Tests of the thread that sends heartbeats, for a limited time, while a worker's event loop is blocked."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, Heartbeat
 from tests.support.agent.world import world
 from tests.support.pki.identities import identity, today
 
-PERIOD_SECONDS = 0.1  # a loop counts as stuck after thirty of them
+PERIOD_SECONDS = 0.1  # the loop counts as stuck after thirty periods
 AUTHORITY = ca.create(today())
 
 
 class Master:
-    """Serves in a thread: the test itself is the loop that is held up."""
+    """A master that runs in its own thread, because the test plays the blocked event loop."""
 
     def __init__(self) -> None:
         self.heard: queue.Queue[Any] = queue.Queue()
@@ -89,7 +89,7 @@ def test_a_loop_that_never_comes_back_falls_silent_by_itself(master: Master) -> 
 
 
 async def test_the_thread_knows_the_last_heartbeat_of_a_master_that_takes_them_apart(autojump_clock: MockClock) -> None:
-    """An older master would take the thread's connection for the worker's session."""
+    """An older master would mistake the thread's connection for the worker's session."""
     async with world(masters=("m1",)) as w:
         master = w.masters["m1"]
         await w.cluster.until(lambda: w.last_beat is not None)

@@ -1,4 +1,4 @@
-"""Test which masters a worker tries, and that it finds them wherever they have moved."""
+"""Tests of the master addresses that a worker tries, including after masters move."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test how much of a node pods may have."""
+"""Tests of node capacity and allocatable resources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test what the node says of itself."""
+"""Tests of the status that a node reports."""
 
 from __future__ import annotations
 

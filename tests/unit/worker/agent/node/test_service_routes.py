@@ -1,4 +1,4 @@
-"""Test which addresses of Services get a route of their own."""
+"""Tests of which Service addresses get a route of their own."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The host shuts down: in which order pods stop, for how long they are waited for, and that they come back."""
+"""Tests of graceful node shutdown: the order and grace periods of pods, and their restart after boot."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which files are static pods, by what a static pod is known, and that it needs no master."""
+"""Tests of static pods: parsing their files, their identity, and running them without a master."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def test_a_static_pod_starts_and_ends_while_no_master_answers(
 
     async def until_running(count: int) -> None:
         with trio.fail_after(30):
-            while len(await w.running(uid)) != count:  # noqa: ASYNC110 - nothing tells of it without a master
+            while len(await w.running(uid)) != count:  # noqa: ASYNC110 - no reports without a master
                 await trio.sleep(0.05)
 
     async with world.world() as w:

@@ -1,4 +1,4 @@
-"""The rings with a day of usage."""
+"""Tests of the ring buffers that hold a day of usage history."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.bench.node.records import POD_BYTES, pod_bytes
 from tests.fakes.host import GIB, FakeHost
 from tests.support.agent.world import pod
 
-NOW = 30_000_000  # a minute since the epoch
+NOW = 30_000_000  # minutes since the epoch
 
 
 def test_a_point_has_the_mean_of_the_cpu_and_the_peak_of_the_memory():

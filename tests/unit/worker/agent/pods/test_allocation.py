@@ -1,4 +1,4 @@
-"""Pods that name their node themselves: taken or turned away with the kubelet's reason."""
+"""Tests of node admission: pods that bypass the scheduler are accepted, or rejected with the kubelet's reason."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def needing(operator: str, *values: str) -> Affinity:
         (asking(), [asking()] * 2, ""),
         (asking(), [asking()] * 3, "OutOfpods"),
         (asking(card="1"), [asking(card="1")], "OutOflab/card"),
-        (asking(unknown="1"), [], ""),  # the kubelet leaves what it does not know to others
+        (asking(unknown="1"), [], ""),  # the kubelet ignores resources that it does not know
         (listening("a", 80), [listening("b", 81)], ""),
         (listening("a", 80), [listening("b", 80)], "NodePorts"),
         (listening("a", 80), [listening("b", 80, protocol="UDP")], ""),
@@ -107,7 +107,7 @@ async def test_who_runs_already_stays_and_what_has_ended_leaves_room(autojump_cl
         assert (status.message or "").startswith(f"Pod was rejected: Node didn't have enough resource: {amounts}")
         assert not await w.containers("uid-second") and w.cluster.ready("uid-first")
         await w.kill_agent()
-        await w.start_agent()  # who runs already stays, whatever the sum
+        await w.start_agent()  # running pods stay admitted, whatever their total requests
         w.cluster.delete(first, w.clock)
         await w.cluster.until(lambda: "uid-first" in w.cluster.finished)
         w.cluster.put(asking("third", cpu="3"))

@@ -1,4 +1,4 @@
-"""The devices of ResourceClaims on a node: which container gets them, and that nobody else does."""
+"""Tests of how a node assigns the devices of ResourceClaims to containers."""
 
 from __future__ import annotations
 

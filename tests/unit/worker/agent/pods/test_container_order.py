@@ -1,4 +1,4 @@
-"""Sidecars, ordered starts and stops, and pods that this node ends: decisions first, then the whole agent."""
+"""Tests of sidecars, start and stop order, and pods that the node terminates."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ async def test_containers_follow_their_sidecars_at_once_with_nobody_to_wake_them
         for master in w.masters:
             await w.stop_master(master)
         with trio.fail_after(5):
-            while len(await w.running("uid-web")) < 3:  # noqa: ASYNC110 - a runtime wakes nobody
+            while len(await w.running("uid-web")) < 3:  # noqa: ASYNC110 - the runtime has to be polled
                 await trio.sleep(0.1)
 
 

@@ -1,4 +1,4 @@
-"""Devices of a node: what is found, who gets which, and what is remembered."""
+"""Tests of device discovery and allocation on a node."""
 
 from __future__ import annotations
 

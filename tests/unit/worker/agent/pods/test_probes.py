@@ -1,4 +1,4 @@
-"""Thresholds, and real requests of a real host."""
+"""Tests of probe thresholds, and of probes and measurements on a real host."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_ports_are_found_by_number_and_by_name() -> None:
 
 @asynccontextmanager
 async def answering(answer: bytes) -> AsyncIterator[int]:
-    """A server on 127.0.0.1 that says this to everybody; its port."""
+    """Run a server on 127.0.0.1 that sends ``answer`` to every client, and yield its port."""
 
     async def serve(stream: trio.SocketStream) -> None:
         await stream.receive_some(4096)

@@ -1,4 +1,4 @@
-"""Resources of running pods: what is set aside, what is changed, and what is told meanwhile."""
+"""Tests of in-place pod resize: allocation, applied limits and reported status."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def resized(wanted: Pod, resources: ResourceRequirements) -> Pod:
         (size("2", "2Gi"), [{"cpu": 2001, "memory": 0}], "Deferred"),
         (size("2", "2Gi"), [{"cpu": 0, "memory": 6 * GIB + 1}], "Deferred"),
         (size("5", "2Gi"), [], "Infeasible"),
-        (size("100m", "1Gi"), [{"cpu": 9000, "memory": 0}], ""),  # less is always to be had
+        (size("100m", "1Gi"), [{"cpu": 9000, "memory": 0}], ""),  # a decrease always fits
     ],
 )
 def test_what_is_asked_for_is_set_aside_where_there_is_room(
@@ -73,7 +73,7 @@ def test_a_restarted_agent_takes_what_was_told_for_what_is_set_aside() -> None:
     assert (known.requests["cpu"], known.limits["cpu"]) == ("600m", "500m")
 
 
-# -- what the kernel is told ------------------------------------------------------------------------------------
+# -- limits applied in the kernel -------------------------------------------------------------------------------
 
 
 def test_a_pods_own_resources_bound_its_containers_and_are_shared_by_those_that_ask_for_nothing() -> None:
@@ -129,7 +129,7 @@ async def test_a_running_container_gets_other_limits_without_a_restart(autojump_
     "In-place Pod Resize, burtable pod with multiple containers and various operations",
 )
 async def test_each_container_of_a_pod_gets_what_is_asked_for_it(autojump_clock: MockClock) -> None:
-    """More, less, the same, limits where there were none, and an amount that is the same to the kernel."""
+    """Cover increases, decreases, no change, new limits, and amounts that are equivalent for the kernel."""
     few = ResourceRequirements(requests={"cpu": "100m"})
     changes = {
         "more": (size("100m", "64Mi"), size("200m", "128Mi")),
@@ -156,11 +156,7 @@ async def test_each_container_of_a_pod_gets_what_is_asked_for_it(autojump_clock:
 
 
 async def test_what_a_pod_asks_for_as_a_whole_changes_and_its_containers_follow(autojump_clock: MockClock) -> None:
-    """Check that the containers follow the pod.
-
-    The change shows in the limits of the one that has none of its own, and in the share of the one that asks for
-    nothing.
-    """
+    """The resize changes the limits and the CPU shares of the container that sets no resources of its own."""
 
     def wanted(cpu: str, memory: str) -> Pod:
         whole = ResourceRequirements(requests={"cpu": cpu, "memory": memory}, limits={"cpu": "3", "memory": memory})
@@ -216,7 +212,7 @@ async def test_a_container_without_a_limit_is_restarted_for_its_pods_if_it_says_
 
 
 async def test_files_that_tell_of_limits_follow_a_resize(autojump_clock: MockClock) -> None:
-    """A container without a limit is told the pod's."""
+    """A container without a limit sees the limit of its pod."""
     items = tuple(
         DownwardAPIVolumeFile(
             path=name,

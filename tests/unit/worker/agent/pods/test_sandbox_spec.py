@@ -1,4 +1,4 @@
-"""Test what a pod is called inside, whom it asks for names, and what its processes may do."""
+"""Tests of a pod's hostname, DNS configuration, security context, user namespace and sysctls."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def names(wanted: Pod) -> list[str]:
 def test_the_hosts_file_is_the_pods_own_with_its_aliases() -> None:
     aliases = (HostAlias(ip="10.1.1.1", hostnames=("db", "cache")),)
     added = ["", "# Entries added by HostAliases.", "10.1.1.1\tdb\tcache"]
-    assert names(pod(host_aliases=aliases)) == [  # the example of Kubernetes' page on /etc/hosts
+    assert names(pod(host_aliases=aliases)) == [  # the example in the Kubernetes documentation on /etc/hosts
         "# Kubernetes-managed hosts file.",
         "127.0.0.1\tlocalhost",
         "::1\tlocalhost ip6-localhost ip6-loopback",
@@ -104,7 +104,7 @@ def test_policy_none_leaves_only_what_the_pod_says_and_dns_config_is_added() -> 
     assert resolv_conf(pod(), NODE, ClusterDns()) == NODE.encode(), "without a cluster DNS it is the node's"
 
 
-# -- rights -----------------------------------------------------------------------------------------------------
+# -- security context -------------------------------------------------------------------------------------------
 
 
 KUBERNETES = container_defaults(SecuritySettings(), NodeSettings())
@@ -211,7 +211,7 @@ def test_a_node_without_a_word_on_proc_masks_it() -> None:
 
 
 def test_what_the_nodes_resolv_conf_says_of_the_node_alone_does_not_reach_pods() -> None:
-    """A resolver on its loopback is nobody in a pod; systemd writes a lone dot where there is no domain."""
+    """A pod cannot reach a resolver on the node's loopback. systemd writes a lone dot if there is no domain."""
     node = "nameserver 127.0.0.1\nnameserver 1.1.1.1\nsearch .\n"
     own = resolv_conf(pod(dns_policy="Default"), node, CLUSTER).decode()
     assert own == "nameserver 10.96.0.10\nnameserver 1.1.1.1\n"
@@ -224,7 +224,7 @@ def test_what_the_nodes_resolv_conf_says_of_the_node_alone_does_not_reach_pods()
 
 
 def test_ranges_of_a_nodes_pods_never_meet_and_keep_out_of_what_others_use() -> None:
-    """A /20 is the largest range of a node's pods that is certain to be free of clashes."""
+    """A /20 is the largest pod subnet of a node that is guaranteed to have no collisions."""
     asking = pod(host_users=False)
     firsts = {first_user_id(asking, (f"10.70.{a}.{b}", "fd00::1")) for a in range(16, 32) for b in range(256)}
     assert len(firsts) == 4096 and all(first % USER_IDS_PER_POD == 0 for first in firsts)

@@ -1,4 +1,4 @@
-"""Statuses as Kubernetes shows them, from hand-made observations."""
+"""Tests that pod statuses built from sample observations match those of Kubernetes."""
 
 from __future__ import annotations
 

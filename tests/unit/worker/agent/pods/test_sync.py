@@ -1,4 +1,4 @@
-"""Test what to do next for a pod, step by step, with hand-made observations."""
+"""Tests of the steps that the pod sync decides on, given sample observations."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def test_an_unhealthy_container_is_stopped_with_its_grace() -> None:
     seen = msgspec.structs.replace(seen, probes={"main": verdict})
     (step,) = steps(pod(termination_grace_period_seconds=7), seen)
     assert isinstance(step, StopContainer) and step.deadline == 107.0
-    # The verdict belongs to that attempt alone.
+    # The probe result applies only to that attempt.
     assert kinds(pod(), msgspec.structs.replace(observed(state(attempt=1)), probes={"main": verdict})) == []
 
 

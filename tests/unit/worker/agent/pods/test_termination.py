@@ -1,4 +1,4 @@
-"""A deleted pod serves until Services have let go of it."""
+"""Tests that a deleted pod keeps serving until Services stop routing to it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The whole agent with claims, on a virtual clock: when pods wait, what is told, what is removed, who gets what."""
+"""Tests of the agent with persistent volumes, on a virtual clock: waiting, reporting, removal and data access."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The whole agent with a pod that has a certificate, and a master's real service for it, on a virtual clock."""
+"""Tests of pod certificates with the whole agent and the master's real service, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def store_with_pod() -> FakeStore:
 
 
 class Signer:
-    """Serve the requests at master m1, and answer them when the test says so."""
+    """A signer that serves certificate requests on master m1 and responds when the test calls ``answer``."""
 
     def __init__(self, w: World) -> None:
         self.w, self.store = w, store_with_pod()

@@ -1,4 +1,4 @@
-"""The verbs of volumes mean the same on a real disk and in simulation."""
+"""Contract tests of the real and fake volume hosts."""
 
 from __future__ import annotations
 

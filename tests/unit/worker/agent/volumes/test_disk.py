@@ -1,4 +1,4 @@
-"""Folders, parts and owners on a real disk, and archives through a real tar. Needs root, as the worker does."""
+"""Tests of volume directories, subPaths, ownership and tar archives on a real disk. They need root."""
 
 from __future__ import annotations
 
@@ -238,7 +238,7 @@ def test_a_share_is_mounted_by_this_command(share: NfsShare, command: str) -> No
 async def test_a_part_with_a_name_that_is_no_text_is_unmounted(volumes: LinuxVolumes) -> None:
     root = await volumes.ensure_directory("pv", make=True)
     os.mkdir(os.fsencode(root) + b"/\xff\r")
-    os.symlink(b"\xff\r", f"{root}/link")  # the kernel's table of mounts shows where it leads
+    os.symlink(b"\xff\r", f"{root}/link")  # the kernel's mount table shows the link's target
     await volumes.mount_sub_path("uid", "part", root, "link")
     await volumes.unmount("uid")
     assert await volumes.pods_with_mounts() == frozenset()
@@ -251,7 +251,7 @@ def test_a_new_volume_is_begun_once_however_many_pods_want_it(tmp_path: Path, mo
     def next_beside_another(name: str) -> Path:
         begun.append(name)
         with contextlib.suppress(threading.BrokenBarrierError):
-            both.wait(0.2)  # in vain when only one is let in
+            both.wait(0.2)  # times out if only one thread gets here
         return make(name)
 
     monkeypatch.setattr(folders, "new_files", next_beside_another)

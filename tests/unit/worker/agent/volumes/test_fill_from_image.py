@@ -1,4 +1,4 @@
-"""Test that an empty volume gets the image's files, and that nothing else is read or overwritten for it."""
+"""Tests that an empty volume is filled with the image's files, and that nothing else is read or overwritten."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volumes that are images, on a node in memory: when they are pulled, what is told of it, and how long they stay."""
+"""Tests of image volumes on an in-memory node: pulls, reported errors and image retention."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ async def test_a_container_that_starts_again_keeps_the_image_that_its_volume_was
     async with world() as w:
         w.cluster.put(reader(policy="Always"))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        w.runtime.images.registry = set()  # nothing could be pulled now
+        w.runtime.images.registry = set()  # any pull would fail now
         (state,) = await w.running("uid-web")
         w.runtime.kill(state.id)
         await w.cluster.until(lambda: w.cluster.restarts("uid-web") == 1 and w.cluster.ready("uid-web"))
@@ -84,7 +84,7 @@ async def test_an_image_that_is_a_volume_is_in_use_until_its_pod_is_gone(autojum
 
 
 async def looked_at_images(w: World) -> None:
-    """A look at a full disk ends with the complaint that nothing can be removed."""
+    """Wait for image garbage collection, which reports on a full disk that it cannot free any space."""
     await w.cluster.until(lambda: "FreeDiskSpaceFailed" in [reason for reason, _ in w.cluster.events])
 
 
@@ -92,7 +92,7 @@ async def test_an_image_that_vanished_is_brought_again(autojump_clock: MockClock
     async with world() as w:
         w.cluster.put(reader("first"))
         await w.cluster.until(lambda: w.cluster.ready("uid-first"))
-        del w.runtime.images.here[DATA]  # by force, and the agent believes that it is here
+        del w.runtime.images.here[DATA]  # removed by force, without the agent's knowledge
         w.cluster.put(reader("second"))
         await w.cluster.until(lambda: w.cluster.waiting("uid-second") == "CreateContainerError")
         await w.cluster.until(lambda: w.cluster.ready("uid-second"))

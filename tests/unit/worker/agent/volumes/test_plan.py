@@ -1,4 +1,4 @@
-"""Test what volumes need on the host, what is in the files that are made, and where volumes appear in a container."""
+"""Tests of volume plans: host requirements, generated files and container mounts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The worker's unit leaves it the rights that volumes need: the tests of the disk pass under its capabilities."""
+"""Tests that the capabilities of the worker's systemd unit are enough to pass test_disk.py."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A subPathExpr that leads out of its volume holds its container back, until the variable in it is mended."""
+"""Tests that a subPathExpr that escapes its volume blocks the container until the variable is fixed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.agent.world import container, pod, world
     ],
 )
 async def test_a_container_waits_for_a_sub_path_inside_its_volume(autojump_clock: MockClock, where: str) -> None:
-    """The mended annotation counts at once, however long the next try was put off."""
+    """The corrected annotation takes effect at once, whatever the current backoff."""
     source = EnvVarSource(field_ref=ObjectFieldSelector(field_path="metadata.annotations['where']"))
     main = container(
         env=(EnvVar(name="WHERE", value_from=source),),

@@ -1,4 +1,4 @@
-"""The whole agent with a pod that has a token, on a virtual clock; and who may read the token."""
+"""Tests of service account token volumes: renewal by the agent on a virtual clock, and file permissions."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ ACCOUNT = bearer_tokens.ServiceAccountToken("default", bearer_tokens.TokenObject
 
 
 class Desk:
-    """Stand in for master m1 and issue real tokens, a different one each time."""
+    """A token service on master m1 that issues a real, unique token for each request."""
 
     def __init__(self, w: World) -> None:
         self.w = w
@@ -46,7 +46,7 @@ class Desk:
         return {"token": bearer_tokens.sign(AUTHORITY, who, self.w.clock.now(), life), "seconds": params["seconds"]}
 
     def held(self) -> str:
-        """The id of the token that the pod can read now."""
+        """Return the ID of the token that the pod can read now."""
         token = self.w.host.files["uid-web", "t"]["token"].data.decode()
         return str(bearer_tokens.read_claims(AUTHORITY.certificate, token, dict)["jti"])
 
@@ -93,7 +93,7 @@ async def test_a_host_that_boots_without_masters_starts_its_pods_and_they_get_th
         await w.stop_master("m1")
         await w.kill_agent()
         w.runtime.lose_power()
-        w.host.files.clear()  # they are in memory
+        w.host.files.clear()  # token files are in memory, so a reboot loses them
         w.host.boot_id = "boot-2"
         await w.start_agent()
         await trio.sleep(60)

@@ -1,4 +1,4 @@
-"""Test which of the host's routes count as its surroundings."""
+"""Tests of which routes on the host count as foreign routes."""
 
 from __future__ import annotations
 

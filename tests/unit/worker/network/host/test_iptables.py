@@ -1,4 +1,4 @@
-"""Test what happens to a packet in rules as Docker, ufw and administrators write them."""
+"""Tests of packet verdicts under iptables rules as written by Docker, ufw and administrators."""
 
 from __future__ import annotations
 

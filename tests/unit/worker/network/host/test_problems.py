@@ -1,4 +1,4 @@
-"""Test which facts of a host keep pods from working, and what its operator is told."""
+"""Tests of the host problems that break pod networking, and of the messages that report them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that plans do what is missing, nothing twice, and never contain a private key."""
+"""Tests that overlay plans are minimal and idempotent and never contain a private key."""
 
 from __future__ import annotations
 

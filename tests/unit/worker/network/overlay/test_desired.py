@@ -1,4 +1,4 @@
-"""Test which links, peers and routes a node needs, and what it keeps until the new ones work."""
+"""Tests of the links, peers and routes that a node needs, and of those it keeps during a mode change."""
 
 from __future__ import annotations
 

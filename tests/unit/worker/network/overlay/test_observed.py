@@ -1,4 +1,4 @@
-"""Test that the output of the tools is parsed correctly and that no private key is kept."""
+"""Tests that the output of ip, bridge and wg is parsed correctly and that no private key is kept."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the search for the largest packet that passes, and the packet itself."""
+"""Tests of the path MTU search and its probe packets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that keys can be rotated in any order of events and that two nodes reach each other at every moment."""
+"""Tests that nodes stay connected throughout a key rotation, in any order of events."""
 
 from __future__ import annotations
 
@@ -27,8 +27,11 @@ def settled(nodes: list[Node], generation: int) -> list[NodeRoute]:
 
 @given(st.lists(st.tuples(st.sampled_from(["look", "hear", "shake", "ask"]), st.integers(0, NODES - 1)), max_size=60))
 def test_nodes_reach_each_other_at_every_step_of_a_rotation_and_it_ends(steps: list[tuple[str, int]]) -> None:
-    """Try random steps. look: a worker's pass. hear: a node's last report reaches the others. shake: handshakes. ask: a
-    new generation."""
+    """Run random steps.
+
+    ``look`` reconciles a node, ``hear`` delivers its latest report to the other nodes, ``shake`` runs the handshakes,
+    and ``ask`` requests a new key generation.
+    """
     nodes = [Node(number) for number in range(1, NODES + 1)]
     reports, generation = settled(nodes, 1), 1
     received = list(reports)

@@ -1,7 +1,7 @@
-"""Test policies from the masters' store to the rules of two nodes, against a naive reading of the same objects.
+"""Tests of network policies from the masters' store to the rules of two nodes, against a naive evaluator.
 
-Everything is real except the kernel: what masters tell nodes, what nodes make of it, and the texts for nft, whole or as
-differences. A model applies these texts and is then asked about each pair of pods.
+Everything is real except the kernel: the assignments that masters send, their processing on the nodes, and the full or
+incremental nft scripts. A model applies these scripts and is then queried for each pair of pods.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def test_the_check_finds_a_missing_rule() -> None:
         cluster.check()
 
 
-# -- which node gets what -----------------------------------------------------------------------------------------
+# -- distribution to nodes --------------------------------------------------------------------------------------
 
 
 def policy_keys(cluster: TwoNodes, name: str) -> set[tuple[str, str, str]]:

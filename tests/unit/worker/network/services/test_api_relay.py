@@ -1,4 +1,4 @@
-"""Test that pods reach masters with only IPv6 addresses through their node."""
+"""Tests that pods reach IPv6-only masters through a relay on their node."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from orchestr8.worker.network.services.api_relay import ApiRelay
 
 
 async def _answer(stream: trio.SocketStream) -> None:
-    """Read everything that the peer sends, and answer with it."""
+    """Read the whole request and echo it."""
     request = b"".join([piece async for piece in stream])
     await stream.send_all(b"heard " + request)
 
@@ -18,7 +18,7 @@ async def _ask(host: str, port: int, request: bytes) -> bytes:
     while True:
         try:
             stream = await trio.open_tcp_stream(host, port)
-        except OSError:  # the relay does not listen yet
+        except OSError:  # the relay is not listening yet
             await trio.lowlevel.checkpoint()
             continue
         async with stream:

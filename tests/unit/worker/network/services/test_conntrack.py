@@ -1,4 +1,4 @@
-"""Test which UDP conntrack entries are stale."""
+"""Tests of which UDP conntrack entries are stale."""
 
 from __future__ import annotations
 

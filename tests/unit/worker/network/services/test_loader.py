@@ -1,5 +1,7 @@
-"""Test when nft is called, and with what. What it does with the text is tested in test_ruleset.py and in
-tests/cluster/network."""
+"""Tests of when the Service loader calls nft, and with which input.
+
+test_ruleset.py and tests/cluster/network test the effect of that input.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +18,10 @@ PLACE = LocalAddresses(node_ip="10.77.0.11", pod_cidr="10.70.1.0/24")
 
 
 class Recorder(CommandRunner):
-    """Record the calls of nft instead of starting it.
+    """A command runner that records the calls of nft instead of running it.
 
-    ``refuse`` is how many of the next loads fail. ``gone`` means that somebody else has removed the table. ``changes``
-    counts changes of rules on the host, as the kernel does.
+    ``refuse`` is the number of upcoming loads that fail. ``gone`` means that another program has removed the table.
+    ``changes`` counts rule changes on the host, as the kernel does.
     """
 
     def __init__(self) -> None:

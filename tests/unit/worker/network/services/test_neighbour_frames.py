@@ -1,4 +1,4 @@
-"""Test the frames that are sent, and how received frames are parsed."""
+"""Tests of building and parsing ARP and neighbour discovery frames."""
 
 from __future__ import annotations
 

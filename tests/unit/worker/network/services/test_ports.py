@@ -1,4 +1,4 @@
-"""Test which endpoints get traffic, and which Services a node translates."""
+"""Tests of which endpoints get traffic, and which Services a node translates."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Test that any Services make a text that nft accepts, and that the text is stable.
+"""Tests that any set of Services yields a stable ruleset that nft accepts.
 
-What the rules do to packets is tested in tests/cluster/network.
+tests/cluster/network tests what the rules do to packets.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WEB = ProxyPort(
     local_backends=BACKENDS[:1],
 )
 
-# The same ports in another shape, so that every kind of change happens.
+# The addresses of the node in the IPv6 variant of the table.
 PLACE6 = LocalAddresses(node_ip="fd77::11", pod_cidr="fd70:0:0:1::/64")
 backends = st.lists(
     st.sampled_from([Backend(f"10.70.{n % 3}.{n + 1}", 8080) for n in range(9)]), unique=True, max_size=4
@@ -38,7 +38,7 @@ backends = st.lists(
 
 
 def of_ipv6(port: ProxyPort) -> ProxyPort:
-    """Return the same port with addresses of the other family."""
+    """Return the same port with IPv6 addresses."""
 
     def six(ip: str) -> str:
         return f"fd00::{ip.replace('.', ':')}"
@@ -82,7 +82,7 @@ def many_ports(draw: st.DrawFn) -> tuple[ProxyPort, ...]:
 
 @pytest.fixture(scope="module")
 def nft() -> list[str]:
-    """Provide a network namespace for the length of a test, because even a check by nft needs the kernel."""
+    """Return a command prefix that runs in a new network namespace, because even nft --check needs the kernel."""
     if shutil.which("nft", path="/usr/sbin:/sbin:/usr/bin") is None:
         pytest.fail("nft is not installed: apt-get install nftables")
     return ["unshare", "--net", "--map-root-user", "sh", "-ec"]

@@ -1,4 +1,4 @@
-"""Test whether a node answers for a virtual IP."""
+"""Tests of when a node announces a virtual IP and when it yields it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from orchestr8.worker.network.services.vip_conflicts import (
 def run(
     moments: list[tuple[bool, bool]], step_seconds: float = 0.25
 ) -> tuple[VipAnnouncement, list[FrameToSend | None]]:
-    """Return the last state and what was sent at each step. A step is (masters reachable, another node heard)."""
+    """Return the last state and the frame sent at each step.
+
+    A step is a pair: whether the masters are reachable, and whether another node announces the address.
+    """
     claim, sent = None, []
     for number, (in_touch, heard) in enumerate(moments):
         claim, send = advance(

@@ -1,4 +1,4 @@
-"""hostPath volumes on a real disk, with real mounts for those that must stay in a folder. Needs root."""
+"""Tests of hostPath volumes on a real disk. Confined paths use real mounts, which need root."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ async def test_no_symlink_leads_out_and_nothing_is_made_there(
 async def test_letting_go_leaves_the_hosts_own_mounts_and_new_ones_of_the_host_appear(
     volumes: LinuxVolumes, srv: Path
 ) -> None:
-    """Run on a folder that is shared with everybody, as all are under systemd."""
+    """Use a directory with shared mount propagation, which is the default under systemd."""
     for command in (["--bind", str(srv), str(srv)], ["--make-rshared", str(srv)]):
         subprocess.run(["mount", *command], check=True)
     try:
