@@ -1,6 +1,7 @@
-"""Configure every level: no example of a property fails for being slow, and each failure prints how to repeat it.
+"""Shared configuration of all tests.
 
-Programs under test can be interrupted, also when the tests run as a job in a shell's background, which ignores SIGINT.
+Hypothesis never fails an example for being slow, and prints how to reproduce each failure. The SIGINT handler is
+restored so that programs under test can be interrupted even in a shell's background job, which ignores SIGINT.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from hypothesis import HealthCheck, settings
 from tests.kubernetes.server import Server
 from tests.support.go import QUICK_START
 
-collect_ignore = ["vm"]  # these run only when they are named: make test-vm
+collect_ignore = ["vm"]  # these run only when selected explicitly: make test-vm
 
 settings.register_profile(
     "orchestr8",
     deadline=None,
-    derandomize=True,  # each run tries the same examples: what is green stays green until the code changes
+    derandomize=True,  # the same examples in every run, so results change only when the code does
     print_blob=True,
     suppress_health_check=[HealthCheck.too_slow],
 )
@@ -33,13 +34,13 @@ os.environ.pop("SUDO_UID", None)  # setup commands would write to the kubeconfig
 
 
 def pytest_collection_finish() -> None:
-    """Spare the collector of garbage the modules and the tests, which stay to the end."""
+    """Exclude modules and collected tests from garbage collection, since they live until the end of the run."""
     gc.collect()
     gc.freeze()
 
 
 @pytest.fixture(scope="session")
 def kubernetes_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """Kubernetes' own API server on 127.0.0.1. All tests share it: each uses names or a namespace of its own."""
+    """A real kube-apiserver on 127.0.0.1. All tests share it, so each must use its own names or namespace."""
     with Server(tmp_path_factory.mktemp("kubernetes")) as server:
         yield server

@@ -1,6 +1,6 @@
-"""The public conformance lists of Kubernetes and of Gateway API, and what our tests say of each behaviour on them.
+"""The public conformance lists of Kubernetes and Gateway API, and our test results for each listed behaviour.
 
-`behaviours.txt` and `gateway_cases.txt` are the lists. A test proves a behaviour by naming it:
-``@pytest.mark.conformance("Deployment Recreate")``;
-``python -m tests.conformance`` runs those tests and writes a page for each list in docs/reference/.
+`behaviours.txt` and `gateway_cases.txt` are the lists. A test declares the behaviour that it covers with a marker:
+``@pytest.mark.conformance("Deployment Recreate")``. ``python -m tests.conformance`` runs those tests and writes one
+page per list in docs/reference/.
 """

@@ -1,6 +1,6 @@
-"""``python -m tests.conformance [PATH...]``: runs the tests that name a behaviour of a list, and writes the pages.
+"""``python -m tests.conformance [PATH...]``: run the tests that have a conformance marker and write the pages.
 
-With paths only the tests there are run; what a page says of the others stays.
+If paths are given, only the tests under them run, and the pages keep the results of all other tests.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from tests.conformance.page import NOT_RUN, PASS, SUITES, outcomes_on, text, wor
 
 
 class Ends:
-    """A pytest plugin that notes how the tests of each behaviour ended."""
+    """A pytest plugin that records the test outcomes for each behaviour."""
 
     def __init__(self) -> None:
         self.found: dict[tuple[str, str], list[str]] = {}
@@ -33,7 +33,7 @@ class Ends:
 def _end(report: pytest.TestReport) -> str:
     if report.passed:
         return PASS
-    if hasattr(report, "wasxfail"):  # known to fail, and its mark says why
+    if hasattr(report, "wasxfail"):  # an expected failure: its marker gives the reason
         return f"fail: {report.wasxfail.removeprefix('reason: ')}"
     return NOT_RUN if report.skipped else "fail: see the test"
 

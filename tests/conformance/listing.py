@@ -1,4 +1,4 @@
-"""The behaviours of the lists, and the tests that name them."""
+"""Read the behaviour lists and find the tests that cover each behaviour."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ MARKS = ("pytest.mark.conformance", "conformance")
 
 @dataclass(frozen=True)
 class Behaviour:
-    """``unproved``: why no test proves it, beginning with "not served: ", "does not apply: " or "fail: "; else empty.
+    """One entry of a behaviour list.
 
-    ``release``: which demanded it first; for Gateway API, whether it is core or extended.
+    ``unproved`` says why no test covers it, and starts with "not served: ", "does not apply: " or "fail: ". It is empty
+    otherwise. ``release`` is the first release that required it; for Gateway API, it is "core" or "extended".
     """
 
     area: str
@@ -26,7 +27,7 @@ class Behaviour:
 
 
 def behaviours(listed_in: str) -> list[Behaviour]:
-    """Return those of one list, in its order."""
+    """Return the behaviours of one list, in order."""
     parsed = []
     area = ""
     for line in Path(__file__).with_name(listed_in).read_text().splitlines():
@@ -40,10 +41,10 @@ def behaviours(listed_in: str) -> list[Behaviour]:
 
 @cache
 def proofs() -> dict[str, list[str]]:
-    """Return the tests that name each behaviour, as "PATH::NAME".
+    """Return the tests that cover each behaviour, as "PATH::NAME".
 
-    They are read from the source: a mark (``pytest.mark.conformance``, or ``conformance`` for short) stands among the
-    decorators of its test, also where it is for some of the test's parameters only.
+    They are read from the source. A marker (``pytest.mark.conformance``, or ``conformance`` for short) must be in the
+    decorators of its test, even if it applies to only some of the test's parameters.
     """
     tests_by_behaviour: dict[str, list[str]] = {}
     for path in sorted((ROOT / "tests").rglob("test_*.py")):

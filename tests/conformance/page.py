@@ -17,7 +17,7 @@ from tests.conformance.listing import ROOT, behaviours, proofs
 
 PASS = "pass"
 NOT_RUN = "not run"
-# (behaviour, test) -> "pass", "not run", or "fail: " and why.
+# (behaviour, test) -> "pass", "not run", or "fail: " and the reason.
 Outcomes = Mapping[tuple[str, str], str]
 
 _HEAD = """# Kubernetes conformance

@@ -1,4 +1,4 @@
-"""``python -m tests.kubernetes.install PACKAGE FOLDER``: a conda-forge package's newest programs, into FOLDER/bin."""
+"""``python -m tests.kubernetes.install PACKAGE DIR``: install the latest conda-forge PACKAGE into DIR/bin."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ async def main(package: str, folder: Path) -> None:
     with tempfile.TemporaryDirectory(dir=folder.parent) as cache:
         gateway = Gateway(cache_dir=Path(cache))
         records = await solve(["conda-forge"], [package], gateway=gateway, virtual_packages=VirtualPackage.detect())
-        # What it depends on is left out: programs in Go need no library that the host lacks.
+        # Skip the dependencies: Go programs need no library that the host lacks.
         wanted = [record for record in records if record.name.normalized == package]
         await install(wanted, folder, cache_dir=Path(cache), show_progress=False)
 

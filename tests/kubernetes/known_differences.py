@@ -1,6 +1,6 @@
-"""List where our API knowingly answers otherwise than Kubernetes' own server: THE table to shorten.
+"""Known differences between our API and kube-apiserver. The goal is to shorten this table.
 
-Each key is a reason, its value a pattern that finds the lines of ``yardstick.unknown_differences`` that it explains.
+Each key is a reason. Its value is a pattern for the lines of ``yardstick.unknown_differences`` that it explains.
 """
 
 from __future__ import annotations
@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 
 KNOWN = {
-    # -- warned of here --------------------------------------------------------------------------------------------
+    # -- only orchestr8 warns ----------------------------------------------------------------------------------------
     "what is not carried out is named": r"only we warn: .*(not supported by|has no effect on) orchestr8",
-    # -- stored otherwise ------------------------------------------------------------------------------------------
+    # -- stored differently ------------------------------------------------------------------------------------------
     "no image has such a name": r"^Pod: spec.containers\[0\].imagePullPolicy is 'IfNotPresent' in Kubernetes, 'Always'",
     "the cluster's own eviction seconds": r"tolerationSeconds is 300 in Kubernetes, 3 here",
     "Kubernetes' 7 s more are a sign to itself": r"expirationSeconds is 3607 in Kubernetes, 3600 here",

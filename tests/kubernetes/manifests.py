@@ -1,4 +1,4 @@
-"""List manifests as people and programs write them, each with the changes that follow it."""
+"""Realistic manifests, each with a sequence of updates to apply after it is created."""
 
 from __future__ import annotations
 

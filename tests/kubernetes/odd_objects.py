@@ -1,4 +1,4 @@
-"""Make odd objects: a valid one with a single field changed, for every field in the real server's own schemas."""
+"""Generate unusual objects by changing one field of a valid object, for each field in kube-apiserver's schemas."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ _KEYS = ("a", "cpu", "memory", "storage", "example.com/a", "hugepages-2Mi", "A b
 
 
 class Schemas:
-    """Hold the schemas of one group and version, as the real server publishes them."""
+    """The schemas that kube-apiserver publishes for one group and version."""
 
     def __init__(self, kubernetes: Kubernetes, api_version: str) -> None:
         prefix = "apis" if "/" in api_version else "api"
         self._by_name = kubernetes.ask("GET", f"/openapi/v3/{prefix}/{api_version}").value["components"]["schemas"]
 
     def variants(self, kind: str, valid: dict[str, Any], skip: tuple[str, ...]) -> Iterator[tuple[str, dict[str, Any]]]:
-        """Yield what was changed, as ``path=value``, and the object. Paths that end as one of ``skip`` are left out."""
+        """Yield each change, as ``path=value``, and the changed object. Paths with a suffix in ``skip`` are omitted."""
         name = next(name for name in self._by_name if name.endswith(f".{kind}"))
         for change, value in self._variants({"$ref": name}, valid, "", (), skip):
             yield change.removeprefix("."), value
@@ -69,7 +69,7 @@ class Schemas:
                 yield f"{path}={value!r:.30}", value
 
     def _least(self, schema: Schema, name: str = "") -> Any:
-        """Return a value with only what the schema requires, and with a name where there may be one."""
+        """Return a minimal value: the required fields, and a name if the schema has one."""
         if not name:
             name, schema = self._resolve(schema)
         if "properties" in schema and name not in _BY_NAME:

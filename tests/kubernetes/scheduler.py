@@ -1,4 +1,4 @@
-"""kube-scheduler on Kubernetes' own API server, and ours on a store in memory, for the same manifests."""
+"""Run the same manifests through kube-scheduler on kube-apiserver and through our scheduler on an in-memory store."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ from tests.support.scheduler.devices import Manifest, stored
 from tests.support.scheduler.loop import scheduler
 
 NODE, NODE_LABELS = "beside", {"rack": "one"}
-Get = Callable[[Manifest], Manifest]  # returns an object as it is now
-Outcome = Callable[[Get, Manifest], Any]  # returns what was decided about a pod; None while nothing was
+Get = Callable[[Manifest], Manifest]  # returns the current state of an object
+Outcome = Callable[[Get, Manifest], Any]  # returns the scheduling decision for a pod, or None if there is none yet
 
 
 def of_case(case: str, written: list[Manifest]) -> list[Manifest]:
-    """Return the objects with the case's name in place of CASE, so that cases take nothing from each other."""
+    """Return the objects with CASE replaced by the case's name, so that cases do not compete for resources."""
     return json.loads(json.dumps(written).replace("CASE", case))
 
 
 def reason(pod: Manifest) -> str | None:
-    """Return why a pod waits, without the count of nodes and what is said of preemption."""
+    """Return why a pod is pending, without the node count and the preemption message."""
     message = next((each.get("message") for each in pod["status"].get("conditions", ())), None)
     bare = re.sub(r'^0/1 nodes are available: (1 )?|^running "\w+" filter plugin: ', "", message or "")
     return re.split(r"\.(?: |$)", bare)[0] or None
@@ -42,7 +42,10 @@ def reason(pod: Manifest) -> str | None:
 
 @contextmanager
 def kube_scheduler(server: Server, folder: Path, namespace: str, objects: list[Manifest]) -> Iterator[Api]:
-    """Run it with one node for the pods of a new namespace. It starts after ``objects`` are made, so knows them all."""
+    """Run kube-scheduler with one node, for the pods of a new namespace.
+
+    It starts after ``objects`` are created, so that it knows all of them.
+    """
     api = server.api()
     space = {"name": namespace, "labels": {"resource.kubernetes.io/admin-access": "true"}}
     api.request("POST", "/api/v1/namespaces", {"metadata": space}, timeout_seconds=30)
@@ -76,14 +79,14 @@ def kube_scheduler(server: Server, folder: Path, namespace: str, objects: list[M
 
 
 def theirs(api: Api, pods: Sequence[Manifest], outcome: Outcome) -> list[Any]:
-    """Make the pods one after the other, and return what kube-scheduler decides about each."""
+    """Create the pods one by one, and return kube-scheduler's decision for each."""
 
     def get(written: Manifest) -> Manifest:
         return api.get(f"{_path(written)}/{written['metadata']['name']}")
 
     outcomes = []
     for pod in pods:
-        # No controller takes the taint not-ready off the node.
+        # No controller is running to remove the node's not-ready taint.
         spec = {**pod["spec"], "schedulerName": pod["metadata"]["namespace"], "tolerations": [{"operator": "Exists"}]}
         api.request("POST", _path(pod), {**pod, "spec": spec}, timeout_seconds=30)
         outcomes.append(until("it decides", partial(outcome, get, pod), holds=bool, seconds=60))
@@ -91,7 +94,7 @@ def theirs(api: Api, pods: Sequence[Manifest], outcome: Outcome) -> list[Any]:
 
 
 async def ours(objects: Sequence[Manifest], pods: Sequence[Manifest], outcome: Outcome) -> list[Any]:
-    """Return the same for our scheduler. It needs a clock that jumps."""
+    """Like ``theirs``, for our scheduler. Requires an autojump clock."""
     its_node = node(NODE, labels=NODE_LABELS)
     its_node = change(its_node, status=change(its_node.status, declared_features=(CLAIMS_FEATURE,)))
     async with scheduler(its_node, *map(stored, objects)) as store:

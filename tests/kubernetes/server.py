@@ -1,12 +1,11 @@
-"""Kubernetes' own API server with one etcd, as something to hold ours against.
+"""A real kube-apiserver with one etcd, as the reference to compare our API with.
 
-    with Server(folder) as server:
+    with Server(directory) as server:
         kubectl("--kubeconfig", server.kubeconfig, "get", "namespaces")
 
-Privileged pods are allowed, as by every installer; admission, RBAC and all other settings are Kubernetes' defaults.
-Neither controllers nor a scheduler run. It listens on 127.0.0.1; with ``address`` on another one of the network
-namespace that the caller has entered. ``make kubernetes-server`` installs it, Debian's etcd-server is the store; the
-two speak without TLS.
+Privileged pods are allowed, as with every installer. Admission, RBAC and all other settings are Kubernetes' defaults.
+No controllers or scheduler run. The server listens on 127.0.0.1, or on ``address`` in the caller's network namespace.
+``make kubernetes-server`` installs it. It stores its data in Debian's etcd-server, without TLS.
 """
 
 from __future__ import annotations
@@ -28,8 +27,11 @@ _END_SECONDS = 10
 
 
 class Server:
-    """``folder``: for certificates, data and logs, made here. ``kubeconfig``: of the administrator, who can also come
-    with ``TOKEN``. ``pid``: of the API server itself, ``etcd_pid`` of its store."""
+    """The kube-apiserver and etcd processes.
+
+    ``folder`` is created for certificates, data and logs. ``kubeconfig`` belongs to the administrator, who can also
+    authenticate with ``TOKEN``.
+    """
 
     def __init__(self, folder: Path, address: str = "127.0.0.1") -> None:
         self.kubeconfig = folder / "admin.kubeconfig"
@@ -59,7 +61,7 @@ class Server:
         return self._processes[1].pid
 
     def api(self) -> Api:
-        """Return a client that asks as the administrator."""
+        """Return a client that authenticates as the administrator."""
         return Api(_here, self.kubeconfig)
 
     def versions(self) -> str:
@@ -101,9 +103,9 @@ class Server:
         until("kube-apiserver is ready", lambda: self._is_ready(api), holds=bool, seconds=120, step=0.1)
 
     def _is_ready(self, api: Api) -> bool:
-        """Tell whether the server is ready and pods can be made, too.
+        """Return whether the server is ready and accepts pods.
 
-        What a controller does for a new namespace is done here for ``default``.
+        Also create the service account of the ``default`` namespace, which a controller would normally do.
         """
         for program, process in zip(("etcd", PROGRAM.name), self._processes, strict=True):
             if process.poll() is not None:
@@ -127,7 +129,7 @@ class Server:
         (self._folder / "tokens.csv").write_text(f"{TOKEN},kubernetes-admin,1,{certificates.ADMINS}\n")
 
     def _run(self, program: str, *arguments: str) -> None:
-        """Starts a program that ends with this thread at the latest."""
+        """Start a program that is killed at the latest when this thread exits."""
         command = ["setpriv", "--pdeathsig", "KILL", program, *arguments]
         with (self._folder / f"{Path(program).name}.log").open("wb") as log:
             self._processes.append(
@@ -146,5 +148,5 @@ class Server:
 
 
 def _here(function, *arguments):
-    """Stands where the client of a lab has a way into its network."""
+    """Call ``function`` directly. A lab's client would enter the lab's network namespace here."""
     return function(*arguments)

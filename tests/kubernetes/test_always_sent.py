@@ -1,7 +1,7 @@
-"""Test that what the cluster reports has every field that Kubernetes always sends: typed clients rely on them.
+"""Tests that statuses have every field that Kubernetes always sends, because typed clients rely on them.
 
-Such a field is required by the official schemas, or has a default in the real server's. The fields of a spec get there
-by defaults and rules, which the other tests here compare.
+These fields are required by the official schemas, or have a default in kube-apiserver's. Spec fields come from
+defaulting and validation, which the other tests in this directory compare.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from orchestr8.api.machinery.shape import fields_of, reachable
 from tests.kubernetes.yardstick import Kubernetes
 from tests.support.api.official_schemas import official
 
-# Optional in the model, because the code asks whether they were reported yet; whoever writes the status sets them.
+# Optional in the model, because the code checks whether they have been reported yet. The status writer sets them.
 SET_BY_THE_WRITER = {
     "Condition.lastTransitionTime",
     "ContainerStatus.state",

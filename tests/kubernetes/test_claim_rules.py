@@ -1,4 +1,4 @@
-"""What both API servers take of pods with device claims, and of volume claims that change their attributes."""
+"""Compare the validation of pods with resource claims, and of PVCs that change their attributes class."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that what `orchestr8 compose` makes is taken by Kubernetes' own server as by ours."""
+"""Tests that kube-apiserver and our API both accept the objects that `orchestr8 compose` generates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that definitions of custom kinds, and their objects, get the answers of Kubernetes' own server."""
+"""Compare the responses for CustomResourceDefinitions and custom objects with kube-apiserver's."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def with_fields(**fields: Any) -> dict[str, Any]:
 def _is_served(kubernetes: Kubernetes, path: str) -> bool:
     try:
         return kubernetes.ask("GET", path).is_success
-    except ValueError:  # an unknown group is answered in plain text
+    except ValueError:  # the response for an unknown group is plain text
         return False
 
 

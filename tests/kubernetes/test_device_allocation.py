@@ -1,4 +1,4 @@
-"""Our scheduler beside kube-scheduler: the same slices and claims get the same devices, or the same reason."""
+"""Compare device allocation with kube-scheduler's: the same claims must get the same devices or failure reason."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def cards(*expressions: str, **fields: Any) -> list[list[Manifest]]:
     return asks(exactly("r", DRIVER, *expressions, **fields))
 
 
-# Pods, one after the other, each with the devices of its claims.
+# For each case, the pods in creation order, each as the device requests of its claims.
 CASES: dict[str, list[list[Manifest]]] = {
     "one": cards(),
     "three": cards(count=3),
@@ -121,7 +121,7 @@ def objects(case: str) -> list[Manifest]:
 
 
 def outcome(get: Get, pod: Manifest) -> Any:
-    """Return what the scheduler has written into the pod's claims, or its reason."""
+    """Return the allocations in the pod's claims, or the reason why the pod is pending."""
     now = get(pod)
     if not now["spec"].get("nodeName"):
         return reason(now)

@@ -1,4 +1,4 @@
-"""Test that whatever Kubernetes' own server serves is served here, with the same names and verbs."""
+"""Tests that we serve every resource that kube-apiserver serves, with the same names and verbs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.kubernetes.yardstick import Answer, Yardstick
 from tests.support.apiserver.samples import PODS, pod
 
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
-# Without the groups that other tests define on the shared server.
+# Excludes the groups that other tests define on the shared server.
 BUILT_IN = "labelSelector=kube-aggregator.kubernetes.io/automanaged%3Donstart"
 
 

@@ -1,4 +1,4 @@
-"""What `orchestr8 export` writes goes into another orchestr8 and into Kubernetes, by `import` and by kubectl."""
+"""Tests of loading `orchestr8 export` output into orchestr8 and Kubernetes, with `import` and with kubectl."""
 
 import json
 import subprocess
@@ -52,7 +52,7 @@ def objects(namespace):
 
 @pytest.fixture
 async def cluster(nursery, tmp_path):
-    """Return a function that starts an empty cluster, and returns its API and its command line."""
+    """Return a function that starts an empty cluster and returns its API and CLI."""
 
     async def serve(name, task_status):
         api, folder = HistoryApi(), tmp_path / name

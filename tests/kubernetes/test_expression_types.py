@@ -1,4 +1,4 @@
-"""Test that expressions are refused for their types where Kubernetes refuses them, and nowhere else."""
+"""Tests that CEL type checking rejects exactly the expressions that Kubernetes rejects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that objects may be as long as in Kubernetes, and no longer."""
+"""Tests that object size limits match those of Kubernetes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that an object is made, made again, changed and deleted with the answers of Kubernetes' own server."""
+"""Compare the responses to create, duplicate create, update and delete with kube-apiserver's."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from orchestr8.api import kinds
 from tests.kubernetes.manifests import MANIFESTS, Manifest, good
 from tests.kubernetes.yardstick import MERGE, Answer, Yardstick, collection_path, unknown_differences
 
-# Not the kinds whose objects would act on the requests of other tests: test_odd_objects.py tries those as dry runs.
+# Excludes kinds whose objects would affect other tests' requests. test_odd_objects.py covers those with dry runs.
 PLAIN = (
     *("ClusterRole", "ClusterRoleBinding", "ControllerRevision", "CronJob", "DaemonSet", "EndpointSlice", "Endpoints"),
     *("Event", "Ingress", "IngressClass", "Namespace", "PersistentVolume", "Pod", "PodTemplate", "PriorityClass"),

@@ -1,4 +1,4 @@
-"""Test that names which Kubernetes takes for a kind are taken here, with the same warnings."""
+"""Tests that we accept the object names that Kubernetes accepts, with the same warnings."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Test that odd objects which Kubernetes takes are taken here, with the same warnings, and stored alike.
+"""Tests that we accept the unusual objects that Kubernetes accepts, with the same warnings and stored values.
 
-The suite tries every tenth of some 13,000; ``O8_ODD_STEP=1`` tries all.
+By default, every tenth of about 13,000 objects is tested. Set ``O8_ODD_STEP=1`` to test all.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from tests.support.api.valid_objects import GOOD
 from tests.support.kubernetes.odd_objects import KINDS
 
 STEP = int(os.environ.get("O8_ODD_STEP", "10"))
-# Fields that a create ignores, or that have the rules of ``containers``.
+# Fields that are ignored on create, or that are validated like ``containers``.
 ELSEWHERE = (".status", ".managedFields", ".ephemeralContainers", ".initContainers", ".template.spec")
-# Fields that the real server drops unread, because they are gone or behind a feature gate; we keep and check them.
+# Fields that kube-apiserver drops because they were removed or are behind a feature gate. We keep and validate them.
 DROPPED = (
     *(".stopSignal", "[0].restartPolicy", ".restartPolicyRules", ".hostnameOverride", ".fileKeyRef", ".tolerance"),
     *(".volumes[0].image", ".podCertificate", ".clusterTrustBundle", ".configSource", ".deprecatedTopology"),

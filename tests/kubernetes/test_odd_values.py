@@ -1,4 +1,4 @@
-"""Test odd values that Kubernetes takes although they cannot work, and what an upgrade holds back of them."""
+"""Tests of unusable values that Kubernetes accepts, some of which we reject during an upgrade."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ HARMLESS = (
 
 
 def odd(kind: str, path: str, value: Any) -> tuple[str, Any]:
-    """Return where to try the creation of a valid object with this value, and the object."""
+    """Return the dry-run create path and an otherwise valid object that has this value."""
     body = changed_json(kind, path, value) | {"metadata": {"name": "odd"}}
     return f"{collection_path(kinds.by_name(kind))}?dryRun=All", body
 

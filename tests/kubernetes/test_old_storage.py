@@ -1,4 +1,4 @@
-"""Test that a volume which is to be recycled is taken with Kubernetes' warning."""
+"""Tests that the Recycle reclaim policy is accepted with the same warning as in Kubernetes."""
 
 from __future__ import annotations
 

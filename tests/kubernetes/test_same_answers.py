@@ -1,4 +1,4 @@
-"""Test answers that Kubernetes' conformance tests and its clients read, beside those of the real server."""
+"""Compare response details that conformance tests and clients rely on with kube-apiserver's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compare which addresses Services may have while a ServiceCIDR comes and goes."""
+"""Compare which cluster IPs Services can use as a ServiceCIDR is created and deleted."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def test_addresses_of_an_added_range_are_taken_and_refused_alike(both: Yar
         return await alike("POST", _SERVICES, service("in-added-range-too", clusterIP=address))
 
     def until_it_answers(status):
-        """Wait for Kubernetes' allocator, which learns of a range a moment later."""
+        """Wait for Kubernetes' allocator, which sees a range change after a short delay."""
         trial = service("trial", clusterIP="198.18.7.3")
 
         def ask():
@@ -30,7 +30,7 @@ async def test_addresses_of_an_added_range_are_taken_and_refused_alike(both: Yar
 
         until(f"Kubernetes answers {status}", ask, holds=lambda answered: answered == status)
 
-    metadata = {"name": "added", "finalizers": ["example.com/hold"]}  # no controller runs beside either server
+    metadata = {"name": "added", "finalizers": ["example.com/hold"]}  # neither server has controllers running
     added = {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": metadata}
     assert await named("198.18.7.1") == 422
     assert await alike("POST", _RANGES, {**added, "spec": {"cidrs": ["198.18.7.0/29"]}}) == 201

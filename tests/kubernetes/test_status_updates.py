@@ -1,4 +1,4 @@
-"""Test that a write to /status changes labels and annotations of the same kinds as in Kubernetes."""
+"""Tests that a write to /status changes labels and annotations for the same kinds as in Kubernetes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Our scheduler beside kube-scheduler: the limits and the room of CSI drivers hold the same pods back."""
+"""Compare with kube-scheduler: CSI volume limits and storage capacity must block the same pods."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CSI_NODE = storage("CSINode", NODE, spec={"drivers": DRIVERS})
 
 
 def outcome(get: Get, written: Manifest) -> str | None:
-    """Count a pod as placed when its claims know the node: kube-scheduler binds it only after their provisioner."""
+    """Count a pod as placed once its claims have a selected node: kube-scheduler binds only after provisioning."""
     now = get(written)
     names = (each["persistentVolumeClaim"]["claimName"] for each in written["spec"]["volumes"])
     claims = (get({**unbound(""), "metadata": {"name": name, "namespace": SPACE}}) for name in names)

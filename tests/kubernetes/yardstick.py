@@ -1,4 +1,4 @@
-"""Send one request to Kubernetes' own API server and to ours, and say in which ways the answers differ."""
+"""Send the same request to kube-apiserver and to our API, and report how the responses differ."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.apiserver.local_api import Api
 
 JSON = "application/json"
 MERGE = "application/merge-patch+json"
-# What each server draws or counts for itself. Whether it is there is compared, its value is not.
+# Fields that each server generates itself. Only their presence is compared, not their values.
 _CHOSEN = frozenset(
     {
         *("uid", "resourceVersion", "creationTimestamp", "deletionTimestamp", "time", "lastTransitionTime"),
@@ -41,7 +41,7 @@ class Answer:
 
 
 class Kubernetes:
-    """Ask the real server as its administrator, over one connection."""
+    """An administrator's client for kube-apiserver, using one connection."""
 
     def __init__(self, server: Server) -> None:
         place = urlsplit(server.url)
@@ -53,7 +53,7 @@ class Kubernetes:
         self._connection.request(method, path, payload, {"Content-Type": content_type, "Accept": JSON})
         try:
             response = self._connection.getresponse()
-        except http.client.RemoteDisconnected:  # that is how it answers a request on which it panics
+        except http.client.RemoteDisconnected:  # kube-apiserver closes the connection if it panics
             return Answer(500, (), {"message": "the connection was closed"})
         return _answer(response.status, response.headers.get_all("Warning", []), response.read())
 
@@ -72,7 +72,7 @@ class Yardstick:
     api: Api
 
     async def ask(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> tuple[Answer, Answer]:
-        """Return Kubernetes' answer and ours."""
+        """Return Kubernetes' response and ours."""
         theirs = self.kubernetes.ask(method, path, body, content_type)
         return theirs, await ask_ours(self.api, method, path, body, content_type)
 
@@ -106,9 +106,9 @@ def _causes(status: dict[str, Any]) -> list[str]:
 
 
 def _value_differences(theirs: Any, ours: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
-    """Yield path, Kubernetes' value and ours for every place at which two objects differ.
+    """Yield the path, Kubernetes' value and our value for each difference between two objects.
 
-    Null counts as absent, and where Go writes null for an empty list, ours may be ``[]``.
+    Null counts as absent. Where Go writes null for an empty list, ours may be ``[]``.
     """
     if isinstance(theirs, dict) and isinstance(ours, dict):
         for key in sorted((theirs.keys() | ours.keys()) - {"managedFields"}):

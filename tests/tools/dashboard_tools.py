@@ -57,7 +57,7 @@ def install(tool: _Tool, directory: Path) -> None:
     if base64.b64encode(hashlib.sha512(content).digest()).decode() != tool.sha512_by_architecture[architecture]:
         raise SystemExit(f"{url} does not match its pinned checksum")
 
-    # Unpack beside the target, so that an interrupted run never looks complete to make.
+    # Unpack next to the target, so that make never mistakes an interrupted run for a complete one.
     staging = directory.with_name(f"{directory.name}.new")
     shutil.rmtree(staging, ignore_errors=True)
     with tarfile.open(fileobj=io.BytesIO(content)) as archive:

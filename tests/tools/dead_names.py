@@ -1,7 +1,7 @@
-"""Find names of files and modules in comments, docstrings and documents that do not exist (`make check` runs this).
+"""Find references to nonexistent files and modules in comments, docstrings and docs (`make check` runs this).
 
-A file may be named by the end of its path, such as ``tests/unit/test_docs.py`` by ``test_docs.py``. Files of other
-projects are named without their ending, or by their address (https://...).
+A file can be referred to by a suffix of its path, such as ``test_docs.py`` for ``tests/unit/test_docs.py``. Refer to
+files of other projects without their extension, or by URL (https://...).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _FOLDER = re.compile(r"(?<![\w/.:*{}<>$=~-])(?:[a-z0-9_-]+/)+(?=[`\s),;:]|\.\s|$
 # orchestr8.io is our API group.
 _MODULE = re.compile(r"(?<![\w/.:@-])(?!orchestr8\.io\b)(?:orchestr8|tests)(?:\.[a-z_]\w*)+(?:\.\w+)*(?![\w/(-])")
 _TOP_MODULES = "|".join(sorted(path.stem for path in (ROOT / "orchestr8").iterdir() if path.stem[0] != "_"))
-# Of shorter names, such as ``store.view.View``, only classes and constants: ``store.view`` may also be a method.
+# Without the package prefix, match only classes and constants (``store.view.View``): ``store.view`` could be a method.
 _CLASS = re.compile(rf"(?<![\w/.:@\"'-])(?:{_TOP_MODULES})(?:\.[a-z_]\w*)*\.[A-Z]\w*")
 _LINK = re.compile(r"\]\((?!https?:)([^)\s]+)\)")
 _HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
@@ -32,7 +32,7 @@ _DEFINITIONS = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
 
 
 class DeadName(NamedTuple):
-    """A name that stands for nothing, and where it is written."""
+    """A reference to something that does not exist, and its location."""
 
     path: Path
     line: int
@@ -43,13 +43,13 @@ class DeadName(NamedTuple):
 
 
 def dead_names(path: Path) -> list[DeadName]:
-    """Return what the file names in vain: a Python file in its comments and docstrings, a document anywhere."""
+    """Return the dead references in a Markdown file, or in the comments and docstrings of a Python file."""
     text = path.read_text()
     if path.suffix == ".md":
         dead = [*_dead_links(path, text), *_dead_in(_LINK.sub("]", text))]
     else:
         dead = list(_dead_in(text))
-        if dead:  # only now is it worth knowing what is a comment or docstring
+        if dead:  # parse the file only if there are candidates
             begins = _comments_and_docstrings(text)
             dead = [each for each in dead if each[1] >= begins.get(each[0], sys.maxsize)]
     return [DeadName(path, line, name) for line, _, name in sorted(dead)]
@@ -71,19 +71,19 @@ def _dead_links(path: Path, text: str) -> Iterator[tuple[int, int, str]]:
 
 @cache
 def _headings(page: Path) -> frozenset[str]:
-    """Return the names under which links reach the headings of a page, as GitHub makes them."""
+    """Return the anchors that GitHub generates for the headings of a page."""
     text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     return frozenset(re.sub(r"[^\w\s-]", "", title.lower()).replace(" ", "-") for title in _HEADING.findall(text))
 
 
 def _place(match: re.Match[str], group: int) -> tuple[int, int, str]:
-    """The match's line, its column and the text of its group."""
+    """Return the line and column of the match, and the text of the group."""
     before = match.string[: match.start()]
     return before.count("\n") + 1, len(before) - before.rfind("\n") - 1, match[group]
 
 
 def _comments_and_docstrings(source: str) -> dict[int, int]:
-    """Return the lines that have a comment or docstring, each with the column at which that begins."""
+    """Map each line that has a comment or docstring to the column where it starts."""
     tokens = tokenize.generate_tokens(io.StringIO(source).readline)
     begins = {token.start[0]: token.start[1] for token in tokens if token.type == tokenize.COMMENT}
     for node in ast.walk(ast.parse(source)):
@@ -94,7 +94,7 @@ def _comments_and_docstrings(source: str) -> dict[int, int]:
 
 @cache
 def _path_ends() -> frozenset[str]:
-    """Every file and folder by each end of its path."""
+    """Return every path suffix of every file and directory."""
     within = [each.relative_to(ROOT) for top in TOP_FOLDERS for each in (ROOT / top).rglob("*")]
     paths = [each.parts for each in within if "__pycache__" not in each.parts]
     paths += [(each.name,) for each in ROOT.iterdir()]
@@ -107,7 +107,7 @@ def _is_path(name: str) -> bool:
 
 @cache
 def _is_module(name: str) -> bool:
-    """Tell whether the dotted name is a module, or something that the text of a module or package mentions."""
+    """Return whether the dotted name is a module, or a name that appears in the source of a module or package."""
     parts = name.split(".")
     for count in range(len(parts), 0, -1):
         module = ROOT.joinpath(*parts[:count])
@@ -124,7 +124,7 @@ def _is_in_program(name: str) -> bool:
 
 
 def main() -> int:
-    """Print every dead name; return 1 if there is one."""
+    """Print every dead reference, and return 1 if there are any."""
     files = [path for top in TOP_FOLDERS for kind in ("*.py", "*.md") for path in (ROOT / top).rglob(kind)]
     dead = [each for path in sorted([ROOT / "README.md", *files]) for each in dead_names(path)]
     for each in dead:

@@ -1,4 +1,4 @@
-"""A contract for import-linter: no modules import each other in a circle, however long (pyproject.toml)."""
+"""An import-linter contract that forbids import cycles of any length. It is configured in pyproject.toml."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from importlinter import Contract, ContractCheck, output
 
 
 class NoImportCircles(Contract):
-    """Hold when every module can be imported after all that it imports."""
+    """A contract that holds if the import graph is acyclic."""
 
     def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
         left = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
         while done := {module for module, imported in left.items() if not imported & left.keys()}:
             left = {module: imported for module, imported in left.items() if module not in done}
-        while unused := left.keys() - set().union(*left.values()):  # they only lead to a circle
+        while unused := left.keys() - set().union(*left.values()):  # these lead to a cycle but are not part of one
             left = {module: imported for module, imported in left.items() if module not in unused}
         return ContractCheck(kept=not left, metadata={"circles": left})
 

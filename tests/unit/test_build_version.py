@@ -1,4 +1,4 @@
-"""The version that a build gets says which build it is, and later builds sort above earlier ones."""
+"""Tests that a build's version identifies the build, and that later builds sort after earlier ones."""
 
 from __future__ import annotations
 

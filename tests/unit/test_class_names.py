@@ -1,11 +1,11 @@
-"""A class name stands for one thing in the whole program, so that a reader who has met it knows it everywhere."""
+"""Tests that public class names are unique, so that a name means the same thing throughout the program."""
 
 import ast
 from collections import defaultdict
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[2] / "orchestr8"
-VERSIONS = "api/workloads/autoscaling_v1.py"  # an older version of the same kinds has their names
+VERSIONS = "api/workloads/autoscaling_v1.py"  # an older API version of the same kinds reuses their names
 
 
 def test_no_two_public_classes_share_a_name():

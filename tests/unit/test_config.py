@@ -1,4 +1,4 @@
-"""Settings: precedence, and refusals that name origin, key and remedy."""
+"""Tests of settings: precedence, and errors that name the source, the key and the fix."""
 
 from __future__ import annotations
 

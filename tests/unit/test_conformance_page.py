@@ -1,4 +1,4 @@
-"""The conformance lists, the tests that name their behaviours and the pages about them tell the same."""
+"""Tests that the conformance lists, the tests' markers and the generated pages agree."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_each_behaviour_has_a_test_or_a_reason_why_not() -> None:
 
 @pytest.mark.parametrize("suite", SUITES, ids=lambda suite: suite.page.name)
 def test_the_page_is_what_would_be_written_today(suite) -> None:
-    """Expect "not run" beside a test that was added or renamed since it was last run for the page."""
+    """A test that was added or renamed since the last conformance run must be shown as "not run"."""
     page = suite.page.read_text()
     assert page == text(suite, outcomes_on(page)), "run `make conformance`, with ONLY=PATH for the tests that changed"
 

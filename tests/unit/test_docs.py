@@ -1,4 +1,4 @@
-"""Documents, comments and docstrings name only files and modules that exist."""
+"""Tests that docs, comments and docstrings refer only to files and modules that exist."""
 
 from __future__ import annotations
 

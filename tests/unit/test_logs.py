@@ -1,4 +1,4 @@
-"""Logs: the same message is let through ten times a minute, then counted."""
+"""Tests of logging: rate limiting, the format under systemd, and level changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The manual tells what is: its commands can be typed, and every setting is there with its default."""
+"""Tests that the manual is accurate: its commands and objects are valid, and it lists every setting and default."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PARTS = [part.replace("\n", " ").strip() for line in QUOTED + IN_BLOCKS for part
 COMMANDS = sorted({part for part in PARTS if part.startswith("orchestr8 ")})
 ROW = re.compile(r"^\| `(\w+\.\w+)` \| ?(.*?) ?\|", flags=re.MULTILINE)
 _BLOCKS = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
-# Those of Gateway API need its definitions: master/ingress/gateway/test_installation.py applies them.
+# Gateway API objects need its definitions, so master/ingress/gateway/test_installation.py checks them.
 YAML = [text for text in _BLOCKS if not text.startswith("apiVersion: gateway.networking.k8s.io/")]
 CLUSTER_SETTINGS = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
 

@@ -1,4 +1,4 @@
-"""The page of programs known to work says what the marks of the tests say."""
+"""Tests that the page of programs known to work matches the tests' markers."""
 
 from __future__ import annotations
 

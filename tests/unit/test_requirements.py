@@ -1,4 +1,4 @@
-"""Test that what users install is bounded by pyproject.toml, and on request exactly what the tests ran with."""
+"""Tests that pyproject.toml bounds every dependency, and that constraints.txt pins the tested versions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A role's life: readiness and watchdog reach systemd's socket, signals stop it in order."""
+"""Tests of a role's lifecycle: systemd readiness and watchdog notifications, reloads, and shutdown on signals."""
 
 from __future__ import annotations
 
@@ -183,7 +183,7 @@ def test_sockets_are_given_to_systemd_and_taken_back_once(tmp_path: Path) -> Non
         with taken:
             assert taken.getsockname() == mine.getsockname()
         assert later.take("dns-udp") is None
-    KeptSockets().keep("dns-udp", 0)  # nobody to give it to
+    KeptSockets().keep("dns-udp", 0)  # without systemd, this does nothing
 
 
 def test_the_start_timeout_is_extended_only_while_the_process_works() -> None:

@@ -1,4 +1,4 @@
-"""Test that a backup is read as it was written, or refused with a reason."""
+"""Tests of the backup file format: round trips, encryption and the detection of corruption."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_foreign_bytes_are_refused(scratch: Path, content: bytes) -> None:
 
 
 def test_a_changed_header_does_not_open_even_with_a_checksum_that_fits(path: Path, scratch: Path) -> None:
-    """Somebody who can write the file must not be able to pass one backup off as another."""
+    """An attacker who can write the file must not be able to pass one backup off as another."""
     content = path.read_bytes()[:-32].replace(b'"master":"m1"', b'"master":"m2"')
     scratch.write_bytes(resealed(content))
     assert archive.check(scratch).master == "m2"
@@ -102,7 +102,7 @@ def test_a_changed_header_does_not_open_even_with_a_checksum_that_fits(path: Pat
         archive.verify(scratch, [KEY])
 
 
-# -- segments: with checksums that fit, so that only the encryption can tell ---------------------------------
+# -- segments (with valid checksums, so that only decryption can detect the change) ----------------------------------
 
 
 def resealed(content: bytes) -> bytes:

@@ -1,6 +1,4 @@
-"""Test the backups of a running master: made when due, thinned out, copied and verified, with reports of what is
-wrong.
-"""
+"""Tests of a master's backup manager: scheduling, retention, copies, verification and problem reports."""
 
 from __future__ import annotations
 
@@ -80,7 +78,7 @@ async def test_masters_agree_on_one_key_and_the_one_that_was_shown_wins(tmp_path
     for name, store in stores.items():
         store.leads = name == "m2"
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
-    recovery_keys.save(tmp_path / "m3" / "pki", [OTHER_KEY])  # of another life of this host
+    recovery_keys.save(tmp_path / "m3" / "pki", [OTHER_KEY])  # left over from an earlier cluster on this host
     keepers = [keeper(tmp_path, stores[name], name) for name in ("m2", "m1", "m3")]
     async with at_work(*keepers):
         await until(lambda: all(each.status.count for each in keepers))
@@ -157,7 +155,7 @@ async def test_the_newest_are_kept_and_the_one_that_is_spared(tmp_path: Path) ->
 
 
 async def test_a_backup_from_the_future_neither_drives_new_ones_out_nor_stands_for_them(tmp_path: Path) -> None:
-    """The clock was wrong once, and has been set back."""
+    """The clock was once ahead, and has since been corrected."""
     clock = FixedClock(build.NOW + 400 * DAY)
     mine = keeper(tmp_path, LocalStore(), clock=clock, keep=1)
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])

@@ -1,4 +1,4 @@
-"""Test that a backup is restored as a new cluster completely, or the folder is as it was."""
+"""Tests of restoring a backup as a new cluster: it either completes or leaves the data directory unchanged."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def content(folder: Path) -> dict[str, bytes]:
 
 
 async def members_of(folder: Path, name: str = "m2") -> Members:
-    """Return the members as a starting master finds them, after checking the restored objects."""
+    """Check the restored objects, and return the members as a starting master would load them."""
     async with DirectoryDisk(folder / "raft") as disk:
         keys = EncryptionKeys(folder / "pki", random.Random(1))
         recovered = await recover(EncryptedDisk(disk, keys), name, founding_members(MEMBERS))
@@ -145,7 +145,7 @@ async def test_a_disk_that_fails_at_any_rename_leaves_the_folder_as_it_was(
         if self.parent in (folder, folder / "restore-new") and renames >= 0:
             renames += 1
             if renames == step + 1:
-                renames = -1  # what is undone afterwards works
+                renames = -1  # let the rollback succeed
                 raise OSError(5, "Input/output error")
         return really(self, target)
 
@@ -158,7 +158,7 @@ async def test_a_disk_that_fails_at_any_rename_leaves_the_folder_as_it_was(
 
 
 class PowerCut(BaseException):
-    """End the process without undoing anything."""
+    """Simulates a process that dies without any cleanup."""
 
 
 @pytest.mark.parametrize("step", range(4))

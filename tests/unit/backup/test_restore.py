@@ -1,4 +1,4 @@
-"""Test the restore of a running cluster: refused before anything is touched, or complete."""
+"""Tests of restoring a running cluster: a restore either completes or is rejected before any change."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.store.build import config_map, put, run, txn
 
 
 class Stand:
-    """Hold a master with a backup and changes since then. ``told`` has the progress that the waiting user was shown."""
+    """A master with a backup and later changes. ``told`` records the progress reported to the user."""
 
     def __init__(self, folder: Path) -> None:
         recovery_keys.save(folder / "m1" / "pki", [KEY])
@@ -132,7 +132,7 @@ async def test_a_restore_that_was_interrupted_is_repeated_with_the_same_backup(s
     stand.store.refuse = lambda command: Unavailable("no leader") if isinstance(command, SwapState) else None
     with pytest.raises(Unavailable):
         await stand.restore(wanted)
-    assert stand.keeper.folder.names()[-1] != wanted.name  # the copy that was made first
+    assert stand.keeper.folder.names()[-1] != wanted.name  # the pre-restore backup
     stand.store.refuse = lambda command: None
     for _ in range(2):
         assert stand.keeper.folder.find("latest") == wanted

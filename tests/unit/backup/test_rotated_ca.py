@@ -1,4 +1,4 @@
-"""Test backups of a cluster whose CA is rotated."""
+"""Tests of backups during a CA rotation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the schedule: one backup a day on each master, not all at once, and the newest fourteen kept."""
+"""Tests of the backup schedule: staggered daily backups, weekly verification and retention."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_made_now_means_not_due_and_due_again_within_a_day(now: dt.datetime, hou
     [
         (None, schedule.FIRST),
         ((NOON - 2 * HOUR, "0.1"), ""),
-        ((NOON - 24 * HOUR, "0.1"), schedule.DAILY),  # the master was off at two
+        ((NOON - 24 * HOUR, "0.1"), schedule.DAILY),  # the master was down at 02:00
         ((NOON - 2 * HOUR, "0.0"), schedule.UPGRADE),
     ],
 )

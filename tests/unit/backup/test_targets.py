@@ -1,4 +1,4 @@
-"""Test copies elsewhere: complete or not there, separate for each master, and with a reason when they fail."""
+"""Tests of the directory and S3 targets that backups are copied to."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from orchestr8.errors import ConfigError
 from tests.support.backup import s3_stub
 from tests.support.backup.s3_stub import BUCKET, REGION, Store
 
-# -- the signature, against the values that the specification gives for its examples (AWS, "Authenticating Requests:
-#    Using the Authorization Header")
+# -- signatures, checked against the examples in AWS's "Authenticating Requests: Using the Authorization Header" -----
 
 EXAMPLE = S3Credentials(
     access_key_id="AKIAIOSFODNN7EXAMPLE", secret_access_key="wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
@@ -47,7 +46,7 @@ def test_the_examples_of_the_specification_are_signed_as_it_says(query: dict[str
     assert headers["authorization"].endswith(f"Signature={expected}")
 
 
-# -- both kinds of place ---------------------------------------------------------------------------------------------
+# -- both target types -----------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -145,7 +144,7 @@ def test_an_address_that_is_not_understood_is_shown_with_one_that_is(address: st
         open_target(address, "abc/m1", settings)
 
 
-# -- the secret ------------------------------------------------------------------------------------------------------
+# -- credentials -----------------------------------------------------------------------------------------------------
 
 
 def test_the_secret_comes_from_the_environment_or_a_private_file(tmp_path: Path, settings: BackupSection) -> None:

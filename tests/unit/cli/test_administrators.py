@@ -1,4 +1,4 @@
-"""`orchestr8 kubeconfig --admin`: all rights, until they are taken back."""
+"""Tests of issuing and revoking administrator credentials with `orchestr8 kubeconfig --admin`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def run(*words: str) -> Result:
 
 
 def settings_of(kubectl: Kubectl, folder: Path, port: int) -> str:
-    """Write the configuration file of the master that ``kubectl`` speaks to."""
+    """Write the configuration file of the master that ``kubectl`` connects to."""
     files.save_authority(folder / "m1" / "pki", kubectl.authority)
     file = folder / "master.toml"
     file.write_text(f'[master]\nname = "m1"\naddress = "127.0.0.1"\napi_port = {port}\ndata_dir = "{folder / "m1"}"\n')

@@ -1,4 +1,4 @@
-"""The exit codes are those of the reference, for every error and wherever a verb names one."""
+"""Tests that the exit codes of all errors and commands match the reference."""
 
 from __future__ import annotations
 

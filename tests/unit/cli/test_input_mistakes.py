@@ -1,4 +1,4 @@
-"""Test first-day mistakes: each gets one plain line with the right next step, and nothing is changed."""
+"""Tests of common beginner mistakes: each gets a short error with the right next step, and changes nothing."""
 
 import datetime as dt
 import os
@@ -26,7 +26,7 @@ TOKEN = f"o8.abcdef.{'a' * 26}.{'0' * 64}"
 
 @contextmanager
 def as_nobody():
-    """This process has the rights of a user who owns nothing. What it loads later it must be able to load."""
+    """Run as the user nobody. Any module imported meanwhile must be readable by that user."""
     before = os.geteuid(), os.getegid()
     if before[0] == 0:
         os.setegid(65534)
@@ -65,7 +65,8 @@ def test_what_needs_root_says_so_first(verb):
 
 
 def test_a_folder_that_may_not_be_written_is_told_before_anything_is_done(first, tmp_path):
-    run("join", "127.0.0.1", "o8.x", "--data-dir", tmp_path / "w", "--config-dir", tmp_path / "w")  # loads its modules
+    # imports its modules
+    run("join", "127.0.0.1", "o8.x", "--data-dir", tmp_path / "w", "--config-dir", tmp_path / "w")
     tmp_path.chmod(0o700)
     with as_nobody():
         joining = joined("127.0.0.1", TOKEN, tmp_path)
@@ -109,7 +110,7 @@ def test_a_kubeconfig_that_is_not_there_is_named(tmp_path):
 
 
 def test_a_clock_that_is_behind_is_told_with_both_times(api, tmp_path, monkeypatch):
-    """Date the master and its CA tomorrow, since no test can move this host's clock."""
+    """Date the master and its CA tomorrow, because a test cannot change this host's clock."""
     now, tomorrow = f"{today():%Y-%m-%d}", f"{today() + DAY:%Y-%m-%d}"
     files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(today() + DAY))
     made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
@@ -164,12 +165,12 @@ def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
     )
 
 
-# -- the host of a worker --------------------------------------------------------------------------------------------
+# -- worker host requirements ----------------------------------------------------------------------------------------
 
 
 @pytest.fixture
 def podman(tmp_path, monkeypatch):
-    """Puts a Podman that says which version it is first in PATH."""
+    """Return a function that puts a fake Podman of a given version on PATH."""
 
     def put(version):
         monkeypatch.setenv("PATH", str(tmp_path))
@@ -201,7 +202,7 @@ def test_a_host_without_podman_or_with_an_old_one_is_told_what_to_install(podman
 
 def test_control_groups_must_be_there_in_full(tmp_path, cgroups):
     requirements.check(cgroups=cgroups)
-    (cgroups / "cgroup.controllers").write_text("cpuset cpu io pids\n")  # a Raspberry Pi as it comes
+    (cgroups / "cgroup.controllers").write_text("cpuset cpu io pids\n")  # the default on a Raspberry Pi
     with pytest.raises(ConfigError, match=r"no cgroup controller for memory.*cgroup_enable=memory"):
         requirements.check(cgroups=cgroups)
     (cgroups / "cgroup.controllers").unlink()
@@ -217,7 +218,7 @@ def test_control_groups_must_be_there_in_full(tmp_path, cgroups):
         requirements.check(cgroups=tmp_path)
 
 
-# -- words -----------------------------------------------------------------------------------------------------------
+# -- messages --------------------------------------------------------------------------------------------------------
 
 
 def test_a_name_where_a_kind_belongs_gets_one_short_line(cli):

@@ -1,6 +1,6 @@
-"""`drain --reboot` and `node remove | promote | demote` against the real API, with hosts that act as they are asked.
+"""Tests of `drain --reboot` and `node remove | promote | demote` against the real API, with fake hosts.
 
-tests/install/ has the same on hosts with systemd.
+tests/install/ covers the same commands on hosts with systemd.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def status(boot_id="first", ready="True"):
 
 
 class Hosts(FakeMasters):
-    """The masters and the workers' hosts. ``asked`` has what both were asked, in order."""
+    """Fake masters and worker hosts. ``asked`` records the requests to both, in order."""
 
     def __init__(self, api, masters):
         super().__init__()

@@ -1,4 +1,4 @@
-"""kubectl's users write values with `=` behind every option."""
+"""Tests of kubectl's `-o=VALUE` and `--flag=true` option syntax."""
 
 from __future__ import annotations
 

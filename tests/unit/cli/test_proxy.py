@@ -1,4 +1,4 @@
-"""Test a kubeconfig's proxy-url and tls-server-name, with tinyproxy, microsocks, and HAProxy for TLS."""
+"""Tests of a kubeconfig's proxy-url and tls-server-name, using tinyproxy, microsocks and (for TLS) HAProxy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that a wait for a rollout says why its pods do not run, and ends when the problem does not pass."""
+"""Tests that waiting for a rollout explains why pods are not running, and stops on a persistent problem."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PROBLEM = {
 
 @pytest.fixture
 def stuck(api):
-    """A Deployment whose newest pod cannot start, beside one of before that cannot either."""
+    """A Deployment whose pods cannot start, in both its current and its previous revision."""
     owner = api.put(f"{DEPLOYMENTS}/web", deployment(availableReplicas=0))["metadata"]["uid"]
     for revision in (1, 2):
         made = replica_set(revision, "web", owner)

@@ -1,4 +1,4 @@
-"""Our command line finds the masters where they are, although the kubeconfig names where they were."""
+"""Tests that the CLI finds the current masters even if the kubeconfig is out of date."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STATUS = "/orchestr8/v1/status"
 
 
 def set_masters(api: api_server.ApiServer, *addresses: str, mark: str) -> None:
-    """Set what ``api`` answers from now on about the masters."""
+    """Set the list of masters that ``api`` returns."""
     api.canned[("GET", PATH)] = (200, {"masters": [{"name": a, "role": "voter", "address": a} for a in addresses]})
     api.canned[("GET", STATUS)] = (200, {"quorum": True, "masters": [], "warnings": []})
     api.always = {"Orchestr8-Masters": mark}

@@ -1,4 +1,4 @@
-"""Reads with --stale: any master's memory, headed by its age; and what is said without a quorum."""
+"""Tests of reads with --stale, and of the errors for writes without a quorum."""
 
 import pytest
 

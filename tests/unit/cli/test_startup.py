@@ -1,4 +1,4 @@
-"""Test that what a person waits for starts at once: `orchestr8 get` loads nothing of the daemons."""
+"""Tests of CLI startup and exit. To start quickly, `orchestr8 get` must not import the daemons' modules."""
 
 import json
 import subprocess

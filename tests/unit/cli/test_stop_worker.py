@@ -1,4 +1,4 @@
-"""`orchestr8 worker stop`: asks the worker of this host to end, and says first when it is the host that stops."""
+"""Tests of `orchestr8 worker stop`, which stops the local worker and tells it whether the host is shutting down."""
 
 from __future__ import annotations
 

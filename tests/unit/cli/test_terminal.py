@@ -1,4 +1,4 @@
-"""A terminal gets nothing from a cluster that it would obey, whatever the verb; a pipe gets every byte."""
+"""Tests that no command passes control sequences from a cluster to a terminal, while a pipe gets every byte."""
 
 import json
 import re
@@ -16,7 +16,7 @@ __all__ = ["hostile"]  # fixtures
 
 OBEYED = re.compile(r"[\x00-\x08\x0b-\x1a\x1c-\x1f\x7f-\x9f\u202a-\u202e]|\x1b(?!\[[0-9;]*[mGK])|\x1b\[35")
 
-# A line for each verb, which asks the cluster where the verb can.
+# One command line per command. Where possible, it sends a request to the cluster.
 LINES = {
     "up": "up --help",
     "master": "master list",
@@ -98,7 +98,7 @@ def test_every_verb_is_tried():
     assert set(LINES) == set(main.VERBS)
 
 
-# A verb leaves its sockets to the end of its process, which here goes on.
+# Commands leave their sockets open until the process exits, but here the process keeps running.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
 @pytest.mark.parametrize("refuses", [False, True], ids=["answers", "refusals"])
 def test_no_verb_passes_on_what_a_terminal_obeys(hostile, tmp_path, monkeypatch, refuses):

@@ -276,7 +276,7 @@ def test_a_field_that_the_server_does_not_know_makes_the_manifest_invalid(cli, a
     assert f'{file}:1: unknown field "spec.replica"' in result.stderr
 
 
-# -- the other verbs --------------------------------------------------------------------------------------------
+# -- other commands --------------------------------------------------------------------------------------------------
 
 
 def test_delete_waits_until_the_object_is_gone(cli, api, two_pods):

@@ -114,7 +114,7 @@ def test_a_connection_that_is_reset_before_tls_leaves_no_descriptor(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as server:
         client = socket.create_connection(server.getsockname())
         accepted, _ = server.accept()
-        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close resets
+        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close() then sends a reset
         accepted.close()
     descriptor = client.fileno()
     with pytest.raises(ConnectionResetError):

@@ -1,4 +1,4 @@
-"""Files of images become the parts of an OCI image, whichever program wrote them."""
+"""Tests of reading OCI and Docker archives as the blobs of an OCI image."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def image() -> Image:
 def only(path: Path) -> Found:
     with Archive(path) as archive:
         (image,) = archive.images()
-        for part in image.parts:  # in pieces, from anywhere
+        for part in image.parts:  # check partial reads too
             whole = archive.piece(part, 0, part.size_bytes + 9)
             assert len(whole) == part.size_bytes
             assert archive.piece(part, 5, 7) == whole[5:12]

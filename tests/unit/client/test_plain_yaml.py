@@ -1,4 +1,4 @@
-"""Test that the quick reader of kubeconfigs says what the YAML library says, or leaves the text to it."""
+"""Tests that the fast kubeconfig parser either agrees with the YAML library or falls back to it."""
 
 import subprocess
 

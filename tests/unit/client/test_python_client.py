@@ -1,4 +1,4 @@
-"""Test what people import from Python: the page's example, and every kind by name."""
+"""Tests of the public Python interface: the documented example, and importing every kind by name."""
 
 from __future__ import annotations
 

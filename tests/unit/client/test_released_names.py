@@ -1,4 +1,4 @@
-"""Test that every public Python name of every release still works. tests/tools/public_names.py records the lists."""
+"""Tests that the public Python names of every release still work. tests/tools/public_names.py records the lists."""
 
 from __future__ import annotations
 

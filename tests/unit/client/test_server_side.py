@@ -1,6 +1,6 @@
-"""Test that what the last manifest said and the new one does not goes, whoever wrote it.
+"""Tests that server-side apply removes fields that were dropped from the manifest, whichever manager wrote them.
 
-Repeated keys stand as the file says.
+Repeated list keys are kept as they are in the file.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def said(document: Any) -> Any:
 
 
 def stored(value: Any) -> Any:
-    """Return the value without what is empty: the API does not tell it from what is absent."""
+    """Return the value without empty maps and lists, which the API treats as absent."""
     if isinstance(value, dict):
         return {name: below for name, item in value.items() if (below := stored(item)) not in ({}, [])}
     return [stored(item) for item in value] if isinstance(value, list) else value
@@ -81,7 +81,7 @@ def test_whoever_wrote_the_last_manifest_the_object_then_says_the_new_one(before
     after, _ = managers.after_apply(LAYOUT, said(live), config, metadata.managed_fields, applier, force=True)
     assert stored(after) == wanted
 
-    if entries:  # a dry run cannot hand over first
+    if entries:  # a dry run cannot transfer field ownership first
         metadata, _ = codec.read_metadata(live["metadata"])
         shown, _ = managers.after_apply(LAYOUT, said(live), config, metadata.managed_fields, applier, force=True)
         assert stored(without_dropped(shown, now, entries)) == wanted

@@ -128,7 +128,7 @@ def test_it_works_under_asyncio_too(access):
 
 
 class Stream:
-    """Answers 200 and keeps what it got."""
+    """A fake stream that records the request and responds with 200."""
 
     def __init__(self):
         self.got = b""

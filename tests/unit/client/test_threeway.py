@@ -1,4 +1,4 @@
-"""The patch of apply, with the server's own strategic merge as the judge of what it does."""
+"""Tests of client-side apply's three-way patch, checked with the server's strategic merge."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Test which objects a project becomes, and that nothing of it is dropped without a word."""
+"""Tests of the objects that a Compose project converts to, and that no setting is dropped silently."""
 
 from __future__ import annotations
 

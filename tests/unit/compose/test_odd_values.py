@@ -1,4 +1,4 @@
-"""Test that a project with one odd value is converted or refused with words, and never ends in a traceback."""
+"""Tests that a project with one unusual value is either converted or rejected with an error, never a traceback."""
 
 from __future__ import annotations
 

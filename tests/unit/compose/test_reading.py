@@ -1,4 +1,4 @@
-"""Test that a project is read as the real Docker Compose reads it, and that mistakes are named."""
+"""Tests that projects are parsed as by the real Docker Compose, and that mistakes get clear errors."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def assert_read_alike(options: Options, *chosen: str) -> dict[str, Any]:
 
 
 @pytest.mark.program(
-    "Docker Compose", "ran its main job", "reads Compose files; `orchestr8 compose` must read the same"
+    "Docker Compose", "ran its main job", "parses Compose files; `orchestr8 compose` must get the same result"
 )
 @pytest.mark.parametrize("name", SAMPLES)
 def test_the_samples_are_read_as_docker_reads_them(name: str) -> None:

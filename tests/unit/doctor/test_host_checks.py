@@ -1,4 +1,4 @@
-"""Each fault of a host is found by one check, with the right weight and a remedy that a shell takes."""
+"""Tests that each host fault fails exactly one check, with the right severity and a fix that is valid shell."""
 
 from __future__ import annotations
 

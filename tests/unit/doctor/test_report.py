@@ -1,4 +1,4 @@
-"""What hosts have found out about each other becomes few problems, each of which names the host to mend."""
+"""Tests of merging the hosts' probes of each other into a few problems, each naming the host to fix."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def probing(name, api, rpc):
 
 
 def overlay(passing, udp_ports=(4789,), nodes=NODES):
-    """Return the nodes' answers. ``passing``: the largest packet between two of them, where it is not 1450."""
+    """Return the nodes' results. ``passing`` gives the largest packet size between two nodes, by default 1450."""
     answers = []
     for name in nodes:
         sizes = {peer: passing.get((min(name, peer), max(name, peer)), 1450) for peer in NODES if peer != name}

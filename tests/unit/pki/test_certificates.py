@@ -128,7 +128,7 @@ def test_a_master_that_was_off_makes_itself_a_new_identity(tmp_path, days):
 
 
 def test_a_master_whose_new_identity_was_cut_short_makes_another(tmp_path):
-    """The key is written first, so a power cut can leave it beside the previous certificate."""
+    """The key is written first, so a power cut can leave it with the previous certificate."""
     master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW)
     write_private(tmp_path / "tls.key", ca.key_to_pem(ca.new_key()))
     tls_contexts.rpc_server(master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW))
@@ -172,7 +172,7 @@ def test_a_bearer_token_names_its_user_until_it_ends():
 def test_a_bearer_token_of_another_cluster_is_refused():
     other = ca.create(NOW)
     text = bearer_tokens.sign(other, WHO, NOW, DAY)
-    assert bearer_tokens.verify((other.certificate,), text, NOW) == WHO  # it is remembered for its own cluster only
+    assert bearer_tokens.verify((other.certificate,), text, NOW) == WHO  # cached for its own cluster only
     with pytest.raises(Unauthenticated):
         bearer_tokens.verify(TRUSTED, text, NOW)
 

@@ -1,4 +1,4 @@
-"""Test the keys with which a host encrypts its disk."""
+"""Tests of the keys that a host uses for encryption at rest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that files on disk are complete, private, and owned by the user who has to read them."""
+"""Tests that PKI files are written atomically, are private, and are owned by the user who must read them."""
 
 from __future__ import annotations
 

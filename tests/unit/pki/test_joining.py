@@ -1,4 +1,4 @@
-"""Test joining and renewing with the real rpc, the real service and a state without a log."""
+"""Tests of joining and certificate renewal, with real RPC, the real service and an unreplicated state."""
 
 import datetime as dt
 import random
@@ -40,9 +40,9 @@ STRANGER = RpcPeer("", frozenset(), "10.0.0.66:4000")
 
 
 class StateOfOne:
-    """Stand in for the replicated store with a single state.
+    """A fake replicated store with a single state.
 
-    ``lose_answers`` counts proposals whose answer never comes.
+    ``lose_answers`` is the number of upcoming proposals that are applied but whose response is lost.
     """
 
     def __init__(self) -> None:
@@ -76,7 +76,7 @@ class StateOfOne:
 
 
 class Roster(dict[str, str]):
-    """Hold the masters by name; ``refusal`` is the error with which further ones are refused."""
+    """Fake master addresses by name. If ``refusal`` is set, ``admit`` raises it."""
 
     refusal: Exception | None = None
     held: bool | None = None
@@ -323,7 +323,7 @@ async def test_who_may_not_renew_is_told_why(cluster, days, subject, there, reas
 
 
 async def test_who_may_serve_as_a_node_does_not_become_it(cluster):
-    """Certificates for a kubelet's port may be approved by people who may not approve nodes."""
+    """A user may be allowed to approve kubelet serving certificates but not node identities."""
     cluster.store.put(Node(metadata=ObjectMeta(name="w1", uid="u1")))
     key = ca.new_key()
     request = certificates.signing_request(

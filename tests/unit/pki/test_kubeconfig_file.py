@@ -1,4 +1,4 @@
-"""Test our cluster in somebody's kubeconfig: the other entries stay as they were, and ours is a context of its own."""
+"""Tests of merging our cluster into a user's kubeconfig as its own context, leaving other entries unchanged."""
 
 from __future__ import annotations
 
@@ -207,7 +207,8 @@ def test_of_several_paths_the_first_that_is_there_is_written_else_the_last(tmp_p
 def test_however_a_file_is_written_nothing_of_it_is_lost() -> None:
     rng = random.Random(8)
     own = ours()
-    own["users"] = [{"name": "kubernetes-admin@orchestr8", "user": {"token": "t"}}]  # short: read again and again
+    # keep it short: it is parsed many times
+    own["users"] = [{"name": "kubernetes-admin@orchestr8", "user": {"token": "t"}}]
     own["clusters"] = [{"name": "orchestr8", "cluster": {"certificate-authority-data": "QQ=="}}]
     for _ in range(60):
         text = made_at_random(rng)
@@ -222,7 +223,7 @@ def test_however_a_file_is_written_nothing_of_it_is_lost() -> None:
 
 
 def made_at_random(rng: random.Random) -> str:
-    """Return sections in any order, style and depth, with comments and empty lines between them."""
+    """Return a kubeconfig with random section order, style and indentation, and with comments and blank lines."""
     parts = []
     for key, inner in (("clusters", "cluster"), ("users", "user"), ("contexts", "context")):
         items = [{"name": f"n{number}", inner: {"x": "08:30", "y": None}} for number in range(rng.randrange(3))]

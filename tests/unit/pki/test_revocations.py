@@ -1,4 +1,4 @@
-"""Test that a revocation separates certificates made before it from those made after it, to the second."""
+"""Tests that a revocation applies to certificates issued before it and not after it, to the second."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ AUTHORITY = ca.create(NOW)
 @pytest.mark.parametrize("requested_seconds", [None, 600, 3_599, 3_601])
 @pytest.mark.parametrize("clock_behind_seconds", [0, 90])
 def test_before_is_refused_and_after_is_not(requested_seconds: int | None, clock_behind_seconds: int) -> None:
-    """Without ``requested_seconds`` it is a kubeconfig's certificate, else that of a signing request."""
+    """``requested_seconds`` is None for a kubeconfig's certificate, and set for one from a signing request."""
     trust, key = Trust(Authorities(AUTHORITY), {"jo": int(NOW.timestamp())}), ca.new_key()
 
     def is_revoked(name: str, at: dt.datetime) -> bool:

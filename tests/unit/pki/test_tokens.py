@@ -82,7 +82,7 @@ def test_a_token_needs_a_known_role_and_a_use():
             kept(**changes)
 
 
-# -- tokens of the first master ----------------------------------------------------------------------------
+# -- bootstrap tokens of the first master ----------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -131,7 +131,7 @@ def test_an_id_cannot_lead_out_of_the_folder(first_master, tmp_path):
         first_master.spend("../outside", "", "m2", NOW)
 
 
-# -- tries -------------------------------------------------------------------------------------------------
+# -- rate limiting ---------------------------------------------------------------------------------------------------
 
 
 def test_the_sixth_failed_try_within_a_minute_waits():

@@ -1,4 +1,4 @@
-"""Test what operators ask of the leader, from any master."""
+"""Tests of leadership transfer and progress reports, requested from any master."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that a master which starts without a quorum shows what it knew to be committed, and nothing else."""
+"""Tests that a master that starts without a quorum applies exactly the entries that it knew were committed."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def test_started_alone_a_master_has_what_was_committed_and_waits_for_the_r
         disk = cluster.disks["m2"]
         disk.files[startup.COMMIT_INDEX_FILE] = disk._unsafe[
             startup.COMMIT_INDEX_FILE
-        ]  # the process dies, the machine does not
+        ]  # a process crash, not a power cut
         await cluster.kill("m1", "m2", "m3")
         await cluster.start("m2")
         await trio.sleep(1)

@@ -1,4 +1,4 @@
-"""Test that rounds run where their input comes in, and that an error in one ends the driver's own task."""
+"""Tests that a Raft round runs in the task that delivers its input, but raises errors in the driver's task."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_an_error_of_a_round_leaves_through_the_driver_and_not_through_who
 
 
 async def test_a_snapshot_that_a_newer_one_has_overtaken_is_removed(autojump_clock: MockClock) -> None:
-    """This happens when the leader's snapshot comes in while an own one is being written."""
+    """This happens when the leader's snapshot arrives while a local one is being written."""
     made = driver()
     own, leaders = (SnapshotHead(index, 0, made.replica.members) for index in (1, 2))
     made.snapshots.newest = leaders

@@ -1,4 +1,4 @@
-"""Test that fault points do nothing until a test arms them, and that a real process then dies exactly there."""
+"""Tests that fault points do nothing until armed, and that a real process then dies exactly at that point."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that a kind is written only once every master knows it, so that no state can differ because of it."""
+"""Tests that a new kind is written only once every master supports it, so that states cannot diverge."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def levels(cluster: Cluster) -> set[int]:
 
 
 def make_older(cluster: Cluster, name: str, *, older: bool = True) -> None:
-    """Make that master claim from now on that it knows only the kinds of the previous level."""
+    """Make a master report that it supports only the kinds of the previous level."""
     cluster.stores[name]._transport.level = 0 if older else kinds.LEVEL
 
 
@@ -69,7 +69,7 @@ async def test_after_an_upgrade_the_way_back_is_open_for_a_while(autojump_clock:
             make_older(cluster, name)
         first = await cluster.wait_leader()
         await cluster.propose("m1", put("known"))
-        await cluster.stores[first].transfer_leadership()  # as a rolling upgrade does: no more the founding tenure
+        await cluster.stores[first].transfer_leadership()  # like a rolling upgrade: ends the founding term
         with trio.fail_after(10):
             while cluster.leader() in (None, first):  # noqa: ASYNC110 - time is virtual
                 await trio.sleep(0.1)

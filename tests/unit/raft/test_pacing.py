@@ -1,4 +1,4 @@
-"""Test whom a busy leader sends its entries and commits to, and that nobody is left behind."""
+"""Tests of which followers a busy leader sends entries and commits to, and that no follower is left behind."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def _addressed(masters):
 
 
 def _busy(names="abc", quickest="c"):
-    """Return masters whose leader a has just committed an entry that followed a pause, with ``quickest``."""
+    """Return masters whose leader, a, has just committed its first entry after a pause, together with ``quickest``."""
     masters = ManualMasters(names)
     masters.elect("a")
     masters.settle(rounds=20)
@@ -123,7 +123,7 @@ def test_an_idle_leader_asks_for_an_answer_to_every_second_heartbeat_and_keeps_i
     leader, woken_at, answers = masters["a"], [], []
     for _ in range(12):
         masters.now = leader.next_wake()
-        for name in "bc":  # as in the driver, answers that change nothing are read with the next round
+        for name in "bc":  # like the driver, read responses that change nothing in the next round
             masters.deliver(name, "a")
         masters.tick("a")
         for name in "bc":

@@ -1,4 +1,4 @@
-"""Test that readers on a follower share their questions to the leader, but never one that was sent before they came."""
+"""Tests that readers on a follower share read index requests, but never one that was sent before they arrived."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orchestr8.raft.timeouts import Waits
 
 
 class SlowLeader:
-    """Answer with the commit index of the moment of the question, a second later."""
+    """A fake leader that responds after one second, with the commit index at the time of the request."""
 
     def __init__(self):
         self.index, self.calls, self.error = 1, 0, None

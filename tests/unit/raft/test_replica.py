@@ -1,4 +1,4 @@
-"""Test one replica while its own disk is slow, step by step and without a clock."""
+"""Step-by-step tests of a replica whose disk is slow."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test masters in one process, with real rpc and files on a network and disks in memory, on a virtual clock."""
+"""Tests of replicated stores in one process, with real RPC, an in-memory network and disks, and a virtual clock."""
 
 from __future__ import annotations
 
@@ -278,7 +278,7 @@ async def test_a_watch_from_a_forgotten_revision_is_expired(
                 await anext(changes)
 
 
-# -- leading -------------------------------------------------------------------------------------------------------
+# -- leadership ------------------------------------------------------------------------------------------------------
 async def test_leader_only_work_ends_with_the_tenure_and_its_late_writes_are_refused(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         events: list[tuple[str, str, int]] = []
@@ -416,7 +416,7 @@ async def test_a_master_that_was_away_for_long_gets_the_snapshot(
         assert all(has(cluster, away, f"n{number}") for number in range(150))
 
 
-# -- who may take part -------------------------------------------------------------------------------------------------
+# -- access control --------------------------------------------------------------------------------------------------
 @pytest.mark.parametrize(
     ("roles", "identity"), [([NODES], "system:node:m2"), ([MASTERS], "system:master:m9"), ([], "")]
 )
@@ -463,7 +463,7 @@ async def test_settings_that_do_not_name_this_master_are_refused(autojump_clock:
 async def test_an_idle_store_writes_nothing(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
-        await trio.sleep(limits.AUDIT_SOON_SECONDS + 10)  # the self-check of a new leader, the last for a while
+        await trio.sleep(limits.AUDIT_SOON_SECONDS + 10)  # wait for the new leader's audit
         before = {name: disk.appends for name, disk in cluster.disks.items()}
         await trio.sleep(3 * limits.AUDIT_SECONDS)
         assert {name: disk.appends for name, disk in cluster.disks.items()} == before
@@ -502,6 +502,6 @@ async def test_a_slow_watcher_holds_one_batch_and_is_expired_when_the_history_we
             assert [change.revision for change in await anext(changes)] == [1, 2, 3, 4]
             assert [change.revision for change in await anext(changes)] == [5, 6, 7, 8]
             state = store._driver.replica.state
-            state._history = type(state._history)(state.revision)  # everything older is forgotten
+            state._history = type(state._history)(state.revision)  # discard all older history
             with pytest.raises(Expired):
                 await anext(changes)

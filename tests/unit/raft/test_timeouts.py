@@ -1,4 +1,4 @@
-"""Test how long callers of the store wait: their patience without a leader, and their deadline with one."""
+"""Tests of the store's two timeouts: a short one without a leader, and the caller's deadline with one."""
 
 from __future__ import annotations
 

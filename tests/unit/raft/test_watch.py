@@ -1,4 +1,4 @@
-"""Test that a watcher of one topic is woken by changes that may concern it, and by nothing else."""
+"""Tests that a topic's watcher is woken only by changes that can affect it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def test_it_sleeps_through_what_is_none_of_its_topic_however_much(topic: K
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow)
         await wait_all_tasks_blocked()
-        for _ in range(9):  # its own place is forgotten meanwhile
+        for _ in range(9):  # enough to drop the watcher's revision from the history
             held.write(Key("Secret", "default", "mine"))
         await wait_all_tasks_blocked()
         assert seen == []
@@ -71,7 +71,7 @@ async def test_everybody_looks_for_himself_when_another_state_takes_the_place() 
 
 
 def test_who_comes_while_others_give_up_is_woken() -> None:
-    """All who wait for a topic share one event, and a cancel reaches them in the same moment."""
+    """All waiters on a topic share one event, and are cancelled at the same time."""
     held = Held()
     bell = held.topics.subscribe(MINE)
     held.topics.unsubscribe(MINE, bell)

@@ -1,4 +1,4 @@
-"""Each library that the dashboard holds is in a release's list of contents, with its licence."""
+"""Tests that each library bundled with the dashboard is in the release's bill of materials, with its licence."""
 
 import pytest
 from packageurl import PackageURL

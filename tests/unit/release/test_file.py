@@ -1,4 +1,4 @@
-"""A release file is taken only whole and signed, and unpacks nothing but plain files inside its folder."""
+"""Tests that a release file is accepted only if intact and signed, and unpacks only regular files into its target."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_a_file_says_what_it_is_and_unpacks_with_itself_inside(release, tmp_path
     assert (loaded.manifest.version, loaded.manifest.upgrades_from) == ("0.2.0", "0.1.0")
     (folder := tmp_path / "tree").mkdir()
     signed = release.read_bytes()
-    small_release(release, "6.6.6")  # too late to matter
+    small_release(release, "6.6.6")  # replacing the file after loading has no effect
     loaded.unpack(folder)
     assert subprocess.check_output([folder / tree.COMMAND, "a"], text=True) == "0.2.0 a\n"
     assert (folder / tree.FILE).read_bytes() == signed
@@ -101,7 +101,7 @@ def test_an_odd_archive_is_refused_and_writes_nothing_outside(tmp_path, packed, 
 
 
 def test_nothing_in_an_archive_tells_when_or_by_which_python_it_was_packed():
-    head = bytes.fromhex("1f8b 0800 00000000 00ff")  # no name, no time, no operating system
+    head = bytes.fromhex("1f8b 0800 00000000 00ff")  # no file name, timestamp or operating system
     part = pack_part({"a": Entry(b"b")})
     assert join_parts([part]).content.split(head)[0::2] == [b"", archive.compressed(bytes(1024))[len(head) :]]
 

@@ -1,4 +1,4 @@
-"""Gateway API's definitions are in a release's list of contents, with their licence."""
+"""Tests that the Gateway API definitions are in the release's bill of materials, with their licence."""
 
 from packageurl import PackageURL
 

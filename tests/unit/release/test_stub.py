@@ -1,4 +1,4 @@
-"""A file that is run unpacks once, into a cache of its user's own, with the shells and tools that hosts have."""
+"""Tests of the release file's shell stub under dash, bash and BusyBox: it unpacks once, into a per-user cache."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A host's versions are placed whole or not at all, and switched by links."""
+"""Tests that versions are installed atomically on a host, and switched with symlinks."""
 
 from __future__ import annotations
 

@@ -221,7 +221,7 @@ async def test_a_value_too_long_for_a_frame_fails_alone():
         with pytest.raises(LimitExceeded):
             await asking.call(
                 "twice", bytes(limits.RPC_FRAME_BYTES - 100)
-            )  # fits into a call, but its answer does not fit
+            )  # the request fits in a frame, but the response does not
         assert await asking.call("echo", 1) == ["w1", 1]
 
 
@@ -316,7 +316,7 @@ async def test_a_lost_connection_ends_a_handler_of_several_tasks_and_nothing_els
 
     async def relay(peer, params, stream):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(stream.receive)  # this task gets the loss as an error, the others as a cancellation
+            nursery.start_soon(stream.receive)  # this task sees an error; the others are cancelled
             started.set()
             await trio.sleep_forever()
 
@@ -406,7 +406,7 @@ async def test_an_error_of_the_block_leaves_as_itself():
 
 
 async def test_whoever_is_cancelled_hears_nothing_of_an_error_of_the_same_moment():
-    """Guard against the two leaving in a group, which would pass the handler of the error and end the process."""
+    """If both were raised in an exception group, the error would bypass its handler and crash the process."""
     client_end, _ = trio.testing.memory_stream_pair()
     with trio.CancelScope() as scope:
         async with open_connection(client_end, MASTER, RpcService()):

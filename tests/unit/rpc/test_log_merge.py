@@ -1,4 +1,4 @@
-"""The merger of logs on a virtual clock."""
+"""Tests of the log merger, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def lines(*times, size=1):
 
 @asynccontextmanager
 async def merging(*behind):
-    """Yield a merger, its sources, and the list of (when, time of the line) that it sends."""
+    """Yield a merger, its sources, and a list of (send time, line timestamp) for the lines that it sends."""
     merger, sent = LogMerger(0.5), []
     sources = [merger.add(is_behind=each) for each in behind]
 

@@ -203,7 +203,7 @@ async def test_a_connection_that_a_cut_stalls_is_dropped_by_both_ends(nursery, a
     address = await nursery.start(network.serve, "127.0.0.1:0", handler)
     stream, _ = await network.dial(address)
     patience.append(unacknowledged_milliseconds(stream))
-    await stream.receive_some()  # returns when the handler has ended
+    await stream.receive_some()  # returns when the handler has finished
     await trio.aclose_forcefully(stream)
     assert patience == [limits.RPC_UNACKNOWLEDGED_SECONDS * 1000] * 2
 
@@ -217,7 +217,7 @@ async def test_a_port_that_swallows_everything_is_unavailable_after_a_while(auth
         full.bind(("127.0.0.1", 0))
         full.listen(0)
         waiting = [socket.socket() for _ in range(2)]
-        for one in waiting:  # the queue takes one more than its limit, and then the kernel drops requests
+        for one in waiting:  # the accept queue holds backlog + 1 connections; the kernel drops further ones
             one.setblocking(False)
             one.connect_ex(full.getsockname())
         with pytest.raises(Unavailable, match=r"no response in 3 s"):

@@ -1,4 +1,4 @@
-"""Test whether hosts answer: this one, and one that is asked from a namespace without a network."""
+"""Tests of host reachability checks, on loopback and from a network namespace without links."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ async def test_a_kernel_answers_whatever_runs_on_it(ip: str) -> None:
     ],
 )
 def test_a_node_is_looked_for_only_where_another_host_can_be(reported: list[str], ip: str) -> None:
-    """An address that a node reports must not lead others to their own services or to a cloud's."""
+    """An address that a node reports must not point other hosts at their own services or at cloud metadata."""
     addresses = tuple(NodeAddress(type="InternalIP", address=each) for each in reported)
     outside = NodeAddress(type="ExternalIP", address="192.0.2.9")
     assert reachable_address(Node(status=NodeStatus(addresses=(outside, *addresses)))) == ip
 
 
 def test_a_host_that_cannot_be_reached_does_not_answer() -> None:
-    """Ask from a network namespace without any link, where at times not even a socket can be opened."""
+    """Probe from a network namespace without links, the second time without being able to open a socket."""
     done = subprocess.run(["unshare", "--net", sys.executable, "-c", ALONE], capture_output=True, text=True, check=True)
     assert done.stdout == "False False\n"

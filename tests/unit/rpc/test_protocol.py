@@ -1,4 +1,4 @@
-"""Test the protocol as bytes: two pure state machines joined back to back, and one against hand-written frames."""
+"""Byte-level tests of the RPC protocol: two state machines back to back, and one against explicit frames."""
 
 import contextlib
 
@@ -127,7 +127,7 @@ def test_sending_into_a_closed_window_is_our_fault_and_a_grant_opens_it():
     assert client.may_send(number)
 
 
-# -- a peer that breaks the rules --------------------------------------------------------------------------
+# -- protocol violations ---------------------------------------------------------------------------------------------
 
 OPENED = [[wire.STREAM, 1, "s", None]]
 CALLED = [[wire.CALL, 1, "c", None, 1]]
@@ -220,10 +220,7 @@ verbs = st.lists(
 @settings(max_examples=300)
 @given(verbs)
 def test_two_sides_that_keep_the_rules_never_find_fault_with_each_other(steps):
-    """Check that messages arrive in order and once.
-
-    That holds whatever both sides send within the rules, and however frames cross.
-    """
+    """Messages must arrive in order and at most once, for any valid sequence of operations and crossing frames."""
     sides = (RpcProtocol(), RpcProtocol())
     unread: tuple[list, list] = ([], [])
     sent: tuple[dict, dict] = ({}, {})

@@ -1,4 +1,4 @@
-"""Test that objects of custom kinds are stored without their definitions, and equally on every master."""
+"""Tests that custom objects are stored without needing their definitions, identically on every master."""
 
 from __future__ import annotations
 

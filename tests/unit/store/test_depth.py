@@ -1,4 +1,4 @@
-"""Test that objects get the same bytes and refusals in the state, however long they are."""
+"""Tests that an object's size affects neither how it is stored nor the nesting depth check."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that masters of all versions compute the same digest."""
+"""Tests that masters of all versions compute the same digest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test a restore through the log: all objects at once and equally on every master, or nothing."""
+"""Tests that a restore through the log is atomic, and identical on every master."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def staged(chunks: Sequence[bytes], restore_id: str = "r1") -> list[Command]:
 
 
 def restore(state: State, chunks: Sequence[bytes], digest: str, restore_id: str = "r1") -> str:
-    """Restore the chunks and return the error of the last step, "" without one."""
+    """Restore the chunks and return the error of the last step, or "" on success."""
     results = run(state, *staged(chunks, restore_id), SwapState(f"{restore_id}/swap", restore_id, len(chunks), digest))
     return results[-1].error
 
@@ -202,7 +202,7 @@ def test_a_cluster_that_begins_anew_from_a_backup_is_past_every_revision_it_had(
 
 
 def test_a_master_that_leads_in_a_term_of_the_same_number_again_gets_a_claim_of_its_own() -> None:
-    """The new log counts terms from its beginning, and a claim's request id names master and term."""
+    """The new log restarts its term numbers, and a claim's request id consists of the master and the term."""
     state = State.load(old().dump_for_backup())
     state.begin_new_history()
     (claimed,) = run(state, LeaderClaim("c1", "m1"))
@@ -214,7 +214,7 @@ def test_a_master_that_leads_in_a_term_of_the_same_number_again_gets_a_claim_of_
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[Command]:
-    """Generate complete and broken restores among writes and claims, in any order, with steps that may be repeated."""
+    """Generate complete and incomplete restores, interleaved with writes and claims that may repeat."""
     commands: list[Command] = []
     for number in range(draw(st.integers(1, 3))):
         source = draw(st.sampled_from((old, present)))()
@@ -234,7 +234,7 @@ def histories(draw: st.DrawFn) -> list[Command]:
 @settings(max_examples=60, deadline=None)
 @given(histories(), st.data())
 def test_masters_agree_however_they_came_to_an_index(commands: list[Command], data: st.DataObject) -> None:
-    """One master applies entries one by one, one in batches, and one starts from snapshots in between."""
+    """One master applies commands singly, one in batches, and one restarts from snapshots in between."""
     single, batched, restarted = present(), present(), present()
     place = 0
     while place < len(commands):

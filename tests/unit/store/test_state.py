@@ -43,7 +43,7 @@ def test_a_put_can_be_read_back_at_its_revision() -> None:
 
 
 def test_what_is_kept_does_not_depend_on_the_fields_that_a_version_knows() -> None:
-    """Check that states stay equal when, during an upgrade, a new field reaches masters of the old version."""
+    """States must stay equal when a new field reaches masters of the old version during an upgrade."""
     spec = {"containers": [{"image": "web:1", "later": [1, {"b": 2, "a": 1}], "name": "a"}], "later": {"x": None}}
     metadata = {"labels": {"b": "1", "a": "2"}, "later": 1.50, "name": "a", "namespace": "default", "uid": "u"}
     body = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
@@ -311,7 +311,7 @@ _metas = st.fixed_dictionaries(
 
 @given(_objects, _metas)
 def test_an_object_is_kept_as_it_would_be_encoded_with_its_revision(obj: Any, meta: dict[str, Any]) -> None:
-    """Masters of earlier versions encode the object anew, and all masters must come to the same bytes."""
+    """Masters of earlier versions re-encode the object, and all masters must get the same bytes."""
     obj = with_metadata(obj, **meta)
     (kept,) = filled(obj).view().stored_list(obj.kind)
     assert kept.json == codec.encode(with_metadata(obj, resource_version="1")) == codec.encode(kept.obj)
@@ -356,7 +356,7 @@ def of_new_kind(name: str) -> Put:
 
 
 def test_a_kind_above_the_level_is_answered_as_by_a_master_that_does_not_know_it() -> None:
-    """The words must be equal, because results are part of the state and of its digest."""
+    """The messages must be equal, because results are part of the state and of its digest."""
     state = State()
     (unknown,) = run(state, txn(Put(Key("Nonsense", "default", "a"), b"{}")))
     (above,) = run(state, txn(of_new_kind("a")))

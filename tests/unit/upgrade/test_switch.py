@@ -1,4 +1,4 @@
-"""A role's inbox and root's side, on folders of the test and with small releases; systemd is a list."""
+"""Tests of a role's upgrade inbox and the privileged switcher, with small releases and a fake systemd."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ class PowerCut(BaseException):
 
 
 class Host:
-    """Holds a host with both roles. ``meanwhile`` is called whenever root waits; ``broken`` is what fails under NEW."""
+    """A fake host with both roles.
+
+    ``meanwhile`` is called whenever the switcher waits. ``broken`` names the step that fails under version NEW.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -60,7 +63,7 @@ class Host:
         return content
 
     def root(self, request: RootRequest | None = None) -> str:
-        """Run root's side as its unit does, and return the failure that the role then reports."""
+        """Run the switcher as its unit does, and return the failure that the role then reports."""
         if request is not None:
             self.ask(request)
         Switcher(self.places, self, lambda: TRUSTED, print, seconds_now=lambda: self.now, sleep=self._sleep).run()

@@ -1,4 +1,4 @@
-"""Test that periodic tasks wake together."""
+"""Tests that periodic tasks wake together."""
 
 from __future__ import annotations
 

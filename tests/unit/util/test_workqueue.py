@@ -1,4 +1,4 @@
-"""Test that whatever is asked while work is under way is still due when it ends."""
+"""Tests that a request made while work is in progress is still pending when that work finishes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def test_what_is_asked_during_the_work_is_pending_after_it() -> None:
 
 @pytest.mark.parametrize("seed", range(50))
 def test_what_was_wanted_last_is_what_was_made_last(seed: int) -> None:
-    """Works of any length, several at once, that fail now and then, while values change."""
+    """Process batches that take any time and sometimes fail, while the desired values keep changing."""
     rng, queue = random.Random(seed), WorkQueue[str]()
     wanted: dict[str, int] = {}
     made: dict[str, int] = {}

@@ -1,4 +1,4 @@
-"""On a terminal each answer ends with the address of its page."""
+"""Tests of the dashboard URL that commands print after their output on a terminal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`status --watch` shows each change, outlives its masters, and draws in place on a terminal."""
+"""Tests of `status --watch`: it shows each change, survives unreachable masters and redraws a terminal in place."""
 
 import pytest
 
@@ -14,7 +14,7 @@ WELL = {"quorum": True, "leader": "m1", "term": 1, "revision": 7}
 
 
 def answer_in_turn(api, monkeypatch, *answers):
-    """Let each pause lead to the next answer, and the last one to Ctrl-C."""
+    """Advance to the next response at each sleep, and simulate Ctrl-C after the last one."""
     waiting = list(answers)
 
     def step(_seconds=0):

@@ -1,4 +1,4 @@
-"""Suggested commands work when typed. tests/install types those of the release file through the real sudo."""
+"""Tests of suggested commands. tests/install runs the release binary's suggestions through the real sudo."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Waiting for another apt's lock, with the real apt on package lists of its own and without any source."""
+"""Tests of waiting for the apt lock. They run the real apt with private package lists and no sources."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ def test_update_waits_for_the_lock_until_the_deadline(
     with (lists / "lock").open("w") as lock:
         fcntl.lockf(lock, fcntl.LOCK_EX)
         monkeypatch.setattr(time, "sleep", lambda _: None)
-        monkeypatch.setattr(packages.click, "echo", lambda _: lock.close())  # the other apt ends once we report it
+        # release the lock once the wait is reported
+        monkeypatch.setattr(packages.click, "echo", lambda _: lock.close())
         done = packages.run_when_unlocked(time.monotonic() + seconds, *update)
     assert done.returncode == code, done.stderr

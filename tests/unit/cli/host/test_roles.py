@@ -1,4 +1,4 @@
-"""When `master init` and `join` start a role, and when a master that has started counts as ready."""
+"""Tests of when `master init` and `join` start a role, and when a new master counts as ready."""
 
 from __future__ import annotations
 

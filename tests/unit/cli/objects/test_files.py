@@ -1,4 +1,4 @@
-"""Test what -f, -k and -n mean, for every verb that takes files."""
+"""Tests of -f, -k and -n in the commands that read manifests."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""history, timeline, diff, revert and audit as they are typed, against the real API over TLS."""
+"""Tests of history, timeline, diff, revert and audit against the real API over TLS."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Hosts as people write them, on the command line and in cluster.toml, and what of them reaches ssh and a shell."""
+"""Tests of parsing hosts from the command line and cluster.toml, and of passing them safely to ssh."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_what_could_be_an_option_or_code_is_no_host(text):
 
 
 def test_arguments_stay_text_in_the_login_shell(tmp_path, monkeypatch):
-    """The last word of ssh's command line is what the other side gives to a shell."""
+    """The remote side passes the last argument of ssh to a shell."""
     monkeypatch.setattr(ssh.shutil, "which", lambda name: name)
     odd = ["a b", "$(touch x)", "'; touch x; '", "-n", "", "*", "ä\\\n"]
     command = ssh.Ssh(SshSection(), tmp_path).command(Login("m1", "jo", 2222), 'printf "<%s>" "$@"', odd)

@@ -1,4 +1,4 @@
-"""Which steps `orchestr8 cluster` takes, and what it refuses before the first."""
+"""Tests of the steps that `orchestr8 cluster` plans, and of the checks before the first step."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every command has a manual page that the real mandoc and man take, and that says what its --help says."""
+"""Tests that every command has a man page that mandoc and man accept, and that matches its --help."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def root(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def shown(*command: str | Path) -> str:
-    """Return a page as a reader sees it, with one space between its words."""
+    """Return a rendered page with whitespace collapsed."""
     done = subprocess.run(command, env={"PATH": os.environ["PATH"], "LANG": "C.UTF-8"}, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
     return " ".join(re.sub(r".\x08", "", done.stdout).split())

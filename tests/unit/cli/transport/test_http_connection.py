@@ -1,4 +1,4 @@
-"""Test the command line's HTTP beside Python's http.client, on answers that a server sends byte for byte."""
+"""Compare the CLI's HTTP client with Python's http.client on raw responses."""
 
 import contextlib
 import http.client
@@ -21,7 +21,7 @@ _EMPTY = _OK + b"content-length: 0\r\n\r\n"
 
 @contextlib.contextmanager
 def _answering(answer):
-    """Yield a port, a client's TLS settings, and the future of the events of the one request that is answered."""
+    """Serve one request. Yield the port, a client TLS context and a future of the request's h11 events."""
     client = ssl.create_default_context(cadata=api_server.AUTHORITY.certificate_pem.decode())
 
     def serve():
@@ -30,7 +30,7 @@ def _answering(answer):
         with tls.wrap_socket(listener.accept()[0], server_side=True) as peer:
             while not isinstance(event := server.next_event(), h11.EndOfMessage | h11.ConnectionClosed):
                 server.receive_data(peer.recv(65_536)) if event is h11.NEED_DATA else events.append(event)
-            with contextlib.suppress(OSError):  # a client need not hear all of it
+            with contextlib.suppress(OSError):  # the client may close before reading everything
                 peer.sendall(answer if events else b"")
         return events
 

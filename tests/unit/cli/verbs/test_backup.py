@@ -1,4 +1,4 @@
-"""`orchestr8 backup` as a person types it."""
+"""Tests of `orchestr8 backup`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def one_master(api):
 
 
 def asked(api: Any, method: str, path: str) -> list[Any]:
-    """The bodies of such requests."""
+    """Return the bodies of the requests with this method and path."""
     return [body for how, target, body in api.requests if (how, target.partition("?")[0]) == (method, path)]
 
 

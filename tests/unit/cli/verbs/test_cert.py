@@ -1,4 +1,4 @@
-"""`orchestr8 cert` away from a master: what is asked of the API, and what a person reads."""
+"""Tests of the requests and output of `orchestr8 cert` on a host that is not a master."""
 
 import pytest
 

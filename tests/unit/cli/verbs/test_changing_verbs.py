@@ -1,4 +1,4 @@
-"""Verbs that change objects which are there, beside kubectl's."""
+"""Compare the commands that modify existing objects with kubectl's."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_images_and_variables(tmp_path: Path) -> None:
 async def test_resources_accounts_and_variables_from_elsewhere(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two.put(DEPLOYMENTS, web())
-        await two.put(CONFIG_MAPS, config_map("c", a="1"))  # of several keys kubectl takes any first
+        await two.put(CONFIG_MAPS, config_map("c", a="1"))  # one key, because kubectl's key order is random
         await two.put(CONFIG_MAPS, config_map("d", **{"log.level-x": "2"}))
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"a": "1"}}
         await two.put(CONFIG_MAPS.replace("configmaps", "secrets"), secret)

@@ -1,4 +1,4 @@
-"""Test what the shell offers while people type, also in the real bash, zsh and fish."""
+"""Tests of shell completion, including in the real bash, zsh and fish."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def test_each_shell_gets_its_script(shell):
     assert f"_ORCHESTR8_COMPLETE={shell}_complete" in CliRunner().invoke(main, ["completion", shell]).stdout
 
 
-# what is typed before Tab -> the last word after it
+# text typed before Tab -> last word after completion
 TABS = {
     "rollo": "rollout",
     "logs -n other w": "web-3",
@@ -91,7 +91,7 @@ TABS = {
 
 
 def after_tab(shell: list[str], set_up: str, environment: dict[str, str]) -> list[str]:
-    """Type each line of TABS and a Tab at the shell's terminal; the shell then prints the line and does not run it."""
+    """Type each line of TABS and a Tab into the shell, and make it print the completed line instead of running it."""
     ours, theirs = pty.openpty()
     terminal = {"stdin": theirs, "stdout": theirs, "stderr": theirs}
     with subprocess.Popen(

@@ -1,4 +1,4 @@
-"""Test what `orchestr8 compose` changes in a cluster: our own API, whose workloads are done as soon as they exist."""
+"""Tests of `orchestr8 compose` against our API, with fake controllers that complete workloads immediately."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ volumes: {data: }
 
 
 class Shop:
-    """``failing``: the images of Jobs that fail."""
+    """Runs `orchestr8 compose` against an API. Jobs whose image is in ``failing`` fail."""
 
     def __init__(self, api: Api, kubeconfig: Path) -> None:
         self.api, self._kubeconfig = api, kubeconfig

@@ -1,4 +1,4 @@
-"""Files that a container sends stay where they were asked for."""
+"""Tests that files copied from a container cannot escape the destination."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ import pytest
 
 from orchestr8.cli.verbs.cp import unpack
 
-Member = tuple[str, bytes, str]  # name, type, what it holds or where it leads
+Member = tuple[str, bytes, str]  # name, type, and content or link target
 FILE, LINK, HARD, FOLDER = tarfile.REGTYPE, tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.DIRTYPE
 
 
 def fetched(home: Path, *members: Member) -> Path:
-    """``logs`` of a container, fetched to ``home``/logs."""
+    """Unpack a container's ``logs`` archive to ``home``/logs, and return that path."""
     sent = io.BytesIO()
     with tarfile.open(fileobj=sent, mode="w") as archive:
         for name, kind, text in members:
@@ -60,6 +60,6 @@ def test_a_file_comes_under_the_name_that_was_asked_for(tmp_path: Path) -> None:
 def test_nothing_beside_the_target_is_touched(tmp_path: Path, members: list[Member]) -> None:
     (tmp_path / ".ssh").mkdir()
     (tmp_path / ".ssh" / "keys").write_text("mine")
-    with contextlib.suppress(OSError, tarfile.TarError):  # an archive that makes no sense may also end it
+    with contextlib.suppress(OSError, tarfile.TarError):  # a malformed archive may also abort the copy
         fetched(tmp_path, *members)
     assert (tmp_path / ".ssh" / "keys").read_text() == "mine"

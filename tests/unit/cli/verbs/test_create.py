@@ -1,4 +1,4 @@
-"""`create` beside kubectl's: each line must leave the same object, and, as a dry run, show the same."""
+"""Compare `create` with kubectl's: each command must create the same object and print the same dry run."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ async def test_create_leaves_the_object_that_kubectl_leaves(tmp_path: Path, sort
         for number, line in enumerate(LINES[sort].strip().splitlines()):
             words = shlex.split(line.replace("FOLDER", str(folder)))
             await two("create", *words)
-            if number % 3:  # each takes a second
+            if number % 3:  # each dry run takes a second
                 continue
             before, dashes, command = _cut(words)
             dry = ["create", *before, "--dry-run=client", "-o", "json", *dashes, *command]

@@ -1,4 +1,4 @@
-"""Links that log in are printed where they are asked for, and otherwise only on a terminal."""
+"""Tests that login links are printed only on request or to a terminal."""
 
 import threading
 

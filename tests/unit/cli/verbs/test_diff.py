@@ -1,4 +1,4 @@
-"""`diff` beside kubectl's, on one API server."""
+"""Compare `diff` with kubectl's, on the same API server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stri
 
 
 async def changes(two: BothPrograms, *documents: dict[str, Any]) -> list[str]:
-    """Return what both say would change; times and folders are each program's own."""
+    """Assert that both programs show the same changes, ignoring timestamps, UIDs and paths, and return them."""
     text = "\n---\n".join(map(json.dumps, documents))
     theirs = await two.kubectl_on_ours("diff", "-f", "-", stdin=text, code=None)
     ours = await two.cli("diff", "-f", "-", stdin=text)

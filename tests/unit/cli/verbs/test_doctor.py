@@ -1,4 +1,4 @@
-"""What `orchestr8 doctor` prints, and its exit codes, with masters that answer, refuse, are older or are gone."""
+"""Tests of `orchestr8 doctor`'s output and exit codes with healthy, older or unreachable masters, or no permission."""
 
 import json
 
@@ -27,7 +27,7 @@ def as_json(value):
 
 @pytest.fixture(autouse=True)
 def on_a_worker(monkeypatch):
-    """Keep the command off the machine that runs the tests."""
+    """Prevent the command from inspecting the machine that runs the tests."""
     monkeypatch.setattr(doctor, "examine_this_host", lambda roles, masters: ([answer("here")], []))
     monkeypatch.setattr(doctor, "roles_here", lambda: ["worker"])
 

@@ -1,4 +1,4 @@
-"""`drain`, `cordon`, `uncordon` beside kubectl's."""
+"""Compare `drain`, `cordon` and `uncordon` with kubectl's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`edit` beside kubectl's, with editors that need no people."""
+"""Compare `edit` with kubectl's, using scripted editors."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def test_what_is_saved_becomes_so(tmp_path: Path) -> None:
 
 
 async def test_what_cannot_be_done_comes_back_with_the_reason_and_is_kept(tmp_path: Path) -> None:
-    """The editor corrects the file when it is told to."""
+    """The scripted editor introduces an error, and fixes it once the file shows the error message."""
     editor = tmp_path / "editor"
     editor.write_text(
         '#!/bin/sh\ncp "$1" "$0.seen"\n'

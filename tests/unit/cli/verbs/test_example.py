@@ -1,4 +1,4 @@
-"""`orchestr8 example`, and the image that it names."""
+"""Tests of `orchestr8 example` and the built-in image that it uses."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_it_prints_objects_that_name_the_image_which_nodes_make() -> None:
 
 
 def test_the_image_answers_with_nothing_but_what_it_holds(tmp_path: Path) -> None:
-    """Its server starts from the image's own files, with the image's own environment."""
+    """The server must load using only the image's files and environment."""
     with tarfile.open(fileobj=io.BytesIO(builtin_images.example_image(builtin_images.EXAMPLE_IMAGE))) as image:
         described = json.load(image.extractfile("config.json") or io.BytesIO())["config"]
         with tarfile.open(fileobj=image.extractfile("layer.tar")) as layer:

@@ -1,4 +1,4 @@
-"""`exec` over a real WebSocket to a small server that speaks Kubernetes' channels."""
+"""Tests of `exec` over a real WebSocket, against a stub server that speaks Kubernetes' channel protocol."""
 
 import os
 from urllib.parse import parse_qs, urlsplit
@@ -56,7 +56,7 @@ def test_standard_input_is_passed_on_and_closed(cli, api, monkeypatch):
     api.shell = lambda heard: [b"\x015\n", ended()] if heard[-1:] == [b"\xff\x00"] else []
     reached = ApiClient(load([cli.kubeconfig]))
     with os.fdopen(read) as stdin:
-        # The runner of the other tests puts a stdin in place that is no file: the relay is called as exec calls it.
+        # CliRunner's stdin is not a real file, so call the relay directly, as exec does.
         monkeypatch.setattr("sys.stdin", stdin)
         with Channels(reached, f"{EXEC}?command=wc&stdin=true&stdout=true") as channels:
             assert relay(channels, True, False) == 0

@@ -1,4 +1,4 @@
-"""`get` in every form, beside kubectl's."""
+"""Compare the output formats of `get` with kubectl's."""
 
 from __future__ import annotations
 
@@ -63,12 +63,12 @@ async def test_get_shows_what_kubectl_shows(tmp_path: Path) -> None:
             "{.data.time}",
             ".data.time",
             "data.time",
-        ):  # kubectl wants the braces
+        ):  # kubectl requires the braces
             assert (await two.cli("get", "cm", "c", "-o", f"jsonpath={path}")).stdout == "8:30"
 
 
 async def test_whole_objects_are_written_as_kubectl_writes_them(tmp_path: Path) -> None:
-    """Compare the objects on one server, where they bear the same marks."""
+    """Both programs read from the same server, so that generated metadata is identical."""
     async with both(tmp_path) as two:
         await two.put(CONFIG_MAPS, config_map("c", text="a\nb\n", time="8:30", mode="0o17", yes="y", one="1", line="x"))
         await two.put(PODS, pod("db"))

@@ -1,4 +1,4 @@
-"""The verbs that set up a host: files on disk, and a real desk at the other end of `join`."""
+"""Tests of the commands that set up a host, with real files and a real certificate service for `join`."""
 
 import base64
 import os

@@ -1,4 +1,4 @@
-"""`orchestr8 image` as a person types it."""
+"""Tests of `orchestr8 image`."""
 
 from __future__ import annotations
 

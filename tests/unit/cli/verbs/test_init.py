@@ -1,4 +1,4 @@
-"""`orchestr8 master init`: the first master of a cluster."""
+"""Tests of `orchestr8 master init`, which sets up the first master of a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that what `orchestr8 master init --restore` tells the operator to type does what it says."""
+"""Tests that the follow-up command that `orchestr8 master init --restore` prints works."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_workers_find_a_master_at_an_address_that_is_new_to_them(
     (line,) = re.findall(r"^ *(printf .*)$", capsys.readouterr().out, re.MULTILINE)
     folder = tmp_path / "worker.d"
     folder.mkdir()
-    before = {"name": "w1", "masters": ["10.0.0.1:7443"]}  # as `orchestr8 join` has written it
+    before = {"name": "w1", "masters": ["10.0.0.1:7443"]}  # as written by `orchestr8 join`
     (folder / "10-join.toml").write_text("[worker]\n" + "".join(f"{k} = {json.dumps(v)}\n" for k, v in before.items()))
     subprocess.run(["sh", "-c", line.replace("/etc/orchestr8", str(tmp_path))], check=True)
     (tmp_path / "worker.toml").touch()

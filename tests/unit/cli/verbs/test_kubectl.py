@@ -1,4 +1,4 @@
-"""Outside a release, `orchestr8 kubectl` becomes the kubectl on the PATH."""
+"""Tests that, outside the release binary, `orchestr8 kubectl` executes the kubectl on PATH."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`logs` of many pods and `top --history`, against the real routes and agents; and against an older master."""
+"""Tests of multi-pod `logs` and `top --history`, against the real routes and agents and against an older master."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.logs.two_nodes import site
 async def typed(s, folder):
     async with kubectl_for(s.api, folder) as kubectl:
         around = {"KUBECONFIG": str(kubectl.kubeconfig()), "HOME": str(folder)}
-        with capture_logs():  # what the agents log would land in the output of the command
+        with capture_logs():  # otherwise the agents' logs would end up in the command's output
             yield lambda line: trio.to_thread.run_sync(partial(CliRunner().invoke, main, line.split(), env=around))
 
 

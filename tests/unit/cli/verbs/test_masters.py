@@ -1,4 +1,4 @@
-"""`orchestr8 master list`, `add`, `remove` ...: what is asked of the API, and what a person reads."""
+"""Tests of the requests and output of `orchestr8 master list`, `add`, `remove` and related commands."""
 
 import pytest
 
@@ -27,7 +27,7 @@ LIST = {
 
 @pytest.fixture
 def answered(api):
-    """Every change is done."""
+    """Make every membership change succeed."""
     api.canned[("GET", PATH)] = (200, LIST)
     for what in ("", "/m4/promote", "/m4/demote", "/m4/remove", "/m4/move", "/transfer-leadership"):
         api.canned[("POST", PATH + what)] = (200, LIST)

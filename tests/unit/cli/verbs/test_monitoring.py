@@ -1,4 +1,4 @@
-"""promtool accepts the alert rules that ship with the program, and each fires when it should and not before."""
+"""Tests that promtool accepts the bundled alert rules, and that each rule fires only for its fault."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.metrics.endpoint import PROMTOOL
 POD = 'namespace="shop",pod="web"'
 CLAIM = '{namespace="shop",persistentvolumeclaim="data"}'
 FSYNC = "orchestr8_fsync_seconds_bucket"
-# alert -> series -> (its values while all is well, and while it is not)
+# alert -> series -> (values when healthy, values during the fault)
 CASES = {
     "Orchestr8MasterDown": {'up{job="apiserver",instance="m1"}': ("1x30", "0x30")},
     "Orchestr8NoQuorum": {
@@ -36,7 +36,7 @@ CASES = {
         'apiserver_request_total{code="200"}': ("0+100x30", "0+100x30"),
         'apiserver_request_total{code="503"}': ("0+1x30", "0+20x30"),
     },
-    # The leader changes within the last minutes.
+    # The leader changes in the last few minutes.
     "KubeNodeNotReady": {
         'kube_node_status_condition{node="w1",condition="Ready",status="true",instance="m1"}': ("1x30", "0x27 stale"),
         'kube_node_status_condition{node="w1",condition="Ready",status="true",instance="m2"}': ("", "_x28 0x2"),
@@ -74,7 +74,7 @@ def case(alert, series, *, fires):
     }
 
 
-@pytest.mark.program("promtool", "ran its main job", "checks the alert rules, and makes each of them fire")
+@pytest.mark.program("promtool", "ran its main job", "validates the alert rules and makes each one fire")
 def test_each_rule_fires_once_for_its_fault_and_not_without_it(cli, tmp_path):
     rules = cli.ok("monitoring rules")
     assert [rule["alert"] for group in yaml.safe_load(rules)["groups"] for rule in group["rules"]] == list(CASES)

@@ -1,4 +1,4 @@
-"""`orchestr8 node fence` and `unfence`: the taint, and that a node which answers is not fenced."""
+"""Tests of `orchestr8 node fence` and `unfence`."""
 
 from __future__ import annotations
 

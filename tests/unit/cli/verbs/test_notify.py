@@ -1,4 +1,4 @@
-"""`orchestr8 notify` sends what was typed, and says what to do when it is refused."""
+"""Tests of the requests and error messages of `orchestr8 notify`."""
 
 from __future__ import annotations
 

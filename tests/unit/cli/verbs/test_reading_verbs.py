@@ -1,4 +1,4 @@
-"""`wait`, `auth` and `events` beside kubectl's."""
+"""Compare `wait`, `auth`, `events`, `explain` and the discovery commands with kubectl's."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ async def test_auth(tmp_path: Path) -> None:
 
 
 def event(name: str, kind: str = "Pod", **more: Any) -> dict[str, Any]:
-    """Return an event from years ago, so that its age is the same a moment later."""
+    """Return an event from years ago, so that both programs show the same age."""
     of = {"apiVersion": "apps/v1" if kind == "Deployment" else "v1", "kind": kind, "name": "a", "namespace": "default"}
     said = {"reason": "Pulled", "message": "it was pulled\n", "type": "Normal"}
     metadata = {"name": name, "namespace": "default"}
@@ -90,7 +90,7 @@ async def test_events(tmp_path: Path) -> None:
 
 
 async def test_explain(tmp_path: Path) -> None:
-    """Explain fields of every sort that a schema can have."""
+    """Cover every type of field that a schema can have."""
     described = {
         "type": "string",
         "description": "First.\n\nThen so many words that a line of a terminal " + "is " * 20,

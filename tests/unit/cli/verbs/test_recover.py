@@ -1,4 +1,4 @@
-"""`orchestr8 master recover`: what it says, what it asks, what it refuses; the store below is the real one."""
+"""Tests of the output, prompts and safety checks of `orchestr8 master recover`, on a real store."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from tests.support.pki.identities import today
 from tests.support.ports import free_port
 
 WRITTEN_AT = dt.datetime(2026, 11, 24, 14, 3, 12, tzinfo=dt.UTC)
-MEMBERS = {f"m{number}": f"192.0.2.{number}:7443" for number in (1, 2, 3)}  # RFC 5737: nobody answers there
+MEMBERS = {f"m{number}": f"192.0.2.{number}:7443" for number in (1, 2, 3)}  # RFC 5737 documentation addresses
 
 
 class Host:
-    """A stopped master m1 of three, whose copy ends at entry 50 of term 3."""
+    """A stopped master m1, one of three, whose log ends at entry 50 of term 3."""
 
     def __init__(self, folder: Path) -> None:
         self.data, self.config, self.port = folder / "data", folder / "master.toml", free_port()
@@ -58,7 +58,7 @@ class Host:
             await foundings.complete(disk, "m1")
 
     def members(self) -> tuple[int, tuple[str, ...], bool]:
-        """The epoch, the voters, and whether what was there is kept."""
+        """Return the epoch, the voters, and whether the stored object survived."""
 
         async def read() -> tuple[int, tuple[str, ...], bool]:
             async with DirectoryDisk(self.data / "raft") as disk:

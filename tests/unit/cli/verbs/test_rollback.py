@@ -1,4 +1,4 @@
-"""`rollback` leaves what `kubectl rollout undo` leaves, and changes nothing that the user has not picked."""
+"""Tests that `rollback` has the same effect as `kubectl rollout undo`, and acts only on a chosen revision."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def test_without_a_revision_nothing_changes_until_somebody_picks_one(tmp_p
         monkeypatch.setattr(revision_picker, "_has_terminal", lambda: True)
         assert (await two.cli("rollback", "deploy/web", stdin="1\nn\n")).exit_code != 0
         assert left_by(two.ours) == before
-        asked = await two.cli("rollback", "deploy/web", stdin="3\n\n\n")  # the present one is not on offer
+        asked = await two.cli("rollback", "deploy/web", stdin="3\n\n\n")  # the current revision cannot be chosen
         assert "-  - image: web:3\n+  - image: web:2" in asked.stdout and "rolled back to revision 2" in asked.stdout
 
 

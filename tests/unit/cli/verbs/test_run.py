@@ -1,4 +1,4 @@
-"""`run`, `expose` and `autoscale` beside kubectl's: the same words must leave the same objects."""
+"""Compare `run`, `expose`, `autoscale` and `debug` with kubectl's: the same arguments must create the same objects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`orchestr8 scale --current`: only another number of replicas is a conflict, not a status that moves."""
+"""Tests of `orchestr8 scale --current`: a changed replica count is a conflict, but a changed status is not."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orchestr8.errors import Conflict
 
 
 class Api:
-    """A Deployment whose status changes between look and write ``moves`` times; then it has ``then`` replicas."""
+    """A fake Deployment that changes ``moves`` times between read and write, and then has ``then`` replicas."""
 
     def __init__(self, moves: int, then: int = 1) -> None:
         self.moves, self.replicas, self.then, self.revision = moves, 1, then, 1

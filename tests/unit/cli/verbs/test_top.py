@@ -1,4 +1,4 @@
-"""Test what is used, as `top`, `status` and `describe node` show it."""
+"""Tests of resource usage in `top` and `describe node`."""
 
 from __future__ import annotations
 

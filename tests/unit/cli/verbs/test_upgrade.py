@@ -1,4 +1,4 @@
-"""Where `orchestr8 upgrade` takes a release from, what it prints, and its exit codes."""
+"""Tests of the release sources, output and exit codes of `orchestr8 upgrade`."""
 
 import functools
 import http.server
@@ -37,7 +37,8 @@ def release(api, tmp_path, monkeypatch):
     api.canned["GET", f"{PATH}/hosts"] = (200, {"obstacles": [], "byHand": []})
     api.canned["PUT", f"{PATH}/file"] = api.canned["DELETE", f"{PATH}/file"] = (200, {})
     api.canned["POST", f"{PATH}/start"] = answer("Running")
-    api.canned["POST", "/orchestr8/v1/doctor"] = failure("node w1")  # it is away, so this stops nothing
+    # w1 is offline, so its failure does not block the upgrade
+    api.canned["POST", "/orchestr8/v1/doctor"] = failure("node w1")
     return small_release(tmp_path / "orchestr8", "2.0")
 
 
@@ -83,7 +84,7 @@ def test_options_that_do_not_go_together_are_refused(cli, words):
 
 @pytest.fixture
 def releases(tmp_path):
-    """Serve a place of releases, in which 3.0 is not what its folder says."""
+    """Serve a release directory over HTTP. Its 3.0 subdirectory contains the wrong version."""
     for folder, version in (("2.0+g1", "2.0+g1"), ("2.0", "2.0+g1"), ("latest", "2.0+g1"), ("3.0", "2.0+g1")):
         (tmp_path / folder).mkdir()
         small_release(tmp_path / folder / "orchestr8", version)

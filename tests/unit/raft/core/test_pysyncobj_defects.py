@@ -1,8 +1,8 @@
-"""Hold each known defect of pysyncobj 0.3.17 against our use of it.
+"""Tests that each known defect of pysyncobj 0.3.17 does not affect us.
 
-As shipped the library loses or invents data in ways that were reproduced. The row numbers are those of the defects page
-behind docs/development/design (A: loses data, B: gets stuck, C: weakness). Where a row can be shown step by step
-without its guard, the test also shows that it then goes wrong.
+The unmodified library loses or invents data in reproducible ways. Row numbers refer to the pysyncobj-defects page in
+docs/development/design (A: loses data, B: gets stuck, C: weakness). Where a defect can be reproduced step by step, a
+second test shows that it occurs without its guard.
 """
 
 from __future__ import annotations
@@ -87,14 +87,14 @@ class _OldAcknowledgements(Guard):
 
 
 def _old_acknowledgement(guard: type[Guard]) -> tuple[ManualMasters, list[ProposalOutcome]]:
-    """Let b acknowledge an entry of term 1 that is overruled; the acknowledgement reaches a when it leads term 3."""
+    """Let b acknowledge a term 1 entry that is later overwritten, and deliver that to a while it leads term 3."""
     hand = ManualMasters("abcde", guard=guard)
     hand.elect("a")
     hand.settle()
     hand.propose("a", "overruled")
     hand.lose("ac", "ad", "ae")
     hand.deliver("a", "b")
-    hand.flush("b")  # the acknowledgement is on the wire from b to a, and stays there
+    hand.flush("b")  # the acknowledgement from b to a stays in flight
     late = [message for message in hand.wire["b", "a"] if message["next_node_idx"] == hand["b"].journal.last_index + 1]
     assert late, "b acknowledged"
     hand.wire["b", "a"].clear()
@@ -132,7 +132,7 @@ def test_row_2_without_the_guard_a_write_on_two_of_five_is_acknowledged() -> Non
 # -- row 3 -------------------------------------------------------------------------------------------------------
 def test_row_3_a_message_that_proves_nothing_about_the_log_commits_nothing() -> None:
     hand = led_by_a(writes=1)
-    hand.propose("a", "unconfirmed")  # in the log of a only
+    hand.propose("a", "unconfirmed")  # only in a's log
     hand.lose("ab", "ac")
     a = hand["a"]
     commit = a.core.commit_index
@@ -155,7 +155,7 @@ def test_row_3_without_the_guard_a_deposed_leader_applies_a_lost_write() -> None
     assert hand.applied("a", "unconfirmed")
 
 
-# -- rows 4 to 9: test_journal.py and test_recovery.py have the files ----------------------------------------------
+# -- rows 4 to 9 (test_journal.py and test_recovery.py cover the files) ----------------------------------------------
 def test_row_4_a_snapshot_newer_than_the_journal_keeps_what_follows_it() -> None:
     journal = fresh_journal("abc")
     for index in range(2, 103):
@@ -271,7 +271,7 @@ def test_row_15_a_chunked_entry_is_refused() -> None:
 
 # -- row 16 --------------------------------------------------------------------------------------------------------
 def _conflicting_batches(guard: type[Guard]) -> ManualMasters:
-    """Give b a long tail of an overruled term, with several batches of the new leader on their way to it."""
+    """Give b a long conflicting tail from an old term, with several batches from the new leader in flight to it."""
     hand = ManualMasters("abc", guard=guard, append_batch_bytes=300)
     hand.elect("a")
     hand.settle()
@@ -302,7 +302,7 @@ def test_row_16_a_follower_with_conflicts_catches_up_while_batches_are_in_flight
 def test_row_17_a_master_that_was_cut_off_comes_back_without_a_new_term() -> None:
     hand = led_by_a()
     term = hand["a"].term
-    for _ in range(40):  # c hears nobody and nobody hears c
+    for _ in range(40):  # c is partitioned
         hand.tick("c", 0.3)
         hand.tick("a")
         hand.lose("ca", "cb", "ac", "bc")

@@ -1,4 +1,4 @@
-"""Test what a master says when nobody leads: which masters are silent, and what to type."""
+"""Tests of the error when there is no leader: it names the unreachable masters and the fix."""
 
 from __future__ import annotations
 

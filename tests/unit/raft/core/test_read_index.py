@@ -1,4 +1,4 @@
-"""Test which voters a leader asks to confirm a read."""
+"""Tests of which voters a leader probes to confirm a read."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Tear, flip and zero the log's files at every byte.
+"""Tests of recovery from log files that are truncated, bit-flipped or zeroed at every byte.
 
-A durable record is never lost silently, and nothing but a refusal is raised. What the last write brought may be gone,
-because a power cut does the same to a write that it interrupts.
+A durable record is never lost silently, and the only error is a refusal to start. The last write may be lost, because a
+power cut does the same to a write that it interrupts.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from tests.support.raft.manual_masters import entry
 
 FOUNDERS = founding_members({"a": "a:1", "b": "b:1"})
 SEGMENTS = ("wal-0000000000000001", "wal-0000000000000002")
-LAST = 9  # index of the last entry; 8 is the last that was safe when the last write began
+LAST = 9  # index of the last entry; 8 was the last durable one when the last write started
 SNAPSHOT_AT = 4
 
 Damage = Callable[[bytes, int], bytes]
@@ -46,7 +46,7 @@ def zeroed(content: bytes, place: int) -> bytes:
 
 
 def hole(content: bytes, place: int) -> bytes:
-    """Return the content with four bytes of zeros."""
+    """Return the content with four bytes zeroed at ``place``."""
     return content[:place] + bytes(len(content[place : place + 4])) + content[place + 4 :]
 
 
@@ -54,7 +54,7 @@ KINDS = (torn, flipped, zeroed, hole)
 
 
 async def _write() -> tuple[dict[str, bytes], int]:
-    """Write a folder with a snapshot and two segments of several blocks. Return where the last block begins."""
+    """Write a snapshot and two segments of several blocks. Return the files and the offset of the last block."""
     disk, journal, state = SimDisk(Random(0), (0.0, 0.0)), Journal(), State()
     await recover(disk, "a", FOUNDERS)
     disk.files.pop("wal-0000000000000001")
@@ -81,7 +81,7 @@ def folder() -> tuple[dict[str, bytes], int]:
 
 
 def start(files: dict[str, bytes]) -> RecoveredMaster | None:
-    """Recover the folder. None means that it refuses to start and says why; any other error fails the test."""
+    """Recover from the files. Return None if recovery refuses with a reason; any other error fails the test."""
     disk = SimDisk(Random(0), (0.0, 0.0))
     disk.files = dict(files)
     try:

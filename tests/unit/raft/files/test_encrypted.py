@@ -1,6 +1,4 @@
-"""Test the encryption of the log's files: nothing is readable without the key, and keys change while everything
-runs.
-"""
+"""Tests of log file encryption: files are unreadable without the key, and keys rotate while the master runs."""
 
 from __future__ import annotations
 
@@ -64,7 +62,7 @@ async def test_after_a_rotation_the_old_key_is_of_no_use(
     disk = EncryptedDisk(below, keys)
     await disk.replace("snapshot-1", [SECRET])
     keys.ensure_generation(2)
-    assert await disk.read("snapshot-1") == SECRET  # still under the old one
+    assert await disk.read("snapshot-1") == SECRET  # still encrypted with the old key
     assert await disk.reencrypt()
     keys.remove_older()
     again = EncryptedDisk(below, EncryptionKeys(tmp_path, Random(2)))
@@ -106,7 +104,7 @@ async def test_what_is_removed_while_it_is_encrypted_anew_does_not_come_back(
 async def test_a_journal_whose_end_was_never_written_goes_on_before_it(
     autojump_clock: MockClock, keys: EncryptionKeys, lost_bytes: int
 ) -> None:
-    """Simulate a power cut, after which a file may have its new length, and zeros where the last bytes belong."""
+    """Simulate a power cut, after which a file can have its new length but zeros in place of its last bytes."""
     below, journal = SimDisk(Random(1)), Journal()
     disk = EncryptedDisk(below, keys)
     name, head = journal.next_segment()

@@ -1,4 +1,4 @@
-"""Test what can be read from a journal's blocks after every kind of end."""
+"""Tests of recovering a journal from its blocks after clean, torn and corrupt writes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orchestr8.raft.files.journal import Journal
 
 
 class Files:
-    """Hold a journal with its files, written as the driver writes them."""
+    """A journal and its in-memory files, written as the driver writes them."""
 
     def __init__(self) -> None:
         self.journal = Journal()
@@ -26,7 +26,7 @@ class Files:
         self.journal.segment_created(len(data))
 
     def flush(self) -> int:
-        """Write the next block, and return the size of the file before it."""
+        """Write the next block, and return its offset in the file."""
         block = self.journal.take_block()
         before = len(self.files[block.segment])
         assert before == block.offset
@@ -43,7 +43,7 @@ class Files:
 
 
 def written(*blocks: int) -> Files:
-    """Write one block for each number, with so many entries."""
+    """Write one block per argument, with that many entries."""
     files = Files()
     index = 2
     for count in blocks:
@@ -81,7 +81,8 @@ def test_what_was_written_comes_back(steps: list[tuple[object, ...]]) -> None:
             case "add", bytes(command):
                 journal.add(command, journal.last_index + 1, journal.term)
             case "cut", int(count):
-                first = max(journal.last_index - count + 1, (snapshot or (1,))[0] + 1)  # never what is committed
+                # never truncate committed entries
+                first = max(journal.last_index - count + 1, (snapshot or (1,))[0] + 1)
                 if first <= journal.last_index:
                     journal.deleteEntriesFrom(first - journal.base_index)
             case "vote", vote:
@@ -224,7 +225,7 @@ def test_the_durable_index_never_counts_what_replaced_a_cut_entry() -> None:
 
 @pytest.mark.parametrize("size", [5, 90, 150, 300, 700])
 def test_a_last_block_whose_length_is_harmed_is_cut_as_any_other(size: int) -> None:
-    """A shorter length leaves the rest of the payload behind the block's end, which is no sign of a later write."""
+    """A shorter length leaves part of the payload after the block's end, which must not look like a later write."""
     first = blocks.block(0, b"first")
     content = first + blocks.block(len(first), (bytes(range(1, 252)) * 3)[:size])
     for place in range(len(first) + 12, len(first) + 16):

@@ -1,4 +1,4 @@
-"""Test what a stopped master's files are worth: everything, or a refusal that says why."""
+"""Tests of recovering a stopped master's files: recovery either restores everything or fails with a reason."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that work in the disk's threads is finished whatever happens to the task that waits for it."""
+"""Tests that work in a disk thread completes even if the waiting task is cancelled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that masters with different states notice it, and that a master which differs from the majority stops."""
+"""Tests that masters detect diverged state, and that a master that differs from the majority stops."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ VOTERS = ("a", "b", "c")
         ("x y -", "", "ab", "c"),
         ("x x -", "", "", "c"),
         ("x - -", "", "", "bc"),
-        ("x x y/2", "", "", ""),  # another version may spell its objects differently
-        ("x y y/2", "a", "", ""),  # ... but may agree
+        ("x x y/2", "", "", ""),  # another version may encode objects differently
+        ("x y y/2", "a", "", ""),  # ... but it counts if it agrees
         ("x y z/2", "", "ab", ""),
         ("x y/2 z/2", "", "bc", ""),
     ],
@@ -60,7 +60,7 @@ def plant(cluster: Cluster, name: str, what: str = "planted") -> None:
 
 
 def failures(cluster: Cluster) -> dict[str, Exception]:
-    """Collect the errors that would end each store."""
+    """Collect the errors that would stop each store."""
     errors: dict[str, Exception] = {}
     for name, store in cluster.stores.items():
         store.auditor.fail = lambda error, name=name: errors.setdefault(name, error)  # type: ignore[assignment,misc]
@@ -134,7 +134,7 @@ async def test_the_odd_one_stops_and_comes_back_with_the_majoritys_state(
         await cluster.converge()
         assert cluster.stores[odd].view().stored("ConfigMap", "default", "planted") is None
         assert cluster.stores[odd].members().members[odd].id, "as another incarnation"
-        with trio.fail_after(30):  # with a vote again
+        with trio.fail_after(30):  # it becomes a voter again
             while not cluster.stores[odd].members().members[odd].voter:  # noqa: ASYNC110 - time is virtual
                 await trio.sleep(0.1)
 

@@ -1,4 +1,4 @@
-"""Test disks that run full: the reserve, what it is used for, and what a master reports."""
+"""Tests of full and slow disks: the disk reserve, its use, and what a master reports."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_the_reserve_is_a_twentieth_of_a_small_disk_and_never_more_than_its_boun
     [
         (TOTAL // 2, False, False, False, ReserveDecision(low_on_space=False, make_reserve=True)),
         (TOTAL // 2, True, False, False, ReserveDecision(low_on_space=False)),
-        (WANTED, False, False, False, ReserveDecision(low_on_space=False)),  # room to write in, not to reserve
+        (WANTED, False, False, False, ReserveDecision(low_on_space=False)),  # enough space to write, not to reserve
         (WANTED // 5, True, False, False, ReserveDecision(low_on_space=True, remove_reserve=True)),
         (WANTED // 5, False, False, False, ReserveDecision(low_on_space=True)),
         (
@@ -40,14 +40,14 @@ def test_the_reserve_is_a_twentieth_of_a_small_disk_and_never_more_than_its_boun
             False,
             True,
             ReserveDecision(low_on_space=True, remove_reserve=True),
-        ),  # a quota, perhaps: the write counts
+        ),  # a failed write overrides the free space (there may be a quota)
         (
             WANTED + WANTED // 4,
             False,
             True,
             False,
             ReserveDecision(low_on_space=True),
-        ),  # what the reserve left is no way out
+        ),  # the space freed by releasing the reserve does not count as recovery
         (WANTED + WANTED // 2, False, True, False, ReserveDecision(low_on_space=False, make_reserve=True)),
     ],
 )

@@ -1,4 +1,4 @@
-"""Test which masters may take part when they connect."""
+"""Tests of the membership check when masters connect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test a cluster that continues from the copy of one master: what it has, and that no old member takes part."""
+"""Tests of recovering a cluster from one master's data: the data survives, and old members are excluded."""
 
 from __future__ import annotations
 
@@ -184,12 +184,12 @@ async def test_only_who_is_a_member_can_be_lost_and_only_the_loss_of_a_majority_
 
 
 class PowerCut(Exception):
-    """Stop the test's disk: after this nothing more is written."""
+    """Simulates a power cut: nothing more is written to the disk."""
 
 
 @contextlib.contextmanager
 def power_cut_after(disk: SimDisk, changes: int) -> Iterator[None]:
-    """Make every method of ``disk`` that writes raise PowerCut after ``changes`` of them."""
+    """Make the writing methods of ``disk`` raise PowerCut after ``changes`` calls."""
     done = itertools.count()
     verbs = {name: getattr(disk, name) for name in ("replace", "rename", "remove")}
 

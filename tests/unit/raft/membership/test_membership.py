@@ -1,4 +1,4 @@
-"""Test members that join, leave, move and lose their data, on whole stores with a network and disks in memory."""
+"""Tests of members that join, leave, move or lose their data, using full stores on an in-memory network and disks."""
 
 from __future__ import annotations
 
@@ -181,9 +181,7 @@ async def test_all_addresses_may_change_one_after_another(autojump_clock: MockCl
 
 
 async def test_all_addresses_may_change_at_once_when_the_settings_tell_the_new_ones(autojump_clock: MockClock) -> None:
-    """Workers and clients are told the addresses in the log, so these must change too, also for a master that starts
-    late.
-    """
+    """Workers and clients get the addresses from the log, so it must be updated, even for a master that starts late."""
     async with running() as cluster:
         await cluster.propose("m1", put("a"))
         await cluster.kill(*cluster.members)
@@ -225,7 +223,7 @@ async def test_when_the_leader_dies_in_the_middle_the_members_are_the_old_or_the
 
 # -- masters that lost their data --------------------------------------------------------------------------------
 def fail_once(disk: SimDisk) -> None:
-    """Let the next fsync of the disk fail; afterwards it works again, as real disks may."""
+    """Make the disk's next fsync fail. Later ones succeed, as they can on real disks."""
     works = disk.append
 
     async def fails(*_: object) -> None:
