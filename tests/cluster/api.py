@@ -1,7 +1,7 @@
-"""A plain client of the API for tests: JSON over HTTPS from a given network, without any code of the CLI.
+"""A minimal API client for tests: JSON over HTTPS from a given network, independent of the CLI's code.
 
-Goes to the master that answered last and, when it does not answer, to the next. ``until`` is how tests wait: for a
-state, with a deadline whose error says what was waited for and what was there instead.
+The client uses the master that responded last and fails over to the next. Tests wait with ``until``, whose timeout
+error reports the expected state and the last observed one.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from tests.cluster.lab.inside import Inside
 
 T = TypeVar("T")
 
-patience = 1.0  # a factor for every wait here: the demo has more, since machines of newcomers are busy
+patience = 1.0  # scales every timeout here; the demo raises it, because it often runs on busy machines
 
 # About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
 QUICK_CURVE = "prime256v1"
 _LONGEST_PAUSE_SECONDS = 0.1
-_KEEP_SECONDS = 1.0  # so that a wait soon sees what only a new connection shows, such as a refused certificate
+_KEEP_SECONDS = 1.0  # reconnect often, since only a new connection reveals a rejected certificate
 
 PODS = "/api/v1/namespaces/default/pods"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -37,7 +37,7 @@ NODES = "/api/v1/nodes"
 
 
 class Refused(Exception):
-    """The API answered with another status than 2xx."""
+    """The API returned a status other than 2xx."""
 
     def __init__(self, code: int, message: str) -> None:
         super().__init__(f"{code}: {message}")
@@ -45,11 +45,11 @@ class Refused(Exception):
 
 
 class Replaced(Refused):
-    """The master was replaced, so another master must be asked."""
+    """The master was replaced, so the request must go to another master."""
 
 
 class Unreachable(Exception):
-    """No master answered."""
+    """No master responded."""
 
 
 class _Request(NamedTuple):
@@ -61,7 +61,7 @@ class _Request(NamedTuple):
 
 
 class _Kept:
-    """Holds the connections that the looks of one wait share, since a handshake costs more than most answers."""
+    """Connections that the polls of one wait reuse, since a handshake costs more than most requests."""
 
     def __init__(self) -> None:
         self.connections: dict[tuple[ssl.SSLContext, str, float], http.client.HTTPSConnection] = {}
@@ -77,7 +77,7 @@ _kept: ContextVar[_Kept | None] = ContextVar("kept", default=None)
 
 
 class Api:
-    """``inside``: from where; ``kubeconfig``: as whom and to which masters."""
+    """A client that connects from the network of ``inside``, with the user and masters of ``kubeconfig``."""
 
     def __init__(self, inside: Inside, kubeconfig: Path) -> None:
         self._inside = inside
@@ -87,7 +87,7 @@ class Api:
         self._servers = list(credentials.servers)
 
     def at(self, master_ip: str) -> Api:
-        """The same client, but of this master alone."""
+        """Return a copy of this client that uses only the given master."""
         alone = copy.copy(self)
         alone._servers = [f"https://{host_port(master_ip, urlsplit(self._servers[0]).port or 443)}"]
         return alone
@@ -108,13 +108,13 @@ class Api:
         media_type: str = "application/json",
         timeout_seconds: float = 2,
     ) -> dict[str, Any]:
-        """Raises Refused, or Unreachable when no master answers within ``timeout_seconds`` each."""
+        """Send a request. Raise Refused on an error status, or Unreachable if every master fails or times out."""
         kept = _kept.get() if method == "GET" else None
         payload = None if body is None else json.dumps(body)
         return self._inside(self._try_all, _Request(method, path, payload, media_type, timeout_seconds), kept)
 
     def open_stream(self, master_ip: str, path: str) -> tuple[http.client.HTTPSConnection, http.client.HTTPResponse]:
-        """An answer of one master that comes piece by piece: a watch. The caller closes the connection."""
+        """Open a streaming response, such as a watch, from one master. The caller closes the connection."""
         return self._inside(self._open, master_ip, path)
 
     def _open(self, master_ip: str, path: str) -> tuple[http.client.HTTPSConnection, http.client.HTTPResponse]:
@@ -155,7 +155,7 @@ class Api:
         else:
             connection.close()
         if answer.status >= 300 and answer.headers.get_content_type() == "text/plain":
-            raise Refused(answer.status, text.decode())  # how kube-apiserver speaks of a group it does not know yet
+            raise Refused(answer.status, text.decode())  # kube-apiserver's response for a group it does not know yet
         value: dict[str, Any] = json.loads(text) if text else {}
         if answer.status >= 300:
             kind = Replaced if value.get("reason") == "MasterReplaced" else Refused
@@ -166,9 +166,9 @@ class Api:
 def until(
     what: str, look: Callable[[], T], *, holds: Callable[[T], object], seconds: float = 30, step: float = 0.02
 ) -> T:
-    """Look until what is seen ``holds``, and return it. An API that cannot be reached just now is looked at again.
+    """Poll ``look`` until its result satisfies ``holds``, and return the result. API errors are retried.
 
-    The pause grows from ``step`` with the wait: each look takes from the cores that the cluster needs.
+    The interval starts at ``step`` and grows, because polling takes CPU time from the cluster.
     """
     began = time.monotonic()
     deadline = began + seconds * patience
@@ -199,11 +199,11 @@ def _keeping_connections() -> Iterator[_Kept]:
 
 
 def is_ready(thing: dict[str, Any]) -> bool:
-    """A pod or node whose condition Ready is True."""
+    """Return whether the Ready condition of a pod or node is True."""
     conditions = thing.get("status", {}).get("conditions", [])
     return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
 
 
 def is_live(pod: dict[str, Any]) -> bool:
-    """Ready and not on its way out."""
+    """Return whether the pod is ready and not terminating."""
     return is_ready(pod) and "deletionTimestamp" not in pod["metadata"]

@@ -1,11 +1,11 @@
-"""A cluster of real processes in a lab, set up the way an operator does: with the command line.
+"""A cluster of real processes in a lab, set up with the CLI as an operator would.
 
     with lab_of("m1", "m2", "m3", "w1", "w2", registry=True) as lab, Cluster(lab, ["m1", ...], ["w1", ...]) as cluster:
         registry.start(lab); cluster.start_masters(); cluster.start_workers()
         cluster.cli("get", "pods"); cluster.kubectl("get", "pods"); cluster.api.items(PODS)
 
-The client of all three is on the segment, on none of the hosts. Each role logs to ``lab.folder/HOST-ROLE.log``;
-the last lines of all are printed when the block ends with an error.
+All three clients run on the network segment, outside the hosts. Each role logs to ``lab.folder/HOST-ROLE.log``. If the
+block raises an exception, the tail of every log is printed.
 """
 
 from __future__ import annotations
@@ -32,9 +32,11 @@ _JOIN_LINE = re.compile(r"orchestr8 (join \S+ \S+.*)")
 
 
 class Cluster:
-    """``masters``, ``workers``: the lab's hosts. ``kubeconfig``: of the administrator, naming every master.
-    ``inside``: runs functions on the segment, where clients are. ``programs``: by host, the command line that stands
-    for `orchestr8` there when it is not this version, or not it alone."""
+    """Masters and workers on the hosts of a lab.
+
+    ``kubeconfig`` is the administrator's and lists every master. ``inside`` runs functions on the clients' network
+    segment. ``programs`` overrides the `orchestr8` command per host, to run another version or add a wrapper.
+    """
 
     def __init__(self, lab: Lab, masters: Sequence[str], workers: Sequence[str]) -> None:
         self.lab = lab
@@ -55,10 +57,10 @@ class Cluster:
             print(f"\nwhat the processes said last:\n{self.logs()}", file=sys.stderr)
         self.inside.__exit__(kind, error, trace)
 
-    # -- life ---------------------------------------------------------------------------------------
+    # -- lifecycle ----------------------------------------------------------------------------------
 
     def start_masters(self) -> None:
-        """Makes the CA on the first, joins the others, starts all; returns when one leads and the API answers."""
+        """Initialise the first master, join and start the others, and wait for a leader and a working API."""
         first, *others = self.masters
         members = [f"--member={host.name}={host_port(host.ip, RPC_PORT)}" for host in others]
         init = [*self._program(first.name), "master", "init", f"--name={first.name}", f"--address={first.ip}", *members]
@@ -76,7 +78,7 @@ class Cluster:
         self.wait_masters()
 
     def start_workers(self) -> None:
-        """Joins all with a token each and starts them; returns when all nodes are ready."""
+        """Join each worker with its own token, start it, and wait until all nodes are ready."""
         for host in self.workers:
             line = self.cli("token", "create", f"--address={host_port(self.masters[0].ip, RPC_PORT)}")
             self._join(host, _JOIN_LINE.findall(line)[0])
@@ -84,18 +86,18 @@ class Cluster:
         self.wait_nodes()
 
     def join(self, name: str, line: str) -> None:
-        """Pastes the line that a master printed, on the host of this name."""
+        """Run a join command that a master printed on the named host."""
         self._join(self.lab[name], _JOIN_LINE.findall(line)[0])
 
     def start_master(self, name: str) -> None:
-        """Start the master on a host that was set up before."""
+        """Start the master on a host that is already set up."""
         self._start(name, "master")
 
     def start_worker(self, name: str) -> None:
         self._start(name, "worker")
 
     def kill(self, name: str, role: str) -> None:
-        """SIGKILL for the process itself; returns when it is gone."""
+        """Send SIGKILL to the role's main process, and wait for it to exit."""
         process = self.processes.pop(f"{name}-{role}")
         process.kill()
         process.wait(timeout=10)
@@ -107,7 +109,7 @@ class Cluster:
         assert process.wait(timeout=30) == 0
 
     def mend(self) -> None:
-        """Undo whatever was done to the cluster: every host on, no cable cut, every role running, all nodes ready."""
+        """Undo all faults: boot every host, restore every link, start every role and wait for ready nodes."""
         self.lab.heal()
         for host, role in [(host, "master") for host in self.masters] + [(host, "worker") for host in self.workers]:
             if not host.is_on:
@@ -121,7 +123,7 @@ class Cluster:
         self.wait_nodes()
 
     def wait_masters(self) -> None:
-        """Wait until each master follows the same leader and is connected to all."""
+        """Wait until all masters agree on a leader and are connected to each other."""
         until(
             "all masters are connected and agree on a leader",
             lambda: [self.api.at(master.ip).get("/orchestr8/v1/status") for master in self.masters],
@@ -133,7 +135,7 @@ class Cluster:
         )
 
     def wait_nodes(self) -> None:
-        """Wait until all workers, and nobody else, are ready nodes."""
+        """Wait until the ready nodes are exactly the workers."""
         names = {host.name for host in self.workers}
         until(
             "all workers are ready nodes",
@@ -143,24 +145,24 @@ class Cluster:
         )
 
     def leader(self) -> str:
-        """The master that leads, as the masters that answer see it."""
+        """Return the name of the leader, as reported by a reachable master."""
         return str(until("a master leads", self.status, holds=lambda status: status.get("leader"))["leader"])
 
     # -- clients ------------------------------------------------------------------------------------
 
     def cli(self, *arguments: str, check: bool = True, timeout_seconds: float = 60) -> str:
-        """`orchestr8 ...` as the administrator; returns what it prints to standard output."""
+        """Run `orchestr8 ...` as the administrator, and return its standard output."""
         return self._client(ORCHESTR8, *arguments, check=check, timeout_seconds=timeout_seconds)
 
     def kubectl(self, *arguments: str, check: bool = True, timeout_seconds: float = 60) -> str:
         return self._client(KUBECTL, *arguments, check=check, timeout_seconds=timeout_seconds)
 
     def status(self) -> dict[str, Any]:
-        """Return the status as the answering master knows it, even without a quorum."""
+        """Return the status from the first reachable master, even without a quorum."""
         return self.api.get("/orchestr8/v1/status")
 
     def logs(self, lines: int = 40) -> str:
-        """The last lines of every role's log."""
+        """Return the last lines of every role's log."""
         parts = []
         for file in sorted(self.lab.folder.glob("*-*.log")):
             tail = file.read_text(errors="replace").splitlines()[-lines:]
@@ -187,11 +189,11 @@ class Cluster:
         return "\n".join([*lines, self.logs()])
 
     def _client(self, program: str, *arguments: str, check: bool, timeout_seconds: float) -> str:
-        home = self.lab.folder / "client"  # caches of kubectl go with the lab
+        home = self.lab.folder / "client"  # so that kubectl's caches are deleted with the lab
         environment = ["env", f"KUBECONFIG={self.kubeconfig}", f"HOME={home}"]
         return self.lab.outside([*environment, program, *arguments], check=check, timeout_seconds=timeout_seconds)
 
-    # -- inside -------------------------------------------------------------------------------------
+    # -- internals ----------------------------------------------------------------------------------
 
     def _join(self, host: Host, line: str) -> None:
         host.run([*self._program(host.name), *line.split()])

@@ -1,4 +1,4 @@
-"""Labs for the tests of this level. Every lab is checked to have left nothing when it ends."""
+"""Lab and cluster fixtures for the cluster tests. Every lab is checked for leaks at teardown."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ FAILED = pytest.StashKey[bool]()
 
 @pytest.fixture
 def lab_of(machine_unchanged: None) -> MakeLab:
-    """``with lab_of("m1", "w1", registry=True) as lab``: a lab that is seen to leave no trace at its end."""
+    """Return a factory of labs that are checked for leaks: ``with lab_of("m1", "w1", registry=True) as lab``."""
     return _lab_without_trace
 
 
 @pytest.fixture(scope="session")
 def session_lab_of() -> MakeLab:
-    """Make labs as ``lab_of`` does, for fixtures that several tests share."""
+    """Return the same factory as ``lab_of``, for fixtures that several tests share."""
     return _lab_without_trace
 
 
 @pytest.fixture
 def machine_unchanged() -> Iterator[None]:
-    """The machine's own links, routes and nft tables are the same after the test as before it."""
+    """Check that the test leaves the machine's own links, routes and nftables tables unchanged."""
     before = machine_state()
     yield
     added = machine_state() - before
@@ -39,7 +39,7 @@ def machine_unchanged() -> Iterator[None]:
 
 @pytest.fixture(scope="package")
 def shared_cluster(session_lab_of: MakeLab) -> Iterator[Cluster]:
-    """Three masters and two workers on a host each, and a registry with the images."""
+    """Run three masters and two workers, each on its own host, and a registry with the test images."""
     masters, workers = ("m1", "m2", "m3"), ("w1", "w2")
     with session_lab_of(*masters, *workers, registry=True) as lab, Cluster(lab, masters, workers) as cluster:
         registry.start(lab)
@@ -50,7 +50,7 @@ def shared_cluster(session_lab_of: MakeLab) -> Iterator[Cluster]:
 
 @pytest.fixture
 def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
-    """The one cluster of all tests here, whole and healthy again after each of them, whatever that one did to it."""
+    """Yield the shared cluster, and restore it to health after the test."""
     yield shared_cluster
     shared_cluster.mend()
 

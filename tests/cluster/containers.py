@@ -1,4 +1,4 @@
-"""Report what runs on a worker, as its own Podman and kernel tell it, without any of our code."""
+"""Inspect a worker's containers through Podman and the kernel, independently of our code."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.cluster.lab import Host
 
 @dataclass(frozen=True)
 class Container:
-    """``id`` with ``pid`` and ``started_at`` (Unix seconds): another start is another value."""
+    """A running container. It includes ``pid`` and ``started_at`` (Unix time), so a restart compares unequal."""
 
     id: str
     pod_uid: str
@@ -22,7 +22,7 @@ class Container:
 
 
 def running(host: Host, pod: dict[str, Any] | None = None) -> set[Container]:
-    """The running containers of all pods, or of one; not those that only hold a pod's namespaces."""
+    """Return the running containers of one pod or of all pods, excluding infra containers."""
     label = "io.orchestr8.pod.uid" if pod is None else f"io.orchestr8.pod.uid={pod['metadata']['uid']}"
     listed = host.run(["podman", "ps", "--format", "json", "--filter", f"label={label}"]).stdout
     return {
@@ -39,13 +39,13 @@ def running(host: Host, pod: dict[str, Any] | None = None) -> set[Container]:
 
 
 def only(host: Host, pod: dict[str, Any]) -> Container:
-    """The pod's one container."""
+    """Return the pod's only container."""
     (container,) = running(host, pod)
     return container
 
 
 def kill(host: Host, container: Container) -> None:
-    """SIGKILL for its first process."""
+    """Send SIGKILL to the container's main process."""
     host.run(["kill", "-9", str(container.pid)])
 
 
@@ -55,7 +55,7 @@ def memory_limit(host: Host, container: Container) -> int:
 
 
 def cpu_limit(host: Host, container: Container) -> float:
-    """Return the limit in processors, as the kernel enforces it; its period is the default of 0.1 s."""
+    """Return the limit in CPUs, as the kernel enforces it, assuming the default period of 0.1 s."""
     return int(_control(host, container, "cpu", "cpu.cfs_quota_us", "cpu.max").split()[0]) / 100_000
 
 
@@ -70,7 +70,7 @@ def _control(host: Host, container: Container, v1_controller: str, v1_name: str,
 
 
 def podman_events(host: Host) -> list[dict[str, Any]]:
-    """Return what happened to containers, oldest first.
+    """Return Podman's container events, oldest first.
 
     Each event has a ``Status`` (start, died, remove ...), ``timeNano`` and ``Attributes``.
     """
@@ -84,7 +84,7 @@ def podman_service_pid(host: Host) -> int:
         try:
             words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         except (FileNotFoundError, ProcessLookupError):
-            continue  # it has just ended
+            continue  # the process has just exited
         if words[0].endswith(b"podman") and b"service" in words:
             return pid
     raise AssertionError(f"{host.name}: podman's service does not run")

@@ -1,4 +1,4 @@
-"""Firewalls that owners of hosts have beside us, in the rules that they make."""
+"""The iptables rules of third-party firewalls that commonly run on hosts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ UFW = (
 
 @contextmanager
 def rules(hosts: Sequence[Host], *lines: str, command: str = "iptables") -> Iterator[None]:
-    """Set somebody else's rules on each host, and remove them afterwards, as a restart of that firewall would."""
+    """Add third-party rules on each host, and flush them afterwards, as a restart of that firewall would."""
     for host in hosts:
         for line in lines:
             host.run([command, *line.split()])

@@ -1,4 +1,4 @@
-"""Objects that tests create, small enough to be read in one line where they are used."""
+"""Builders for the objects that tests create, so that each takes one line where it is used."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from tests.cluster.lab.registry import BUSYBOX, WEB
 
 FOR_EVER = "trap 'exit 0' TERM; while true; do sleep 0.1; done"
 _QUICK = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1}
-# Requests that are on their way when a pod begins to end still arrive: it leaves the Service first.
+# Keep serving in-flight requests while a terminating pod is removed from the Service.
 _LAST_REQUESTS = {"preStop": {"exec": {"command": ["sleep", "1"]}}}
 
 
 def container(script: str = FOR_EVER, *, name: str = "main", **fields: Any) -> dict[str, Any]:
-    """A container of busybox that runs ``script``."""
+    """Return a busybox container that runs ``script``."""
     return {"name": name, "image": BUSYBOX, "command": ["sh", "-c", script], **fields}
 
 
 def web_container(image: str = WEB, **fields: Any) -> dict[str, Any]:
-    """An HTTP server on 8080, ready when it answers: see images.py for its pages."""
+    """Return an HTTP server on port 8080 with a readiness probe. See lab/images.py for its pages."""
     return {"name": "web", "image": image, "readinessProbe": _QUICK, "lifecycle": _LAST_REQUESTS, **fields}
 
 
 def pod(name: str, *containers: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    """``containers`` left out: one that runs for ever."""
+    """Return a pod. Its default container runs forever."""
     labels = {"app": name}
     return {
         "apiVersion": "v1",
@@ -35,7 +35,7 @@ def pod(name: str, *containers: dict[str, Any], **spec: Any) -> dict[str, Any]:
 
 
 def deployment(name: str, *, replicas: int, containers: Sequence[dict[str, Any]] = (), **spec: Any) -> dict[str, Any]:
-    """``containers`` left out: an HTTP server. ``spec``: of the pods."""
+    """Return a Deployment whose default container is an HTTP server. ``spec`` extends the pod spec."""
     labels = {"app": name}
     pod_spec = {"containers": list(containers or [web_container()]), "terminationGracePeriodSeconds": 2, **spec}
     return {
@@ -51,7 +51,7 @@ def deployment(name: str, *, replicas: int, containers: Sequence[dict[str, Any]]
 
 
 def service(name: str, *ports: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    """``ports`` left out: 80 to the HTTP server's 8080."""
+    """Return a Service. By default it maps port 80 to the HTTP server's port 8080."""
     wanted = list(ports or [{"port": 80, "targetPort": 8080}])
     return {
         "apiVersion": "v1",
@@ -66,7 +66,7 @@ def config_map(name: str, **data: str) -> dict[str, Any]:
 
 
 def stateful_set(name: str, *, replicas: int, **spec: Any) -> dict[str, Any]:
-    """Pods that run for ever, numbered; ``spec``: of the pods."""
+    """Return a StatefulSet of pods that run forever. ``spec`` extends the pod spec."""
     labels = {"app": name}
     return {
         "apiVersion": "apps/v1",

@@ -1,8 +1,8 @@
-"""A namespace of the API for one test or one file of tests, with the few verbs and waits that tests need.
+"""A namespace for one test or test module, with helpers to create objects and wait for their state.
 
     space.create(pod("web"), service("web")); space.pod_when("web", "runs", is_live); space.backends("web")
 
-At its end the namespace is deleted and seen to be gone, with everything in it: that is a test of its own.
+Teardown deletes the namespace and waits until it is gone, which also tests namespace deletion.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _NAMESPACES = "/api/v1/namespaces"
 
 
 class Space:
-    """Everything in namespace ``name``."""
+    """A client for the objects in the namespace ``name``."""
 
     def __init__(self, api: Api, name: str) -> None:
         self.api = api
@@ -39,13 +39,13 @@ class Space:
             self.api.request("POST", self.path(obj["kind"]), obj)
 
     def create_through(self, obj: Object) -> None:
-        """Create ``obj`` as a client that tries until a master acknowledges it."""
+        """Create ``obj``, retrying until a master acknowledges it."""
 
         def attempt() -> bool:
             try:
                 self.create(obj)
             except Refused as error:
-                if error.code != 409:  # 409: an earlier attempt whose answer was lost
+                if error.code != 409:  # 409: an earlier attempt succeeded, but its response was lost
                     raise
             return True
 
@@ -71,14 +71,14 @@ class Space:
     def when(
         self, kind: str, name: str, what: str, holds: Callable[[Object], object], *, seconds: float = 60
     ) -> Object:
-        """The object as soon as it ``holds``; ``what`` completes "KIND NAME ..."."""
+        """Wait until the object satisfies ``holds``, and return it. ``what`` completes "KIND NAME ..." in errors."""
         return until(f"{kind} {name} {what}", lambda: self.get(kind, name), holds=holds, seconds=seconds)
 
     def pod_when(self, name: str, what: str, holds: Callable[[Object], object], *, seconds: float = 60) -> Object:
         return self.when("Pod", name, what, holds, seconds=seconds)
 
     def live_pods(self, app: str, count: int, *, seconds: float = 60) -> list[Object]:
-        """Return the pods with this label as soon as ``count`` of them are live and there are no others."""
+        """Wait until exactly ``count`` pods have this app label and all are live, and return them."""
         return until(
             f"{count} live pods of {app} and no others",
             lambda: self.pods(app),
@@ -87,7 +87,7 @@ class Space:
         )
 
     def backends(self, service: str) -> set[str]:
-        """The addresses that get the Service's traffic."""
+        """Return the addresses of the Service's ready endpoints."""
         return {
             address
             for part in self.objects("EndpointSlice")
@@ -110,7 +110,7 @@ class Space:
         return cluster_ip
 
     def events(self, name: str) -> set[str]:
-        """The reasons of the events about the object of this name."""
+        """Return the reasons of the events about the named object."""
         return {event["reason"] for event in self.objects("Event") if event["involvedObject"]["name"] == name}
 
 

@@ -1,4 +1,4 @@
-"""Clients that send what they like: bytes over TCP or TLS, with whatever certificate, to one port of one master."""
+"""A raw client that sends arbitrary bytes to a master's port over TCP or TLS, with any certificate."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from orchestr8.pki.files import TlsIdentity
 from tests.cluster.cluster import API_PORT, Cluster
 from tests.cluster.lab import Host
 
-_PATIENCE_SECONDS = 15.0  # above every bound within which a master must have answered or hung up
-Enough = Callable[[bytes], bool]  # whether nothing more need be read
-WELCOME = b"8"  # the first byte of the server on the RPC port: see rpc/network.py
+_PATIENCE_SECONDS = 15.0  # longer than any timeout within which a master must respond or disconnect
+Enough = Callable[[bytes], bool]  # returns whether to stop reading
+WELCOME = b"8"  # the first byte that the server sends on the RPC port; see rpc/network.py
 
 
 class Stranger:
-    """Talks to the first master. ``said``: what came back before the other side hung up or fell silent."""
+    """A raw client of the first master."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self.master = cluster.masters[0]
 
     def authority(self) -> ca.Authority:
-        """The cluster's own CA, as only somebody on a master's disk can have it."""
+        """Return the cluster's CA, read from the master's disk."""
         authority = files.load_authority(_disk(self.master, "master"))
         assert authority is not None
         return authority
@@ -43,20 +43,20 @@ class Stranger:
     def made_identity(
         self, subject: certificates.CertificateSubject, authority: ca.Authority, now: dt.datetime
     ) -> TlsIdentity:
-        """Signed by ``authority`` at ``now``; trusts the cluster's own CA."""
+        """Return an identity that ``authority`` signed at ``now`` and that trusts the cluster's CA."""
         key = ca.new_key()
         signed = certificates.issue(authority, key.public_key(), subject, now)
         return TlsIdentity(self.authority().certificate_pem, signed, ca.key_to_pem(key))
 
     def say(self, port: int, data: bytes, identity: TlsIdentity | None = None, *, leave: bool = False) -> bytes:
-        """Send ``data`` over TLS in one go and read to the end, or leave at once.
+        """Send ``data`` over TLS and read until the connection closes, or disconnect immediately if ``leave``.
 
-        Raise OSError (of which ssl.SSLError is one) where the handshake fails.
+        Raise OSError, which includes ssl.SSLError, if the handshake fails.
         """
         return self._cluster.inside(self._say, port, data, identity, (lambda _: True) if leave else _never)
 
     def say_plainly(self, port: int, data: bytes) -> bytes:
-        """Send ``data`` over plain TCP and return the answer."""
+        """Send ``data`` over plain TCP and return the response."""
 
         def say() -> bytes:
             with socket.create_connection((self.master.ip, port), timeout=_PATIENCE_SECONDS) as tcp:
@@ -67,8 +67,10 @@ class Stranger:
     def ask(
         self, request: str, body: bytes = b"", identity: TlsIdentity | None = None, /, **headers: str
     ) -> tuple[int, dict[str, Any]]:
-        """One HTTP request to the API: status and JSON of the answer. ``request``: ``POST /path``. ``headers``:
-        ``content_type="..."`` and the like; the length is sent unless a ``transfer_encoding`` is given."""
+        """Send one HTTP request, such as ``POST /path``, to the API. Return the status and the JSON body.
+
+        Pass headers as ``content_type="..."``. Content-Length is added unless ``transfer_encoding`` is given.
+        """
         fields = {"host": self.master.ip, "connection": "close", **headers}
         if "transfer_encoding" not in headers:
             fields.setdefault("content_length", str(len(body)))
@@ -90,7 +92,7 @@ class Stranger:
 
 
 def _exchange(stream: socket.socket, data: bytes, enough: Enough) -> bytes:
-    """Return what came back. A server that hangs up while it is still being sent to has answered before."""
+    """Send ``data`` and return the response, even if the server disconnects before reading all of it."""
     received = b""
     with contextlib.suppress(OSError):
         stream.sendall(data)

@@ -1,4 +1,4 @@
-"""An adapter for external metrics, registered as KEDA's is, scales a Deployment of a real cluster."""
+"""Tests that an external metrics adapter, registered like KEDA's, scales a Deployment in a real cluster."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ AUTHENTICATION = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-
 
 @contextmanager
 def adapter(cluster: Cluster) -> Iterator[int]:
-    """Serve a queue of 30 to the front proxy alone, for users whom the cluster allows it. Yield the port."""
+    """Serve a queue length of 30, only to the front proxy and only for authorised users. Yield the port."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

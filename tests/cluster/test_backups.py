@@ -1,4 +1,4 @@
-"""A cluster becomes what it was: while it runs, and on hosts that have forgotten everything."""
+"""Tests of backup and restore, both in a running cluster and on hosts that have lost all their data."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _NAME = re.compile(r"orchestr8-\S+\.o8b")
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    """A namespace with a Service of two pods that must never notice anything."""
+    """Yield a namespace with a Service and pods that no restore may disturb."""
     with space(shared_cluster.api, "backups") as made:
         made.create(deployment("web", replicas=2), service("web"), pod("kept"))
         made.live_pods("web", 2)
@@ -29,13 +29,13 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 
 def create_backup(cluster: Cluster) -> str:
-    """Its name, on the master that the kubeconfig names first."""
+    """Create a backup on the kubeconfig's first master, and return its name."""
     (name,) = _NAME.findall(cluster.cli("backup", "create"))
     return str(name)
 
 
 def running(cluster: Cluster, here: Space, *apps: str) -> set[containers.Container]:
-    """The containers of these pods, each with its process."""
+    """Return the running containers of these apps' pods."""
     pods = [pod for app in apps for pod in here.pods(app)]
     return {each for worker in cluster.workers for pod in pods for each in containers.running(worker, pod)}
 
@@ -54,7 +54,7 @@ def test_every_master_has_made_a_backup_by_itself(cluster: Cluster) -> None:
 
 
 def test_a_backup_is_found_whichever_master_has_made_it(cluster: Cluster) -> None:
-    for host in cluster.masters[:0:-1]:  # the command line asks m1 first
+    for host in cluster.masters[:0:-1]:  # the CLI tries m1 first
         name = until(
             "its backup is the newest: names count whole seconds",
             lambda host=host: cluster.api.at(host.ip).request("POST", "/orchestr8/v1/backups", {})["result"]["name"],
@@ -132,7 +132,7 @@ def test_a_file_from_elsewhere_is_verified_and_restored_by_any_client(cluster: C
     damaged.write_bytes(content)
     revision = int(cluster.status()["revision"])
     assert cluster.cli("backup", "restore", str(damaged), "--yes", check=False) == ""
-    # Controllers may write meanwhile; a restore would jump.
+    # Controllers may write in the meantime, but a restore would raise the revision much further.
     assert int(cluster.status()["revision"]) - revision < 1_000, "a damaged file changed the cluster"
     assert "in-the-file" not in [obj["metadata"]["name"] for obj in cluster.api.items(here.path("ConfigMap"))]
     cluster.cli("backup", "restore", str(file), "--yes")
@@ -141,7 +141,7 @@ def test_a_file_from_elsewhere_is_verified_and_restored_by_any_client(cluster: C
 
 
 def fetch(cluster: Cluster, name: str) -> tuple[str, str]:
-    """A backup and the recovery key, out of the cluster's reach."""
+    """Copy a new backup and the recovery key out of the cluster, and return their paths."""
     file, key = cluster.lab.folder / f"{name}.o8b", cluster.lab.folder / f"{name}.key"
     cluster.cli("backup", "get", create_backup(cluster), "-o", str(file))
     key.write_text(cluster.masters[0].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)
@@ -149,7 +149,7 @@ def fetch(cluster: Cluster, name: str) -> tuple[str, str]:
 
 
 def begin_anew(cluster: Cluster, file: str, *options: str) -> dict[str, str]:
-    """The one command on m1, and a start; answers with the lines for the others, by name."""
+    """Restore the backup on m1 and start it. Return the other masters' join commands by name."""
     first = cluster.masters[0]
     command = [ORCHESTR8, "master", "init", f"--restore={file}", f"--name={first.name}", *options]
     printed = first.run(command).stdout
@@ -161,7 +161,7 @@ def begin_anew(cluster: Cluster, file: str, *options: str) -> dict[str, str]:
 
 
 def wait_voters(cluster: Cluster) -> None:
-    """Wait until all masters are connected and vote: each has all that the leader has."""
+    """Wait until all masters are connected voters, which means that they have caught up with the leader."""
     cluster.wait_masters()
     until(
         "all masters vote",

@@ -1,4 +1,4 @@
-"""Wrong, hostile and malformed input: each is refused with words that say why, changes nothing, and service goes on."""
+"""Tests that invalid, hostile and malformed input is rejected with a reason and has no side effects."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ NOW = dt.datetime.now(dt.UTC)
 
 @pytest.fixture(scope="module")
 def rested(shared_cluster: Cluster) -> None:
-    """Nodes that have just come, and pods of other tests on their way out, still have something to tell."""
+    """Wait until new nodes and the terminating pods of other tests have stopped writing."""
     settled(shared_cluster, looks=50)
 
 
 @pytest.fixture
 def stranger(rested: None, cluster: Cluster) -> Iterator[Stranger]:
-    """Yield a stranger, and check afterwards that it did no harm.
+    """Yield a raw client, and check afterwards that it did no harm.
 
-    Whatever it does, the state stays as it was, no master and no worker ends, and no error was a bug.
+    The state must be unchanged, every master and worker must still be running, and no internal error may have occurred.
     """
     before = settled(cluster)
     yield Stranger(cluster)
@@ -49,7 +49,7 @@ def stranger(rested: None, cluster: Cluster) -> Iterator[Stranger]:
 
 
 def settled(cluster: Cluster, looks: int = 3) -> list[int]:
-    """The revisions at which the masters stand and stay, for so many looks in a row."""
+    """Wait until all masters stay at the same revision for ``looks`` polls, and return their revisions."""
     seen: list[list[int]] = []
 
     def look() -> bool:
@@ -61,7 +61,7 @@ def settled(cluster: Cluster, looks: int = 3) -> list[int]:
 
 
 def logged(cluster: Cluster, host: Host, *words: str) -> None:
-    """The master's log has a line with all these words, sooner or later."""
+    """Wait until the master's log has a line that contains all these words."""
     log = cluster.lab.folder / f"{host.name}-master.log"
     until(
         f"{log.name} says {words}",
@@ -70,7 +70,7 @@ def logged(cluster: Cluster, host: Host, *words: str) -> None:
     )
 
 
-# -- the wire between our own processes -----------------------------------------------------------------------------
+# -- the RPC protocol -----------------------------------------------------------------------------------------------
 
 
 def frame(body: bytes) -> bytes:
@@ -159,7 +159,7 @@ def test_what_is_not_tls_is_told_and_closed(cluster: Cluster, stranger: Stranger
 
 
 def join(host: Host, address: str, token: str, name: str, *options: str) -> tuple[int, str]:
-    """Exit code and what is said on standard error, in folders of its own: the host itself has joined already."""
+    """Join with separate directories, since the host has already joined. Return the exit code and stderr."""
     folders = [f"--data-dir=/root/{name}", f"--config-dir=/root/{name}"]
     done = host.run([ORCHESTR8, "join", address, token, f"--name={name}", *folders, *options], check=False)
     return done.returncode, done.stderr

@@ -1,4 +1,4 @@
-"""Test what every client sees after the bootstrap, from two empty lines of set-up to a Service that answers."""
+"""Tests of a newly bootstrapped cluster, from its status to a working Service."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_a_pod_reaches_a_service_and_another_pod_itself(cluster: Cluster, here: 
     here.backends_when("asked", backends)
     targets = " ".join([f"{here.address('asked')}:80", *(f"{ip}:8080" for ip in sorted(backends))])
     script = f"for target in {targets}; do timeout 2 wget -q -O - http://$target/cgi-bin/who || exit 1; done"
-    # The nodes learn of the Service a moment after the API does.
+    # The nodes learn about the Service shortly after the API does.
     again = f"for try in 1 2 3 4 5 6 7 8 9; do if ( {script} ); then exit 0; fi; sleep 0.3; done; exit 1"
     here.create(pod("asking", container(again), restartPolicy="Never"))
     done = here.pod_when("asking", "is done", lambda p: p["status"]["phase"] in ("Succeeded", "Failed"))

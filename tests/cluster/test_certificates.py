@@ -1,4 +1,4 @@
-"""A cluster of its own, whose CA is rotated under load while hosts die, and in which access is withdrawn."""
+"""Tests of CA rotation under load and host failures, and of certificate revocation, on a dedicated cluster."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ def kubeconfig(cluster: Cluster, master: str, file: str, *words: str) -> Path:
 
 
 def kubectl(cluster: Cluster, config: Path) -> str:
-    """Return all that `kubectl get nodes` says with this kubeconfig."""
+    """Return the stdout and stderr of `kubectl get nodes` with this kubeconfig."""
     command = f"HOME={cluster.lab.folder} {KUBECTL} --kubeconfig {config} get nodes -o name 2>&1 || true"
     return cluster.lab.outside(["sh", "-c", command])
 
 
 def as_root(cluster: Cluster, master: str, *words: str) -> subprocess.CompletedProcess[str]:
-    """Run a verb on a master, with the kubeconfig that root has there."""
+    """Run a CLI command on a master, with root's kubeconfig."""
     config = cluster.lab.folder / f"{master}-root.kubeconfig"
     if not config.exists():
         kubeconfig(cluster, master, config.name)
@@ -59,7 +59,7 @@ def as_root(cluster: Cluster, master: str, *words: str) -> subprocess.CompletedP
 
 @contextmanager
 def writing(cluster: Cluster, config: Path, masters: Sequence[str]) -> Iterator[None]:
-    """Write to each of these masters in turn, always over a new connection and never twice; none may fail."""
+    """Write to these masters round-robin, with a new connection each time and no retries. No write may fail."""
     apis = [Api(cluster.inside, config).at(cluster.lab[name].ip) for name in masters]
     stopping, outcomes = threading.Event(), []
 
@@ -85,7 +85,7 @@ def writing(cluster: Cluster, config: Path, masters: Sequence[str]) -> Iterator[
 
 
 class Kept:
-    """Ask over one connection, which is never opened anew."""
+    """A client that uses a single connection and never reconnects."""
 
     def __init__(self, cluster: Cluster, config: Path, host: str, port: int) -> None:
         context = access.ssl_context(access.load([config]))
@@ -125,7 +125,7 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
             assert "has a certificate from the new CA" in said and "\n  jo, vera\n" in said
             assert f"--shut-out {leader},w2" in said
             assert "CA is being rotated" in as_root(own, first, "status").stderr
-            # It comes back without the new CA, as a master that joins now or was away from the start.
+            # It restarts without the new CA, like a master that has just joined or missed the whole rotation.
             own.lab[leader].run(["rm", "-f", "/var/lib/orchestr8/master/pki/authorities.json"])
             own.start_master(leader)
             own.start_worker("w2")
@@ -141,7 +141,7 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
         kept = Kept(own, old, first, API_PORT)
         assert kept.status(NODES) == 200
         own.api, own.kubeconfig = Api(own.inside, new), new
-        own.kill(leader, "master")  # it misses the drop, and needs no help afterwards
+        own.kill(leader, "master")  # it misses the removal of the old CA, and must recover unaided
         with writing(own, new, [first, second]):
             assert "have dropped the old CA" in as_root(own, first, "cert", "rotate-ca", "--finish").stdout
             own.start_master(leader)

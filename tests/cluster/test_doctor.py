@@ -1,4 +1,4 @@
-"""`orchestr8 doctor` on hosts that are really broken: it names the fault, and the command that it prints mends it."""
+"""Tests that `orchestr8 doctor` finds real faults on hosts, and that the commands it prints fix them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def on(host: Host, *words: str, prefix: tuple[str, ...] = ()) -> tuple[int, Repo
 
 
 def failures(report: Report) -> dict[tuple[str, str], dict[str, Any]]:
-    """Return the failures by reason and whom they hurt, but for this machine's own disk when it is very busy."""
+    """Return the failures by reason and affected object, ignoring SlowDisk, which a busy machine can cause."""
     found = (each for each in report["problems"] if each["severity"] == "failure" and each["reason"] != "SlowDisk")
     return {(each["reason"], each["hurts"]): each for each in found}
 
@@ -51,7 +51,7 @@ def failures_when(cluster: Cluster, *expected: tuple[str, str]) -> dict[tuple[st
 
 
 def as_client(cluster: Cluster, line: str, kubeconfig: object = None) -> subprocess.CompletedProcess[str]:
-    """Type a line outside of the hosts."""
+    """Run a shell command on the segment, outside the hosts."""
     path, home = f"{os.path.dirname(ORCHESTR8)}:{os.environ['PATH']}", cluster.lab.folder / "client"
     environment = ["env", f"KUBECONFIG={kubeconfig or cluster.kubeconfig}", f"HOME={home}", f"PATH={path}"]
     command = cluster.lab.outside_command([*environment, "sh", "-c", line])
@@ -59,7 +59,7 @@ def as_client(cluster: Cluster, line: str, kubeconfig: object = None) -> subproc
 
 
 def mend(cluster: Cluster, problem: dict[str, Any]) -> None:
-    """Type the remedy as it was printed, where it says."""
+    """Run the remedy exactly as printed, on the hosts that the problem names or else as a client."""
     for name in problem["hosts"]:
         cluster.lab[name].run(["sh", "-ec", problem["remedy"]])
     if not problem["hosts"]:
@@ -106,7 +106,7 @@ def test_a_sound_cluster_has_no_failure_and_only_administrators_may_ask(cluster:
 def test_dropped_ports_and_a_narrow_path_are_found_and_mended(cluster: Cluster, over_vxlan: None) -> None:
     m2, w2 = cluster.lab["m2"], cluster.lab["w2"]
     with rules([m2], "-A INPUT -p tcp --dport 6443 -j DROP"), rules([w2], "-A INPUT -p udp --dport 4789 -j DROP"):
-        # The node sees the rule of its own firewall, too.
+        # The node also detects the rule in its own firewall.
         expected = [("PortClosed", "master m2"), ("OverlayCut", "node w1")]
         found = failures_when(cluster, *expected, ("FirewallClosesPort", "node w2"))
         assert "port 6443/tcp (its API) from m1, m3, w1, w2" in found[expected[0]]["cause"]
@@ -144,7 +144,7 @@ def test_a_worker_without_any_master_checks_itself(cluster: Cluster) -> None:
     w1 = cluster.lab["w1"]
 
     def without_forwarding() -> dict[tuple[str, str], dict[str, Any]]:
-        w1.run(["sysctl", "-w", "net.ipv4.ip_forward=0"])  # again if the worker has mended it first
+        w1.run(["sysctl", "-w", "net.ipv4.ip_forward=0"])  # repeated in case the worker restores it first
         return failures(on(w1)[1])
 
     found = until("doctor finds it", without_forwarding, holds=lambda found: ("NoForwarding", "node w1") in found)

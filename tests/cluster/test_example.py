@@ -1,4 +1,4 @@
-"""docs/examples/stateful.yaml does what its comments say: names, claims that outlive pods, a policy that holds."""
+"""Tests of docs/examples/stateful.yaml: DNS names, claims that outlive pods, and an enforced NetworkPolicy."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_the_example_with_numbers_claims_and_a_policy(cluster: Cluster, here: Sp
     assert f"Address: {first['status']['podIP']}" in output
 
     def answer(who: str) -> str:
-        """Ask from the pod's network; a static busybox has no client that works."""
+        """Run curl in the pod's network namespace, because static busybox has no working client."""
         asking = here.get("Pod", who)
         host = cluster.lab[asking["spec"]["nodeName"]]
         inside = ["nsenter", "--target", str(containers.only(host, asking).pid), "--net", "--"]

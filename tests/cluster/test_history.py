@@ -1,4 +1,4 @@
-"""What changed is known on every master, outlives one of them, and can be brought back."""
+"""Tests that the change history is on every master, survives a master's failure and can restore objects."""
 
 import json
 
@@ -48,7 +48,7 @@ def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead
     exported = list(yaml.safe_load_all(cluster.cli("export", "-")))
     own = [each["kind"] for each in exported if each["metadata"].get("namespace") == space.name]
     assert own == ["ConfigMap", "Deployment"]
-    for each in exported:  # what the cluster makes for itself has no managers
+    for each in exported:  # objects that the cluster creates itself have no field managers
         if each["metadata"].get("namespace", "kube-system") == "kube-system" and built_in_kind(each):
             kind = by_name(each["kind"])
             resource = Resource(kind.group, kind.version, kind.plural, kind.kind, kind.namespaced)

@@ -1,4 +1,4 @@
-"""Hosts that are no clean lab hosts: their address changes (DHCP), a firewall runs beside us."""
+"""Tests of realistic hosts, whose address changes (DHCP) or which run another firewall."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def here(cluster: Cluster) -> Iterator[Space]:
 
 @contextmanager
 def another_address(host: Host, address: str) -> Iterator[str]:
-    """Change the host's address as DHCP does: the old one goes first."""
+    """Change the host's address as DHCP does, by removing the old one first."""
     _replace(host, host.ip, address)
     try:
         yield address
@@ -48,7 +48,7 @@ def test_the_pods_of_a_worker_are_reached_after_its_address_has_changed(cluster:
     w1, w2 = cluster.workers
     written = w2.run(["cat", DROP_IN]).stdout
     assert "address" not in written
-    # Release 40eb196 wrote the address of the day into this file.
+    # Release 40eb196 wrote the host's current address into this file.
     w2.write(DROP_IN, f"{written}address = {json.dumps(w2.ip)}\n")
     cluster.stop("w2", "worker")
     cluster.start_worker("w2")
@@ -87,7 +87,7 @@ def _an_address_that_the_owner_chose_is_missed(cluster: Cluster, host: Host) -> 
 
 
 def test_no_object_cuts_a_node_off_from_its_masters(cluster: Cluster, here: Space) -> None:
-    """Refused when it comes; left out by the nodes when it is stored; and wrong rules of an earlier run go."""
+    """The API rejects such objects, nodes ignore stored ones, and bad rules from an earlier run are removed."""
     master, w2 = cluster.masters[0], cluster.workers[1]
     ports = [{"name": "rpc", "port": 7443}, {"name": "api", "port": 6443}]
     taker = service("taker", *ports, externalIPs=[master.ip])
@@ -123,7 +123,7 @@ def test_pods_names_and_node_ports_answer_beside_docker_and_ufw(cluster: Cluster
     here.create(deployment("web", replicas=2), service("web", type="NodePort"))
     pods = here.live_pods("web", 2)
     port = here.get("Service", "web")["spec"]["ports"][0]["nodePort"]
-    for host in cluster.workers:  # some distributions drop what comes by another way than its answer would go
+    for host in cluster.workers:  # some distributions enable strict reverse path filtering
         host.run(["sh", "-c", "echo 1 | tee /proc/sys/net/ipv4/conf/*/rp_filter"])
     with rules(cluster.workers, DOCKER, *UFW):
         for pod in pods:

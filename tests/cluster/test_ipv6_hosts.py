@@ -1,4 +1,4 @@
-"""Hosts that have IPv6 addresses only: masters and workers."""
+"""Tests of masters and workers on IPv6-only hosts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NETWORK = "fd00:77::"
 
 
 def without_ipv4(lab: Lab) -> None:
-    """Every host, and the segment's own, gets an IPv6 address; the hosts lose the other."""
+    """Add an IPv6 address to the segment and every host, and remove the hosts' IPv4 addresses."""
     lab.outside(["ip", "address", "add", f"{NETWORK}1/64", "dev", "br0", "nodad"])
     hosts = {host.name: host for host in lab.hosts} | {"registry.lab": lab["registry"]}
     for host in hosts.values():

@@ -1,4 +1,4 @@
-"""The kubelet's API of a real worker: on its port with the API's identities and rights, and through the masters."""
+"""Tests of a real worker's kubelet API: directly, with API authentication and RBAC, and through the masters."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.cluster.space import Space, space
 
 MIB = 2**20
 ROLES, BINDINGS = (f"/apis/rbac.authorization.k8s.io/v1/cluster{what}s" for what in ("role", "rolebinding"))
-# What kube-prometheus' rules and dashboards of compute resources and networks ask for.
+# The series that kube-prometheus' compute and network rules and dashboards query.
 OF_CONTAINERS = {
     "container_cpu_usage_seconds_total",
     "container_cpu_cfs_periods_total",
@@ -35,7 +35,7 @@ OF_NETWORKS = {
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    """A pod on w1 that runs into its limit of CPU, holds 20 MiB and has a claim."""
+    """Run a pod on w1 that is throttled by its CPU limit, uses 20 MiB and has a claim."""
     with space(shared_cluster.api, "kubelet") as made:
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         busy = container(
@@ -53,7 +53,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 
 def ask(cluster: Cluster, path: str, token: str | None = None, method: str = "GET") -> tuple[int, str]:
-    """Ask w1 with its certificate checked: as the administrator, or with this token and no certificate."""
+    """Send a request to w1 and verify its certificate. Authenticate with ``token``, or else as the admin."""
     context = access.ssl_context(access.load([cluster.kubeconfig]))
     if token is not None:
         context = ssl.create_default_context(cadata=b"".join(context.get_ca_certs(binary_form=True)))
@@ -62,7 +62,7 @@ def ask(cluster: Cluster, path: str, token: str | None = None, method: str = "GE
     def get() -> tuple[int, str]:
         connection = http.client.HTTPSConnection(cluster.lab["w1"].ip, port, context=context, timeout=30)
         try:
-            for _ in range(2):  # the connection is kept
+            for _ in range(2):  # checks that the connection stays open
                 connection.request(method, path, headers={"Authorization": f"Bearer {token}"} if token else {})
                 answer = connection.getresponse()
                 status, text = answer.status, answer.read().decode()

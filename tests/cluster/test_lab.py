@@ -1,4 +1,4 @@
-"""The test bed itself: what other tests take for granted about it."""
+"""Tests of the lab itself, covering the properties that other tests rely on."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_hosts_keep_files_to_themselves_over_a_power_cut_but_not_run_and_not_the
 
 
 def test_hosts_do_not_see_what_orchestr8_has_on_the_machine(lab: Lab) -> None:
-    """Run on a machine whose /etc has it; only the processes of this test see that one."""
+    """Create /etc/orchestr8 in a mount namespace that only this test's processes see."""
     own = lab.folder / "own"
     for layer in ("upper", "work"):
         (own / layer).mkdir(parents=True)

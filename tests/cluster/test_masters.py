@@ -1,4 +1,4 @@
-"""Masters that die, freeze or are cut off: what was acknowledged stays, watches go on, pods never notice."""
+"""Tests that acknowledged writes, watches and pods survive masters that die, freeze or are partitioned."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _WRITERS = 4
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    """A namespace with a Service of three pods that runs all through."""
+    """Yield a namespace with a Service of three pods that runs throughout this module."""
     with space(shared_cluster.api, "masters") as made:
         made.create(deployment("web", replicas=3), service("web"))
         made.live_pods("web", 3)
@@ -35,7 +35,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 @contextmanager
 def writing(cluster: Cluster, namespace: str) -> Iterator[dict[str, Any]]:
-    """Clients write all the time while the block runs; what they were told is in the dictionary at its end."""
+    """Write continuously during the block. The yielded dictionary holds the results afterwards."""
     writes: dict[str, Any] = {}
     program = [sys.executable, "-m", "tests.cluster.writers", str(cluster.kubeconfig), namespace, str(_WRITERS)]
     process = cluster.lab.popen_outside(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -56,7 +56,7 @@ def others(cluster: Cluster, leader: str) -> list[Host]:
 
 
 def assert_all_there(here: Space, writes: dict[str, Any]) -> None:
-    """Every acknowledged write, at the revision that was told, and no write twice."""
+    """Check that every acknowledged write is stored at its acknowledged revision."""
     stored = {obj["metadata"]["name"]: obj["metadata"]["resourceVersion"] for obj in here.objects("ConfigMap")}
     lost = {name: revision for name, revision in writes["acknowledged"].items() if stored.get(name) != revision}
     assert not lost, f"{len(lost)} of {len(writes['acknowledged'])} acknowledged writes: {list(lost)[:5]}"
@@ -111,7 +111,8 @@ def test_the_controllers_go_on_after_the_leaders_death(cluster: Cluster, here: S
     leader = cluster.leader()
     cluster.kill(leader, "master")
     until("another leads", cluster.leader, holds=lambda name: name != leader, seconds=60)
-    living = f"--server=https://{others(cluster, leader)[0].ip}:{API_PORT}"  # the kubeconfig may name the dead one
+    # the kubeconfig may point to the dead master
+    living = f"--server=https://{others(cluster, leader)[0].ip}:{API_PORT}"
     cluster.kubectl(living, "scale", "-n", here.name, "deployment/scaled", "--replicas=3", timeout_seconds=90)
     here.backends_when("scaled", {pod["status"]["podIP"] for pod in here.live_pods("scaled", 3)})
     here.delete("Deployment", "scaled")
@@ -216,6 +217,6 @@ def _answers(cluster: Cluster) -> bool:
 
 
 def _ready_since(node: dict[str, Any]) -> str:
-    """Return when the node became ready, or the complaint that it is not."""
+    """Return when the node became ready, or a message if it is not ready."""
     (ready,) = [each for each in node["status"]["conditions"] if each["type"] == "Ready"]
     return str(ready["lastTransitionTime"]) if is_ready(node) else f"not ready: {ready}"

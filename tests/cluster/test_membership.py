@@ -1,7 +1,7 @@
-"""The masters change while the cluster works: added, removed, replaced, moved, and founded anew from one survivor.
+"""Tests of adding, removing, replacing and readdressing masters, and of recovery from a single survivor.
 
-One cluster of its own for all tests here, in their order: m1, m2, m3 and a worker at first, m4 and m5 to come. A pod
-runs all through and must not notice anything.
+The tests run in order on one dedicated cluster. It starts with m1, m2, m3 and a worker, and m4 and m5 join later. One
+pod runs throughout and must not be disturbed.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def grown(session_lab_of: MakeLab) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def container_id(grown: Cluster) -> str:
-    """Return the container id of the pod that runs all through."""
+    """Return the container id of the pod that runs throughout."""
     space = Space(grown.api, "default")
     space.create(pod("p"))
     return _container(space.pod_when("p", "runs", lambda pod: pod["status"].get("phase") == "Running"))
@@ -43,7 +43,7 @@ def container_id(grown: Cluster) -> str:
 
 @pytest.fixture
 def cluster(grown: Cluster, container_id: str) -> Iterator[Cluster]:
-    """Yield the cluster with every voter there; check afterwards that the pod is the same and a write goes through."""
+    """Yield the cluster with all voters healthy. Check afterwards that the pod is undisturbed and writes work."""
     healthy(grown)
     yield grown
     now = healthy(grown)
@@ -86,7 +86,7 @@ def test_masters_are_demoted_promoted_made_to_lead_and_removed(cluster: Cluster)
     client(cluster, "master", "remove", "m4")
     assert set(roles(cluster)) == {"m1", "m2", "m3"}
     settled = healthy(cluster)
-    # Its disk and its certificate come back.
+    # Restart the removed master with its old disk and certificate.
     _stop(cluster, "m4")
     cluster.start_master("m4")
     alone = cluster.lab["m4"].ip
@@ -124,7 +124,8 @@ def test_all_masters_change_their_addresses_one_after_another(cluster: Cluster) 
         _stop(cluster, name)
         host.run(["ip", "address", "add", f"{new}/24", "dev", "eth0"])
         host.run(["ip", "address", "delete", f"{host.ip}/24", "dev", "eth0"])
-        host.run(["ip", "address", "add", f"{new}/24", "dev", "eth0"], check=False)  # a secondary goes with its primary
+        # deleting a primary address also deletes its secondaries
+        host.run(["ip", "address", "add", f"{new}/24", "dev", "eth0"], check=False)
         host.write("/etc/orchestr8/master.d/90-address.toml", f'[master]\naddress = "{new}"\n')
         cluster.start_master(name)
         until(
@@ -133,7 +134,7 @@ def test_all_masters_change_their_addresses_one_after_another(cluster: Cluster) 
             holds=lambda addresses, name=name, new=new: addresses[name] == f"{new}:7443",  # type: ignore[misc]
         )
         healthy(cluster)
-    # The kubeconfig and the worker's settings name no address that is left; both have learned.
+    # None of the addresses in the kubeconfig or the worker's settings exist now, so both have learned the new ones.
     assert client(cluster, "get", "nodes", "--no-headers").stdout.split()[:2] == ["w1", "Ready"]
     written = cluster.lab["m1"].run([ORCHESTR8, "kubeconfig"]).stdout
     assert all(f"https://{PREFIX}.{number}:6443" in written for number in (201, 202, 203))
@@ -152,7 +153,7 @@ def test_when_two_of_three_are_lost_the_survivor_goes_on_in_a_new_epoch(cluster:
     cluster.start_master("m1")
     alone = healthy(cluster, voters={"m1"})
     assert alone["epoch"] == 1
-    # One of the lost comes back with what it had: it is refused, and takes part with a fresh copy once it is added.
+    # A lost master restarts with its old data. It is rejected, and gets a fresh copy once it is added again.
     cluster.start_master("m2")
     until(
         "m2 hears that it is out",
@@ -170,7 +171,7 @@ def test_when_two_of_three_are_lost_the_survivor_goes_on_in_a_new_epoch(cluster:
 
 
 def healthy(cluster: Cluster, voters: set[str] | None = None) -> dict[str, Any]:
-    """The list of the masters, once all voters (``voters``, if given) are there and up to date."""
+    """Wait until all voters (exactly ``voters``, if given) are connected and caught up. Return the list."""
 
     def holds(listing: dict[str, Any]) -> bool:
         masters = [each for each in listing["masters"] if each["role"] != "learner"]
@@ -196,7 +197,7 @@ def roles(cluster: Cluster) -> dict[str, str]:
 def client(
     cluster: Cluster, *words: str, check: bool = True, stdin: str | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """`orchestr8 ...` of the administrator, on the segment."""
+    """Run `orchestr8 ...` as the administrator, on the segment."""
     command = cluster.lab.outside_command(_argv(cluster, ORCHESTR8, *words))
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=60)
     assert not check or done.returncode == 0, f"{' '.join(words)}: {done.returncode}\n{done.stdout}{done.stderr}"
@@ -209,10 +210,10 @@ def _argv(cluster: Cluster, *words: str) -> list[str]:
 
 
 def _status_at(cluster: Cluster, ip: str) -> str:
-    """Return what the master at this address alone says."""
+    """Return the warnings, or the error, from the master at this address."""
     try:
         status = cluster.api.at(ip).get("/orchestr8/v1/status")
-    except Unreachable as error:  # this includes the refusal of a replaced master
+    except Unreachable as error:  # includes the error from a replaced master
         return str(error)
     return "".join(f"warning: {each}\n" for each in status["warnings"])
 

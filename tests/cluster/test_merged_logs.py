@@ -1,4 +1,4 @@
-"""Logs of a whole workload, of deleted pods and the history of usage, with real containers on both workers."""
+"""Tests of merged workload logs, logs of deleted pods and usage history, with real containers on both workers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.cluster.manifests import container, pod
 from tests.cluster.space import space
 
 STATE = "/var/lib/orchestr8/worker"
-# More than is kept of a deleted pod, then a line that conmon cuts into pieces, and last words.
+# Prints more than is retained for a deleted pod, then a line that conmon splits, and a final line on SIGTERM.
 TALKER = (
     "trap 'echo ERROR goodbye from $(hostname); exit 0' TERM; yes $(printf %0200d 0) | head -n 8000;"
     "printf 'long %020000d\\n' 7; echo WARN hello from $(hostname); while true; do sleep 0.2; done"

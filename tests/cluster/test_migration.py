@@ -1,4 +1,4 @@
-"""The examples of docs/guide/migrate.md run as that page says: a Compose project, a Swarm stack, k3s and Nomad."""
+"""Tests that the Compose, Swarm, k3s and Nomad examples work as docs/guide/migrate.md describes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.space import Space, space
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "docs" / "examples" / "migrate"
-LONG_SECONDS = 330  # longer than the verbs wait themselves, so that they can say what they waited for
+LONG_SECONDS = 330  # longer than the commands' own timeouts, so that they can report what they waited for
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ def test_a_service_that_ends_without_saying_so_is_told_what_to_say(
     (tmp_path / "compose.yaml").write_text("services: {once: {image: 'registry.lab:5000/web:1', command: 'true'}}")
     command = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={tmp_path}", ORCHESTR8, "compose", "-p", shop.name]
 
-    def up() -> str:  # it is ready for the moment that it runs, and `up` may see that
+    def up() -> str:  # the service is briefly ready while it runs, so `up` may succeed
         line = [*command, "-f", str(tmp_path / "compose.yaml"), "up"]
         return cluster.lab["m1"].run(line, check=False, timeout_seconds=LONG_SECONDS).stderr
 

@@ -1,6 +1,6 @@
-"""The network between nodes as an operator meets it: what status says, what is refused, what stays encrypted.
+"""Tests of the overlay network as an operator sees it: status, required encryption and key rotation.
 
-The lab's kernel may have no WireGuard: then the workers of the last test are started with wireguard-go.
+If the lab's kernel has no WireGuard, the last test starts the workers with wireguard-go.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def here(cluster: Cluster) -> Iterator[Space]:
 
 @pytest.fixture
 def settings(cluster: Cluster) -> Iterator[None]:
-    """Reset the settings at the end, as if no operator had ever set them, and leave nothing of their effects."""
+    """Delete the settings after the test, and wait until their effects are undone."""
     yield
     put(cluster, {"encrypt": "none"})
     condition_when(cluster, "NetworkUnavailable", "False")
@@ -46,7 +46,7 @@ def settings(cluster: Cluster) -> Iterator[None]:
 
 
 def put(cluster: Cluster, network: dict[str, Any]) -> None:
-    """``spec.network``, whether there is an object or not."""
+    """Set ``spec.network``, and create the ClusterSettings object if necessary."""
     if cluster.api.items(SETTINGS):
         change = {"spec": {"network": {"encrypt": None, "overlay": None, **network}}}
         cluster.api.request("PATCH", f"{SETTINGS}/cluster", change, media_type="application/merge-patch+json")
@@ -56,7 +56,7 @@ def put(cluster: Cluster, network: dict[str, Any]) -> None:
 
 
 def condition_when(cluster: Cluster, kind: str, status: str, *nodes: str, seconds: float = 40) -> list[dict[str, Any]]:
-    """Return the condition of all nodes, or of those named, as soon as it has this status."""
+    """Wait until the condition has this status on the named nodes, or on all nodes, and return it for each."""
 
     def look() -> list[dict[str, Any]]:
         return [

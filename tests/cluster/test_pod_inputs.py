@@ -1,7 +1,4 @@
-"""Test what a container is given and how it is reached.
-
-It is given an image, an environment, volumes, limits and a network with its neighbours.
-"""
+"""Tests of a container's image, environment, volumes, limits and network, and of logs and exec."""
 
 from __future__ import annotations
 
@@ -36,7 +33,7 @@ def secret(name: str, **data: str) -> Object:
 
 
 def printed(cluster: Cluster, here: Space, name: str) -> list[str]:
-    """Return what a pod that runs to its end printed, line by line."""
+    """Wait for a pod to succeed, and return its output lines."""
     done = here.pod_when(name, "has ended", lambda p: p["status"]["phase"] in ("Succeeded", "Failed"))
     text = cluster.kubectl("logs", "-n", here.name, name)
     assert done["status"]["phase"] == "Succeeded", f"{done['status']}\n{text}"
@@ -44,13 +41,13 @@ def printed(cluster: Cluster, here: Space, name: str) -> list[str]:
 
 
 def last_end(pod: Object) -> Object:
-    """Return how the container before the present one ended; {} if there was none."""
+    """Return the terminated state of the previous container, or {} if there was none."""
     terminated: Object = pod["status"]["containerStatuses"][0].get("lastState", {}).get("terminated", {})
     return terminated
 
 
 def waiting_for(pod: Object) -> str:
-    """The reason why its first container does not run; "" if it does."""
+    """Return the waiting reason of the pod's first container, or "" if it is not waiting."""
     statuses = pod["status"].get("containerStatuses") or [{"state": {}}]
     return str(statuses[0]["state"].get("waiting", {}).get("reason", ""))
 
@@ -89,7 +86,7 @@ def test_the_environment_comes_from_values_maps_secrets_and_fields(cluster: Clus
 
 def test_no_disk_tells_a_secret_before_and_after_the_keys_are_renewed(cluster: Cluster, here: Space) -> None:
     def files_with_secret() -> dict[str, str]:
-        """Return where the Secret's value is in the clear, or as the API writes it."""
+        """Return each host's files that contain the Secret's value, in plaintext or base64."""
         state = "/var/lib/orchestr8/master/raft", "/var/lib/orchestr8/worker/assignments"
         search = ["grep", "-rlE", "hunter2|aHVudGVyMg", *state]
         return {host.name: host.run(search, check=False).stdout for host in (*cluster.masters, *cluster.workers)}
@@ -207,7 +204,7 @@ def test_the_absence_of_an_image_is_told(cluster: Cluster, here: Space) -> None:
     here.delete("Pod", "never")
 
 
-# -- reaching it --------------------------------------------------------------------------------------------------
+# -- logs and exec ------------------------------------------------------------------------------------------------
 
 
 def test_logs_and_commands_reach_any_worker_through_any_master(cluster: Cluster, here: Space) -> None:

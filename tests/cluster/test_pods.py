@@ -1,4 +1,4 @@
-"""Test what becomes of a pod's containers: ends, restarts, probes, hooks and signals, each as Kubernetes defines it."""
+"""Tests that container exits, restarts, probes, hooks and signals behave as in Kubernetes."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ def ended(pod: Object) -> bool:
 
 
 def status_of(pod: Object, name: str = "main") -> dict[str, Any]:
-    """Return the named container's status; until the node reports one, that of a container that never ran."""
+    """Return the named container's status, or a placeholder if the node has not reported one yet."""
     statuses: list[dict[str, Any]] = pod["status"].get("containerStatuses", [])
     return next((each for each in statuses if each["name"] == name), {"restartCount": 0, "state": {}})
 
 
 def last_end(pod: Object) -> dict[str, Any]:
-    """Return how the container before the present one ended; {} if there was none."""
+    """Return the terminated state of the previous container, or {} if there was none."""
     terminated: dict[str, Any] = status_of(pod).get("lastState", {}).get("terminated", {})
     return terminated
 
 
-# -- ends -------------------------------------------------------------------------------------------------------
+# -- exits ------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.conformance("Container Runtime, Restart Policy, Pod Phases", "Kubelet, failed pod, terminated reason")
@@ -248,7 +248,7 @@ def until_gone(here: Space, name: str) -> None:
 
 
 def end_of(host: Host, pod: Object) -> str:
-    """The exit code of the pod's container, as Podman noted it."""
+    """Return the exit code of the pod's container, as Podman recorded it."""
     ends = [
         event
         for event in containers.podman_events(host)

@@ -1,4 +1,4 @@
-"""A static pod on a real worker: its file decides, and its mirror shows it to every client."""
+"""Tests of a static pod on a real worker: only its file controls it, and clients see its mirror pod."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_a_static_pod_follows_its_file_and_nothing_else(cluster: Cluster) -> Non
         host.write(FILE, json.dumps(manifest))
 
     def mirror_when(what: str, other_than: str = "") -> tuple[str, str, str]:
-        """Wait for a live mirror with another uid. Return that, the static pod's uid, and the container's id."""
+        """Wait for a live mirror with a new uid. Return its uid, the static pod's uid and the container's id."""
         (mirror,) = until(
             what,
             lambda: here.pods("still"),

@@ -1,4 +1,4 @@
-"""Services while things change below them: a client that asks 20 times a second sees nothing of it."""
+"""Tests that a client sending 20 requests a second to a Service sees no failures while its pods change."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.cluster.traffic import Seen, answering, traffic
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    """A namespace with Deployment and Service ``web``."""
+    """Yield a namespace with the Deployment and Service ``web``."""
     with space(shared_cluster.api, "traffic") as made:
         made.create(deployment("web", replicas=3), service("web"))
         yield made
@@ -29,7 +29,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 @pytest.fixture
 def web(cluster: Cluster, here: Space) -> Space:
-    """The same, when three pods answer on every worker, whatever an earlier test did to them."""
+    """Return the namespace once every worker reaches all three pods again."""
     names = {each["metadata"]["name"] for each in here.live_pods("web", 3)}
     for worker in cluster.workers:
         until(
@@ -149,7 +149,7 @@ def test_one_service_has_the_same_port_for_udp_and_tcp(cluster: Cluster, here: S
     only = here.pod_when("both", "runs", is_live)
     here.backends_when("both", {only["status"]["podIP"]})
     address, host = here.address("both"), cluster.lab[only["spec"]["nodeName"]]
-    # The image has no program that answers datagrams: one of the machine's own runs in the pod's network.
+    # The image has no UDP server, so run one from the machine in the pod's network namespace.
     inside = ["nsenter", f"--net=/proc/{containers.only(host, only).pid}/ns/net"]
     wait_listening(host.popen([*inside, *backend("the-pod")], stdout=subprocess.PIPE))
     for worker in cluster.workers:
@@ -189,5 +189,5 @@ def test_a_killed_process_runs_again_and_only_that_pod_restarts(cluster: Cluster
 
 
 def _service_rules(ruleset: str) -> str:
-    """Return only the lines that lead somewhere: a pod's own address is elsewhere in the table as well."""
+    """Return only the DNAT rules, because a pod's address also appears elsewhere in the table."""
     return "\n".join(line for line in ruleset.splitlines() if "dnat" in line)

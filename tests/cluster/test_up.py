@@ -1,4 +1,4 @@
-"""One host alone: `orchestr8 up`, then the example, as the README tells a newcomer."""
+"""Tests of the README's single-host quick start: `orchestr8 up`, then the example."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_a_newcomer_runs_the_example_on_one_host(lab_of: MakeLab) -> None:
 
 
 def _the_host_gets_another_address(host: Host) -> None:
-    """All follows: the node, its pods' way to the API, the API's certificate."""
+    """Check that the node, the API endpoints and the API's certificate follow the new address."""
     address = "10.77.0.99"
     host.run(["ip", "address", "add", f"{address}/24", "dev", "eth0"])
 

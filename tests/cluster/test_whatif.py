@@ -1,4 +1,4 @@
-"""What `orchestr8 whatif` foresees is what the cluster then does."""
+"""Tests that the predictions of `orchestr8 whatif` match what the cluster then does."""
 
 import json
 from collections import Counter
@@ -13,7 +13,7 @@ QUICK = [container("trap exit TERM; sleep 1000000 & wait")]
 
 
 def placement(space):
-    """Count the pods of each app by their nodes; None while one is still starting or ending."""
+    """Count the pods per app and node. Return None while any pod is starting or terminating."""
     pods = space.objects("Pod")
     if any("nodeName" in pod["spec"] and not is_live(pod) for pod in pods):
         return None

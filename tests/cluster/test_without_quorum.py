@@ -1,4 +1,4 @@
-"""Test every client without a quorum. What still answers says how old it is; what does not says why and what to do."""
+"""Tests of clients without a quorum: stale reads report their age, and errors give the cause and the fix."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _AGE = re.compile(r"^\(stale: (\d+) s old, answered by (m\d)\)$", re.MULTILINE)
 
 @dataclass(frozen=True)
 class Survivor:
-    """One master of three, and who is missing."""
+    """The surviving master of three, and the names of the lost ones."""
 
     cluster: Cluster
     name: str
@@ -30,7 +30,7 @@ class Survivor:
         """Run the program as the administrator, from the segment."""
         home = self.cluster.lab.folder / "client"
         argv = ["env", f"KUBECONFIG={self.cluster.kubeconfig}", f"HOME={home}", program, *words]
-        if program == KUBECTL:  # which knows one server only
+        if program == KUBECTL:  # kubectl cannot fail over to another server
             argv.append(f"--server=https://{self.cluster.lab[self.name].ip}:{API_PORT}")
         command = self.cluster.lab.outside_command(argv)
         return subprocess.run(command, capture_output=True, text=True, timeout=30)
@@ -45,7 +45,7 @@ class Survivor:
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    """A pod that has said something runs all through."""
+    """Yield a namespace with a pod that has logged a line and runs throughout this module."""
     with space(shared_cluster.api, "no-quorum") as made:
         made.create(pod("p", container("echo said before; exec sleep 1000")))
         made.pod_when("p", "runs", lambda pod: pod["status"].get("phase") == "Running")
@@ -54,7 +54,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 @pytest.fixture
 def survivor(cluster: Cluster, here: Space) -> Survivor:
-    """A follower; the leader and the other one are killed."""
+    """Kill the leader and one follower, and return the remaining follower."""
     leader = cluster.leader()
     name = next(master.name for master in cluster.masters if master.name != leader)
     lost = sorted(master.name for master in cluster.masters if master.name != name)
@@ -86,7 +86,7 @@ def test_status_and_stale_reads_answer_with_their_age(survivor: Survivor) -> Non
         assert [by for _, by in _AGE.findall(answer.stderr)] == [survivor.name], answer.stderr
     raw = survivor.run(KUBECTL, "get", "--raw", "/api/v1/namespaces/no-quorum/pods/p?resourceVersion=0").stdout
     assert json.loads(raw)["status"]["phase"] == "Running"
-    # Started again it has heard nobody, but knows when its disk was written last.
+    # After a restart it has had no contact with other masters, but it knows when its disk was last written.
     survivor.cluster.kill(survivor.name, "master")
     survivor.cluster.start_master(survivor.name)
     again = until(

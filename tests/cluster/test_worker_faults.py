@@ -1,4 +1,4 @@
-"""Rows 11 to 14 of the fault matrix on a worker: cut off for a moment or for long, Podman gone or hung."""
+"""Tests of worker faults: short and long partitions, a frozen worker, and a dead or hung Podman."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ def test_three_seconds_without_a_word_change_nothing(cluster: Cluster, here: Spa
     here.pod_when("stays", "runs", is_live)
     running, before = containers.running(w1), node(cluster, "w1")
     cluster.lab.isolate("w1")
-    time.sleep(_SHORT_CUT_SECONDS)  # the fault itself
+    time.sleep(_SHORT_CUT_SECONDS)  # the duration of the partition
     dropped = cluster.lab.fault_packets("w1")
     cluster.lab.heal()
     assert dropped > 0
     here.patch("Pod", "stays", {"metadata": {"annotations": {"seen": "yes"}}})
     here.create(pod("new", nodeName="w1"))
-    here.pod_when("new", "runs", is_live)  # the node is in touch again
+    here.pod_when("new", "runs", is_live)  # the node has reconnected
     now = node(cluster, "w1")
     kinds = [each["type"] for each in before["status"]["conditions"]]
     assert [condition(now, kind)["lastTransitionTime"] for kind in kinds] == [
@@ -75,7 +75,7 @@ def test_the_name_of_a_stateful_pod_runs_once_while_its_node_is_cut_off_fenced_a
     name = mine[0]
     kept = containers.only(away, pods[name])
     cluster.lab.isolate(away.name)
-    # The Deployment's pod of that node is replaced: the node is given up, and still the set's name is not run again.
+    # The Deployment's pod is replaced, so the node counts as lost, but the StatefulSet's pod is still not re-created.
     until(
         "the Deployment is whole again on the other node",
         lambda: [each for each in here.pods("web") if each["spec"].get("nodeName") == other.name and is_live(each)],
@@ -98,7 +98,7 @@ def test_the_name_of_a_stateful_pod_runs_once_while_its_node_is_cut_off_fenced_a
 
 
 def test_a_worker_without_processor_time_keeps_its_pods(cluster: Cluster, here: Space) -> None:
-    """Its kernel still answers. The pod that gives up early is the clock: a dead host's pods are gone by then."""
+    """The kernel still responds. A dead host would lose its pods before the short toleration here expires."""
     starved, _ = cluster.workers
     unreachable = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"}
     early = [{**unreachable, "tolerationSeconds": 6}]
@@ -186,7 +186,7 @@ def test_a_worker_that_starts_without_podman_says_so_itself_and_finds_its_pods_l
     cluster: Cluster, here: Space
 ) -> None:
     w1 = cluster.lab["w1"]
-    patient = [{"operator": "Exists"}]  # how long the worker takes to start is not what is tested
+    patient = [{"operator": "Exists"}]  # the worker's startup time is not under test
     here.create(pod("stays", nodeName="w1", tolerations=patient))
     here.pod_when("stays", "runs", is_live)
     running = containers.running(w1)

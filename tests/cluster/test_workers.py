@@ -1,4 +1,4 @@
-"""Workers that crash, lose their Podman, are cut off, lose power or are alone: pods outlive what they can outlive."""
+"""Tests of pods on workers that crash, lose Podman, are partitioned, lose power or cannot reach any master."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.cluster.manifests import deployment, pod, service
 from tests.cluster.space import Space, space
 from tests.cluster.traffic import answering, traffic
 
-# The pod stays bound to a silent node for so long that no test waits for its end.
+# Keep the pod bound to an unreachable node for longer than any test runs.
 STAYS = [
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 600}
     for taint in ("not-ready", "unreachable")
@@ -37,7 +37,7 @@ def node_of(cluster: Cluster, pod: dict[str, Any]) -> Host:
 
 
 def on(host: Host, pods: list[dict[str, Any]]) -> set[str]:
-    """The addresses of those that are on this node."""
+    """Return the addresses of the pods that are on this node."""
     return {each["status"]["podIP"] for each in pods if each["spec"]["nodeName"] == host.name}
 
 
@@ -64,7 +64,7 @@ def test_a_worker_that_is_killed_and_started_again_finds_its_pods_untouched(clus
         assert containers.running(w1) == before
         cluster.start_worker("w1")
         node_when(cluster, w1, ready=True)
-        # What happens after the restart is seen and mended as before it.
+        # Changes after the restart are reconciled as before.
         here.patch("Pod", victim["metadata"]["name"], {"metadata": {"annotations": {"seen": "yes"}}})
     assert requests.sent and not requests.failed
     assert containers.running(w1) == before

@@ -1,8 +1,8 @@
-"""A client that never stops asking: ``python traffic.py ADDRESS PERIOD_SECONDS PATIENCE_SECONDS``, beside a test.
+"""Send requests continuously during a test: ``python traffic.py ADDRESS PERIOD_SECONDS PATIENCE_SECONDS``.
 
-Asks again and again, each time over a new connection with so long to be made, until its standard input ends; then
-prints JSON: ``{"sent": n, "failed": ["12.345 s: why", ...], "answered": {"first word of the answer": n}}``. Needs only
-the standard library, so that it runs on any host and costs no start-up time.
+Each request uses a new connection, with PATIENCE_SECONDS as the connect timeout. When standard input closes, the
+program prints ``{"sent": n, "failed": ["12.345 s: why", ...], "answered": {"first word of the response": n}}``. It uses
+only the standard library, so it runs on any host and starts quickly.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
     from tests.cluster.lab import Host
 
 _PERIOD_SECONDS = 0.05
-_ANSWER_SECONDS = 10  # the kernel makes a connection at once, but on a busy machine the pod waits for the processor
+_ANSWER_SECONDS = 10  # the kernel accepts connections immediately, but on a busy machine the pod waits for CPU
 
 
 @dataclass
 class Seen:
-    """Hold what the program prints, filled in at the end of the block. ``answered`` counts the answers of each pod."""
+    """The results, which are filled in at the end of the block. ``answered`` counts the responses per pod."""
 
     sent: int = 0
     failed: list[str] = field(default_factory=list)
@@ -38,7 +38,7 @@ class Seen:
 
 
 def answering(host: Host, address: str, requests: int = 20) -> set[str]:
-    """The pods that answer so many requests from the host to ``address``; "" stands for those without an answer."""
+    """Send requests from the host to ``address``, and return the responding pods, with "" for no response."""
     ask = f"curl -s --max-time 2 http://{address}/cgi-bin/who || echo"
     output = host.run(["sh", "-c", f"for n in $(seq {requests}); do {ask}; done"], timeout_seconds=120).stdout
     return {line.partition(" ")[0] for line in output.splitlines()}
@@ -46,8 +46,10 @@ def answering(host: Host, address: str, requests: int = 20) -> set[str]:
 
 @contextmanager
 def traffic(host: Host, address: str, *, patience_seconds: float = 1) -> Iterator[Seen]:
-    """A client on the host asks the web image's ``who`` 20 times a second while the block runs. ``address``: host or
-    host:port. With one second a connection that had to be tried again counts as failed."""
+    """Request the web image's ``who`` page from the host 20 times a second during the block.
+
+    ``address`` is a host or host:port. With the default timeout of one second, a retransmitted SYN counts as a failure.
+    """
     seen = Seen()
     program = [sys.executable, __file__, address, str(_PERIOD_SECONDS), str(patience_seconds)]
     process = host.popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)

@@ -1,4 +1,4 @@
-"""A watch on one master, kept open by a thread: what came, in order, and whether it ended."""
+"""A watch on one master, with a thread that records its events and how it ended."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.cluster.lab import Host
 
 
 class Watcher:
-    """``events``: as they came. ``ended``: why the connection is gone, "" while it is open."""
+    """An open watch. ``events`` are in arrival order, and ``ended`` is why it closed, or "" while it is open."""
 
     def __init__(self, api: Api, master: Host, path: str, revision: str) -> None:
         url = f"{path}?watch=1&allowWatchBookmarks=true&resourceVersion={revision}"
@@ -24,7 +24,7 @@ class Watcher:
         self._thread.start()
 
     def names(self) -> list[str]:
-        """Return the names of the objects, in the order in which their events came."""
+        """Return the names of the objects, in event order."""
         return [event["object"]["metadata"]["name"] for event in self.events if event["type"] != "BOOKMARK"]
 
     def revisions(self) -> list[int]:
@@ -47,7 +47,7 @@ class Watcher:
 
 @contextmanager
 def watching(api: Api, master: Host, path: str) -> Iterator[Watcher]:
-    """Watch everything at ``path``, a list's path, from now on."""
+    """Watch the collection at ``path``, starting at the current revision."""
     revision = api.get(path)["metadata"]["resourceVersion"]
     watcher = Watcher(api, master, path, revision)
     try:

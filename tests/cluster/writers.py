@@ -1,9 +1,8 @@
-"""Clients that never stop writing: ``python -m tests.cluster.writers KUBECONFIG NAMESPACE COUNT``.
+"""Write continuously: ``python -m tests.cluster.writers KUBECONFIG NAMESPACE COUNT``.
 
-COUNT writers create ConfigMaps until standard input ends; each write has a name of its own and 3 s to be answered, and
-the next one goes to the next master when it is not. Then prints JSON: ``{"acknowledged": {name: resourceVersion},
-"tried": n}``; after the first acknowledged write of each writer it says ``writing``. What was tried and is not
-acknowledged may be there or not.
+COUNT writers create uniquely named ConfigMaps until standard input closes. If a write fails or takes more than 3 s, the
+writer moves to the next master. The program prints ``writing`` once every writer has an acknowledged write, and finally
+``{"acknowledged": {name: resourceVersion}, "tried": n}``. An unacknowledged write may or may not be stored.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ class Writer:
         self._first_server = number
 
     async def run(self, stopping: trio.Event) -> None:
-        """Write until ``stopping`` is set; the write that is under way then is still waited for."""
+        """Write until ``stopping`` is set, and finish the write that is in progress."""
         servers = self._cluster.servers
         while not stopping.is_set():
             start = self._first_server % len(servers)

@@ -1,1 +1,1 @@
-"""Test clients against a whole cluster: kubectl and the Python client, unmodified, and our own command line."""
+"""Tests of clients against a full cluster: unmodified kubectl, the Python client and our CLI."""

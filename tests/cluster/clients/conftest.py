@@ -1,4 +1,4 @@
-"""Provide the cluster that the clients talk to, with a namespace for each test."""
+"""Fixtures for client tests: kubectl and our CLI on the shared cluster, with a namespace per test."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.cluster.lab.inside import entered
 
 @pytest.fixture(scope="package")
 def viewer_kubeconfig(shared_cluster: Cluster) -> Path:
-    """Return the kubeconfig of somebody who may read everything but Secrets."""
+    """Return the kubeconfig of a user who can read everything except Secrets."""
     file = shared_cluster.lab.folder / "viewer.kubeconfig"
     file.write_text(shared_cluster.masters[0].run([ORCHESTR8, "kubeconfig", "--viewer=vera"]).stdout)
     return file
@@ -22,9 +22,9 @@ def viewer_kubeconfig(shared_cluster: Cluster) -> Path:
 
 @pytest.fixture
 def namespace(shared_cluster: Cluster, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[str]:
-    """Make a namespace named after the test, and delete it with everything in it.
+    """Create a namespace named after the test, and delete it afterwards.
 
-    Clients run on the segment, on no host.
+    Clients run on the lab's network segment, outside the hosts.
     """
     name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:50].strip("-")
     kubectl = Program("kubectl", shared_cluster.kubeconfig, tmp_path)
@@ -43,5 +43,5 @@ def kubectl(shared_cluster: Cluster, namespace: str, tmp_path: Path) -> Program:
 
 @pytest.fixture
 def cli(kubectl: Program) -> Program:
-    """Return our command line, run as the same user in the same namespace."""
+    """Return our CLI, run as the same user and in the same namespace as ``kubectl``."""
     return Program("orchestr8", kubectl.kubeconfig, kubectl.home, kubectl.namespace)

@@ -8,14 +8,14 @@ from tests.cluster.lab import registry
 
 IMAGE = registry.BUSYBOX
 OTHER_IMAGE = registry.WEB  # has the same shell
-ROOT_CA = "configmap/kube-root-ca.crt"  # in every namespace, and back at once when it is deleted
+ROOT_CA = "configmap/kube-root-ca.crt"  # exists in every namespace, and is re-created if deleted
 NO_IMAGE = "nowhere/none:1"  # cannot be pulled
 RUNS = "trap 'exit 0' TERM; echo started; while true; do sleep 0.2; done"
 SAYS = ("sh", "-c", "echo out; echo err >&2; exit 4")  # a command
-# Part of a script: waits until somebody runs LET_GO in the container.
+# Script fragment that blocks until the test runs LET_GO in the container.
 WAIT = "until [ -e /tmp/go ]; do sleep 0.1; done"
 LET_GO = ("touch", "/tmp/go")
-# For a terminal: tells its size, at first and whenever it changes; repeats a word; ends with 7 when interrupted.
+# Prints the terminal size at start and on every resize, echoes one word, and exits with 7 on SIGINT.
 AT_TERMINAL = """
 trap 'stty size' WINCH
 trap 'echo interrupted; exit 7' INT

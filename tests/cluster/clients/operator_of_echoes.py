@@ -1,7 +1,6 @@
-"""Run an operator as users write them with kopf: it makes a child, counts in the status, and cleans up with a
-finalizer.
+"""A typical kopf operator: it updates the status, counts timer ticks and cleans up with a finalizer.
 
-test_operator.py starts it with ``kopf run``. It imports nothing of ours.
+test_operator.py starts it with ``kopf run``. It does not import orchestr8.
 """
 
 from __future__ import annotations

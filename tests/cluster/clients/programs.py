@@ -1,4 +1,4 @@
-"""Call kubectl and our own command line as a person does: with a kubeconfig and a namespace, at a terminal or not."""
+"""Run kubectl and our CLI as a user does: with a kubeconfig and a namespace, optionally in a terminal."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ _SCREEN_SECONDS = 30.0
 
 @dataclass(frozen=True)
 class Program:
-    """Call one program.
+    """A client program.
 
-    The context of ``kubeconfig`` has the namespace, and ``home`` keeps the caches of this caller.
+    The context of ``kubeconfig`` sets the namespace, and ``home`` holds the caller's caches.
     """
 
     name: str
@@ -42,7 +42,7 @@ class Program:
     def __call__(
         self, *words: str, code: int = 0, stdin: str | None = None, env: dict[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """Run the program. Fails the test if the exit code is not ``code``."""
+        """Run the program, and fail the test unless it exits with ``code``."""
         done = subprocess.run(
             self.command(*words),
             env=self.environment | (env or {}),
@@ -67,12 +67,12 @@ class Program:
         return self(*words).stdout.strip()
 
     def until(self, words: Sequence[str], holds: Callable[[str], bool]) -> str:
-        """Run the program again and again until what it prints ``holds``, and return that."""
+        """Rerun the program until its output satisfies ``holds``, and return the output."""
         return until(f"`{self.name} {' '.join(words)}` says it", lambda: self.out(*words), holds=holds, step=0.2)
 
     @contextmanager
     def running(self, *words: str, env: dict[str, str] | None = None) -> Iterator[subprocess.Popen[str]]:
-        """Start the program, and kill it at the end of the block if it still runs."""
+        """Start the program, and kill it at the end of the block if it is still running."""
         process = subprocess.Popen(
             self.command(*words),
             env=self.environment | (env or {}),
@@ -92,16 +92,16 @@ class Program:
 
 
 class Terminal:
-    """Run a program at a terminal and read what it shows, ``with program.at_terminal(...) as terminal``.
+    """A program running in a pseudo-terminal. Use ``with program.at_terminal(...) as terminal``.
 
-    Keys are echoed as the terminal's mode says, and ^C reaches the program as a signal or a byte, as for a person.
+    As in a real terminal, the mode decides whether keys are echoed and whether ^C arrives as a signal or a byte.
     """
 
     def __init__(self, command: Sequence[str], environment: dict[str, str], columns: int = 80) -> None:
         self.shown = ""
         self._master, slave = pty.openpty()
         self.resize(24, columns, of=slave)
-        # The program is the head of a session with this terminal, so that signals of the terminal reach it.
+        # Make the program a session leader with this controlling terminal, so that it gets the terminal's signals.
         self._process = subprocess.Popen(
             ["setsid", "--ctty", *command],
             env={**environment, "TERM": "xterm"},
@@ -130,7 +130,7 @@ class Terminal:
         self._read_until(lambda: text in self.shown, f"{text!r} is shown")
 
     def draws(self, text: str) -> None:
-        """Wait until the text is on the screen of a program that writes only the cells that have changed."""
+        """Wait until the text is on the screen of a program that redraws only changed cells."""
 
         def is_there() -> bool:
             screen = pyte.Screen(*reversed(termios.tcgetwinsize(self._slave)))
@@ -140,7 +140,7 @@ class Terminal:
         self._read_until(is_there, f"{text!r} is on the screen")
 
     def types_until(self, keys: str, text: str) -> None:
-        """Type the same keys again until the text appears. What it depends on may arrive later than the keys."""
+        """Retype the keys until the text appears, because the program may not be ready for them yet."""
         again = time.monotonic()
 
         def answered() -> bool:
@@ -159,7 +159,7 @@ class Terminal:
         self._process.send_signal(signal.SIGINT)
 
     def ends(self) -> int:
-        """Wait until the program has ended and all its output is read, and return its exit code."""
+        """Wait until the program exits, read its remaining output, and return its exit code."""
         self._read_until(lambda: self._process.poll() is not None, "the program ends")
         while self._read(0):
             pass
@@ -167,7 +167,7 @@ class Terminal:
 
     @property
     def echoes(self) -> bool:
-        """Tell whether the terminal itself shows keys, which it does not while a program has it in raw mode."""
+        """Return whether the terminal echoes keys, which it does not in raw mode."""
         return bool(termios.tcgetattr(self._slave)[3] & termios.ECHO)
 
     def _read_until(self, holds: Callable[[], bool], what: str) -> None:

@@ -1,4 +1,4 @@
-"""Do what users of kr8s do first, with the kubeconfig of the environment. Anything unexpected ends it with an error."""
+"""Run common kr8s operations with the kubeconfig from the environment, and fail on any unexpected result."""
 
 from __future__ import annotations
 

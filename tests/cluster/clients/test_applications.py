@@ -1,4 +1,4 @@
-"""Test whole applications, made by the real kubectl: they answer, are scaled up and down, and are deleted."""
+"""Tests of complete applications that kubectl creates, scales and deletes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.cluster.clients.programs import Program
 from tests.cluster.manifests import config_map, container, deployment, pod, service, web_container
 from tests.cluster.space import Object
 
-# Services are found by the variables of their pods: busybox has no client that asks for names.
+# Pods find Services through environment variables, because busybox has no client that resolves their names.
 _KEEPS = 'if [ "$QUERY_STRING" ]; then echo "$QUERY_STRING" >>/tmp/entries; fi; cat /tmp/entries'
 _READS = 'wget -q -O - "http://$PRIMARY_SERVICE_HOST/cgi-bin/say"'
 _SHOWS = (

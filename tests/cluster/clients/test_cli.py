@@ -1,4 +1,4 @@
-"""Test our own command line verb by verb, beside kubectl where both must agree."""
+"""Tests of each command of our CLI, compared with kubectl where the two must agree."""
 
 from __future__ import annotations
 
@@ -191,7 +191,7 @@ def test_get_in_every_form(cli: Program, kubectl: Program) -> None:
 
 
 def _columns(table: str) -> list[list[str]]:
-    """Return the header and the first three cells of each row, which do not change from one second to the next."""
+    """Return the header and the first three cells of each row, which are stable over time."""
     header, *rows = table.splitlines()
     return [re.split(r"\s{2,}", header.strip()), *[row.split()[:3] for row in rows]]
 
@@ -429,7 +429,7 @@ def test_a_viewer_sees_and_changes_nothing(cli: Program, kubectl: Program, viewe
     assert kubectl.out("get", "cm", "c", "-o", "jsonpath={.data}") == ""
 
 
-# -- what goes wrong ------------------------------------------------------------------------------------------
+# -- errors ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Test our command line while masters die: it continues with the next one, and explains when there is none."""
+"""Tests of our CLI when masters fail: it fails over to the next master, or explains that none is left."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from tests.cluster.cluster import Cluster
 
 @pytest.fixture(autouse=True)
 def whole_again(cluster: Cluster, namespace: str) -> Iterator[None]:
-    """Start all masters again before the namespace is deleted, which takes a quorum."""
+    """Restart all masters before the namespace is deleted, because deletion needs a quorum."""
     yield
     cluster.mend()
 
 
 @pytest.fixture
 def runs(cli: Program, kubectl: Program) -> None:
-    """Run a pod ``p`` that prints "one" and, once the test lets it, "two"."""
+    """Run a pod ``p`` that prints "one", and prints "two" after the test runs LET_GO."""
     cli("apply", "-f", "-", stdin=json.dumps(pod("p", f"echo one; {WAIT}; echo two; sleep 1000")))
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
 
@@ -49,7 +49,7 @@ def test_a_master_that_is_cut_off_or_frozen_is_passed_over(cluster: Cluster, cli
     first, second, _ = cluster.masters
     cluster.lab.isolate(first.name)
     cluster.processes[f"{second.name}-master"].send_signal(signal.SIGSTOP)
-    # Two of three are gone: the third, which is asked last, says what it knows.
+    # Two of three masters are down. The third is tried last and reports its own view.
     assert "Cluster without a quorum: as seen by m3" in cli.out("status")
     cluster.mend()
     assert "Cluster healthy" in cli.out("status")
@@ -100,7 +100,7 @@ def test_following_logs_ends_with_its_master_and_can_be_taken_up_again(cluster: 
 
 @pytest.mark.usefixtures("runs")
 def test_without_a_quorum_status_answers_and_nothing_changes(cluster: Cluster, cli: Program) -> None:
-    # The leader last: then the one that is left is a follower for certain, and what it refuses is not done.
+    # Kill the leader last, so that the survivor is certain to be a follower and rejected writes never commit.
     leader = cluster.leader()
     other, last = (master.name for master in cluster.masters if master.name != leader)
     cluster.kill(other, "master")

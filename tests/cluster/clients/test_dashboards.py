@@ -1,4 +1,4 @@
-"""Interfaces that people bring along work on the API: k9s at a terminal, and Kubernetes Web View."""
+"""Tests of third-party user interfaces against the API: k9s and Kubernetes Web View."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _WEB_VIEW = packages.Package(
 
 @pytest.fixture(scope="module")
 def web_view() -> Path:
-    """Fetch it before the test enters the cluster's network."""
+    """Download Kubernetes Web View before the test enters the cluster's network."""
     return packages.folder(_WEB_VIEW, "kube_web").parent
 
 
@@ -34,7 +34,9 @@ def _rolled_out(kubectl: Program, image: str) -> None:
     kubectl("rollout", "status", "deployment/web", "--timeout=40s")
 
 
-@pytest.mark.program("k9s", "ran its main job", "lists, logs, a shell, a rollback, and our plugins")
+@pytest.mark.program(
+    "k9s", "ran its main job", "lists resources, shows logs, opens a shell, rolls back and runs our plugins"
+)
 def test_k9s(kubectl: Program) -> None:
     assert K9S.exists(), "`make test-packages` installs it"
     _rolled_out(kubectl, OTHER_IMAGE)
@@ -74,7 +76,7 @@ def test_k9s(kubectl: Program) -> None:
 
 
 @pytest.mark.program(
-    "Kubernetes Web View", "ran its main job", "with newer libraries than it names: tables, use, logs, search"
+    "Kubernetes Web View", "ran its main job", "tables, usage, logs and search, with newer libraries than it pins"
 )
 def test_kubernetes_web_view(web_view: Path, kubectl: Program) -> None:
     _rolled_out(kubectl, IMAGE)

@@ -1,4 +1,4 @@
-"""Test the real Helm with a release of our own chart, which has every kind, and with published charts."""
+"""Tests of Helm with our own chart, which contains every kind, and with published charts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _IMAGE = f"--set=image={IMAGE}"
 _LITTLE = ("--set=everything=false", _IMAGE)
 _READY = ("--wait", "--timeout=50s")
 _GREETING = "jsonpath={.data.greeting}"
-# Written by the cluster about itself, or by people about the cluster: nothing that a chart brings along.
+# Kinds that the cluster or its administrators write, and that no chart includes.
 _IN_NO_CHART = {
     "APIService",
     "CertificateSigningRequest",
@@ -38,13 +38,13 @@ _DASK = Package("dask-kubernetes", "2026.3.0", "5cf138e03cb1851063b82b74e9fd4679
 
 @pytest.fixture(scope="module")
 def program() -> Path:
-    """Fetch Helm before a test enters the lab's network, which has no way out."""
+    """Download Helm before a test enters the lab's network, which has no uplink."""
     return packages.helm()
 
 
 @pytest.fixture(scope="module")
 def others_charts() -> Path:
-    """Return charts for networks, clouds and autoscalers, which one package contains."""
+    """Return the directory of third-party networking, cloud and autoscaler charts."""
     return packages.folder(_MAGNUM, "magnum_cluster_api/charts")
 
 
@@ -58,7 +58,7 @@ def dask_chart() -> Path:
 def helm(program: Path, kubectl: Program) -> Iterator[Program]:
     """Return Helm, run as the administrator.
 
-    At the end everything of release ``r`` outside the namespace is deleted.
+    Teardown deletes the cluster-scoped objects of release ``r``.
     """
     result = Program(str(program), kubectl.kubeconfig, kubectl.home, kubectl.namespace)
     before = _names(kubectl, "crd")
@@ -80,7 +80,7 @@ def test_a_chart_of_every_kind(helm: Program, kubectl: Program) -> None:
     helm("install", "r", _CHART, _IMAGE, "--no-hooks", "--wait-for-jobs", *_READY)
     manifest = helm("get", "manifest", "r").stdout
     held = {document["kind"] for document in yaml.safe_load_all(manifest)}
-    # The chart's pod is its test, and definitions have a folder of their own: neither is in the manifest.
+    # The chart's only Pod is a test hook, and CRDs have their own directory, so neither is in the manifest.
     assert {kind.kind for kind in KINDS if kind.stored} - held == _IN_NO_CHART | {"CustomResourceDefinition", "Pod"}
     kubectl("get", "-f", "-", stdin=manifest)
     assert kubectl.out("get", "berth", "north", "-o", "jsonpath={.spec}") == '{"lit":true,"metres":120}'
@@ -96,7 +96,7 @@ def test_the_life_of_a_release(helm: Program, kubectl: Program) -> None:
     output = helm("install", "r", _CHART, *_LITTLE, *_READY).stdout
     assert "STATUS: deployed" in output and "r says hello." in output
     assert kubectl.out("get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}") == "1"
-    assert _names(kubectl, "job") == {"pre-install"}  # post-install is deleted when it has succeeded
+    assert _names(kubectl, "job") == {"pre-install"}  # the post-install Job is deleted on success
     output = helm("test", "r", "--logs", "--timeout=50s").stdout
     assert "Phase:          Succeeded" in output and "heard hello" in output
 
@@ -133,7 +133,7 @@ def test_what_somebody_else_changed_is_not_overwritten_unasked(helm: Program, ku
     assert kubectl.out("get", "cm", "web", "-o", _GREETING) == "bye"
 
 
-# -- charts that others publish: their images cannot be had, so objects are looked at and no containers -----------
+# -- third-party charts: their images are unavailable, so the tests check objects but run no containers ----------
 
 
 @pytest.mark.parametrize(
@@ -144,9 +144,9 @@ def test_what_somebody_else_changed_is_not_overwritten_unasked(helm: Program, ku
         ("openstack-cloud-controller-manager", "secret.create=true"),
     ],
 )
-@pytest.mark.program("Chart of Cilium", "only a dry run", "the API takes what it renders")
-@pytest.mark.program("Chart of cluster-autoscaler", "only a dry run", "the API takes what it renders")
-@pytest.mark.program("Chart of OpenStack's cloud controller", "only a dry run", "the API takes what it renders")
+@pytest.mark.program("Chart of Cilium", "only a dry run", "the API accepts the rendered objects")
+@pytest.mark.program("Chart of cluster-autoscaler", "only a dry run", "the API accepts the rendered objects")
+@pytest.mark.program("Chart of OpenStack's cloud controller", "only a dry run", "the API accepts the rendered objects")
 def test_what_charts_of_others_render_is_taken(
     helm: Program, kubectl: Program, others_charts: Path, chart: str, values: str
 ) -> None:
@@ -155,7 +155,9 @@ def test_what_charts_of_others_render_is_taken(
     assert output.count("created (server dry run)") == sum(map(bool, yaml.safe_load_all(rendered)))
 
 
-@pytest.mark.program("Chart of Dask's operator", "only installed", "its custom kinds take and refuse objects")
+@pytest.mark.program(
+    "Chart of Dask's operator", "only installed", "its CRDs accept valid objects and reject invalid ones"
+)
 def test_an_operator_of_others_brings_its_kinds(helm: Program, kubectl: Program, dask_chart: Path) -> None:
     helm("install", "r", str(dask_chart))
     pods = {"containers": [{"name": "main", "image": NO_IMAGE}]}

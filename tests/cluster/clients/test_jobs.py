@@ -1,4 +1,4 @@
-"""Test Jobs and CronJobs with kubectl on real nodes."""
+"""Tests of Jobs and CronJobs with kubectl on real nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the real kubectl command by command."""
+"""Tests of each kubectl command against the cluster."""
 
 from __future__ import annotations
 
@@ -197,7 +197,7 @@ def test_describe_tells_of_pods_deployments_services_and_nodes(kubectl: Program)
 # -- changing -----------------------------------------------------------------------------------------------
 
 
-@pytest.mark.program("kubectl", "ran its main job", "scales a Deployment, rolls it out and back")
+@pytest.mark.program("kubectl", "ran its main job", "scales a Deployment, rolls it out and rolls it back")
 def test_scale_and_rollout_through_several_revisions(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment())
     kubectl("scale", "deployment/web", "--replicas=3")
@@ -218,7 +218,7 @@ def test_scale_and_rollout_through_several_revisions(kubectl: Program) -> None:
     before = set(kubectl.out("get", "pods", "-o", "name").split())
     kubectl("rollout", "restart", "deployment/web")
     kubectl("rollout", "status", "deployment/web", "--timeout=30s")
-    for name in before:  # the last of them may still be ending
+    for name in before:  # some may still be terminating
         kubectl("wait", "--for=delete", name, "--timeout=30s")
     assert len(kubectl.out("get", "pods", "-o", "name").split()) == 3
 
@@ -447,7 +447,7 @@ def test_exec_with_a_terminal(kubectl: Program) -> None:
         terminal.shows("<word>")
         terminal.resize(50, 132)
         terminal.shows("50 132")
-        terminal.type("\x03")  # a key for the program there, no signal for the one here
+        terminal.type("\x03")  # goes to the remote program and does not signal kubectl
         terminal.shows("interrupted")
         assert terminal.ends() == 7
 
@@ -508,7 +508,7 @@ def test_wait_for_a_condition_a_value_and_an_end(kubectl: Program) -> None:
 
 def test_events_tell_what_happened(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(replicas=1))
-    # Events are written after what they tell of, many at once: the pod may be ready first.
+    # Events are written later, in batches, so the pod may be ready before they appear.
     kubectl.until(("events",), lambda output: "Scaled up replica set" in output)
     of_replica_sets = ("get", "events", "--field-selector", "involvedObject.kind=ReplicaSet")
     kubectl.until(of_replica_sets, lambda output: "SuccessfulCreate" in output)

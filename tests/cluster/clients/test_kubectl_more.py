@@ -1,4 +1,4 @@
-"""Test less common commands of the real kubectl: sets of files, autoscaling, and the API through a local proxy."""
+"""Tests of less common kubectl commands: apply --prune, replace --force, autoscale and proxy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kubernetes' own scheduler and controller manager against our API."""
+"""Tests of the upstream kube-scheduler and kube-controller-manager against our API."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def account(kubectl: Program, *roles: str) -> Iterator[str]:
 
 @contextmanager
 def running(kubectl: Program, name: str, *arguments: str) -> Iterator[Callable[[], str]]:
-    """Run one of Kubernetes' programs, which opens no port, and yield what reads its log."""
+    """Run an upstream Kubernetes binary with no listening port, and yield a function that reads its log."""
     log = kubectl.home / f"{name}.log"
     command = ["setpriv", "--pdeathsig", "KILL", str(PROGRAM.with_name(name)), "--secure-port=0", "-v=2", *arguments]
     with (
@@ -60,7 +60,7 @@ def running(kubectl: Program, name: str, *arguments: str) -> Iterator[Callable[[
             process.kill()
 
 
-@pytest.mark.program("kube-scheduler", "ran its main job", "as a process: binds a pod, which then runs")
+@pytest.mark.program("kube-scheduler", "ran its main job", "as a host process: binds a pod, which then runs")
 def test_the_scheduler_places_the_pods_that_name_it(cluster: Cluster, kubectl: Program) -> None:
     here = Space(cluster.api, kubectl.namespace)
     with account(kubectl, "system:kube-scheduler", "system:volume-scheduler") as kubeconfig:
@@ -85,9 +85,9 @@ def test_the_scheduler_places_the_pods_that_name_it(cluster: Cluster, kubectl: P
             assert NOT_SYNCED.findall(said()) == []
 
 
-@pytest.mark.program("kube-controller-manager", "only started", "as a process that may only read: syncs its informers")
+@pytest.mark.program("kube-controller-manager", "only started", "as a read-only host process: syncs its informers")
 def test_the_controller_manager_syncs_all_its_informers(cluster: Cluster, kubectl: Program) -> None:
-    # It may only read: two managers would undo each other's work.
+    # It gets read-only access, because two controller managers would undo each other's work.
     rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list", "watch"]}]
     cluster.api.request("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "read-all"}, "rules": rules})
 

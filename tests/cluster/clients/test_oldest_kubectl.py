@@ -1,5 +1,4 @@
-"""Test Debian's own kubectl (1.20 on Debian 12), which has no OpenAPI v3, no WebSockets and no validation by the
-server."""
+"""Tests of Debian's kubectl (1.20 on Debian 12), which lacks OpenAPI v3, WebSockets and server-side validation."""
 
 from __future__ import annotations
 

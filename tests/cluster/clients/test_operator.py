@@ -1,5 +1,4 @@
-"""Test that an operator written with kopf runs unmodified: a custom kind, a timer, and a finalizer that deletion waits
-for."""
+"""Tests of an unmodified kopf operator: a custom resource, a timer and a finalizer that blocks deletion."""
 
 from __future__ import annotations
 
@@ -58,7 +57,7 @@ def operating(kubectl: Program, log: Path) -> Iterator[None]:
             running.wait(20)
 
 
-@pytest.mark.program("kopf", "ran its main job", "as a process: an operator with a timer and a finalizer")
+@pytest.mark.program("kopf", "ran its main job", "as a host process: runs an operator with a timer and a finalizer")
 def test_an_operator(kubectl: Program, tmp_path: Path) -> None:
     kubectl("apply", "-f", "-", stdin=json.dumps(DEFINITION))
     try:

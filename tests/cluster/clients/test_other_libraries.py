@@ -1,4 +1,4 @@
-"""Test more client libraries with what their users do first: lightkube, kr8s, and Prometheus' own parser."""
+"""Tests of common operations in other client libraries: lightkube, kr8s and the Prometheus parser."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_lightkube(kubectl: Program) -> None:
 
 @pytest.mark.program("kr8s", "ran its main job", "writes objects, reads logs, runs a command, forwards a port")
 def test_kr8s(kubectl: Program) -> None:
-    """Run kr8s in a process of its own, because it keeps a connection until the end."""
+    """Run kr8s in a separate process, because it keeps a connection open until it exits."""
     Program("python", kubectl.kubeconfig, kubectl.home)("-m", "tests.cluster.clients.session_by_kr8s")
 
 

@@ -1,6 +1,6 @@
-"""Test the official Python client: typed objects, watches, exec and errors."""
+"""Tests of the official Python client: typed objects, watches, exec and errors."""
 
-# The client's own types say less than the API promises.
+# The client's type hints are looser than what the API guarantees.
 # mypy: disable-error-code="union-attr,index,no-untyped-call,arg-type,operator"
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from kubernetes.stream.ws_client import RESIZE_CHANNEL  # noqa: E402
 
 _WATCH_SECONDS = 30
 
-# The client leaves the connections of its watches to the garbage collector; ``api`` sees to it that they go while
-# this file's filter holds.
+# The client leaves its watch connections to the garbage collector. The ``api`` fixture collects them while this
+# module's warning filter is still active.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
 
 
@@ -82,7 +82,7 @@ def test_pages_are_one_snapshot(api: Any, kubectl: Program) -> None:
     for index in range(5):
         core.create_namespaced_config_map(here, _config_map(f"c{index}"))
     first = core.list_namespaced_config_map(here, limit=2)
-    assert first.metadata.remaining_item_count == 4  # the last one is the cluster's own
+    assert first.metadata.remaining_item_count == 4  # including kube-root-ca.crt
     core.delete_namespaced_config_map("c3", here)
     core.create_namespaced_config_map(here, _config_map("c9"))
     second = core.list_namespaced_config_map(here, limit=100, _continue=first.metadata._continue)

@@ -1,4 +1,4 @@
-"""Test rights as people grant them: a certificate, roles and bindings by kubectl, and what the user may do then."""
+"""Tests of RBAC as administrators use it: a user certificate, roles and bindings created with kubectl."""
 
 from __future__ import annotations
 

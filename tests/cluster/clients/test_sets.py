@@ -1,4 +1,4 @@
-"""Test the real kubectl with a DaemonSet, and with a drain that a disruption budget delays."""
+"""Tests of kubectl with a DaemonSet, and with a drain that a disruption budget blocks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test tokens of ServiceAccounts: those in every pod, and those made by kubectl."""
+"""Tests of ServiceAccount tokens, both mounted in pods and created with kubectl."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _SHOW = """
 cd /var/run/secrets/kubernetes.io/serviceaccount
 echo "https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT"; cat token; echo; cat ca.crt
 """
-# With nothing but what the pod has: where the API is, whom to trust, who he is. (busybox has no TLS that masters take.)
+# Uses only the pod's server address, CA and token. It runs on the host, because masters do not accept busybox's TLS.
 _WHO_AM_I = f"""
 read server; read token; cat > /tmp/ca.crt
 HOME=/tmp KUBECONFIG=/dev/null {KUBECTL} auth whoami -o json --server "$server" --token "$token" \

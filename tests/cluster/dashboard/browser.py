@@ -1,4 +1,4 @@
-"""Drive Debian's Chromium through the dashboard, and check what every page must keep to."""
+"""Drive the dashboard in Debian's Chromium, and run the checks that apply to every page."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _AXE_PACKAGE = "https://registry.npmjs.org/axe-core/-/axe-core-4.14.1.tgz"
 _AXE_SHA256 = "e6b0ce02b84d892e2e33e403485e7f3d6c29e2be6df65daf44d89ba564139745"
 _WAIT_MS = 30_000
 _A_AND_AA = {"type": "tag", "values": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]}
-# Colours change nothing that the other rules look at.
+# The colour scheme does not affect the other rules.
 _COLOURS = {"type": "rule", "values": ["color-contrast", "link-in-text-block"]}
 _RUN_AXE = """async (runOnly) => {
   const options = { runOnly, resultTypes: ["violations"], iframes: false, preload: false };
@@ -39,7 +39,7 @@ expect.set_options(timeout=_WAIT_MS)
 
 
 def fetch_axe() -> None:
-    """Put axe-core into .tmp, for `make test`."""
+    """Download axe-core into .tmp, for `make test`."""
     with urllib.request.urlopen(_AXE_PACKAGE, timeout=60) as answer:
         package = answer.read()
     assert sha256(package).hexdigest() == _AXE_SHA256, f"{_AXE_PACKAGE} is not the file that it was"
@@ -57,10 +57,10 @@ def _axe() -> str:
 
 @contextmanager
 def chromium(network: AbstractContextManager[None] | None = None, *, whole: bool = True) -> Iterator[Browser]:
-    """Start the browser. It stays in the network namespace that ``network`` enters, and can resolve no name.
+    """Start the browser in the network namespace that ``network`` enters, with name resolution disabled.
 
-    Unless ``whole``, it is Chromium's headless shell: the same engine without a window and address bar for each
-    profile, which take more processor time than the pages.
+    Unless ``whole`` is set, use Chromium's headless shell. It has the same engine but no window or address bar per
+    profile, which would use more CPU time than the pages.
     """
     with network or nullcontext():
         playwright = sync_playwright().start()
@@ -79,7 +79,7 @@ def chromium(network: AbstractContextManager[None] | None = None, *, whole: bool
 
 
 def new_profile(browser: Browser, **options: object) -> BrowserContext:
-    """Return a browser's profile that knows nothing yet. Its tabs share cookies, and so one stream."""
+    """Return an empty browser profile. Its tabs share cookies, and therefore one live stream."""
     profile = browser.new_context(ignore_https_errors=True, viewport=WIDE, **options)
     profile.set_default_timeout(_WAIT_MS)
     profile.add_init_script(_REPORT_VIOLATIONS)
@@ -87,7 +87,7 @@ def new_profile(browser: Browser, **options: object) -> BrowserContext:
 
 
 class Tab:
-    """Holds one tab. ``errors``: its uncaught errors, console errors, and what the security policy refused."""
+    """A browser tab. ``errors`` collects uncaught errors, console errors and content security policy violations."""
 
     def __init__(self, profile: BrowserContext, address: str) -> None:
         self.page: Page = profile.new_page()
@@ -97,12 +97,12 @@ class Tab:
         self.page.goto(address)
 
     def go(self, page: str) -> None:
-        """Go to a page, such as ``workloads/shop/deployment/web``, and wait until it is drawn."""
+        """Navigate to a page, such as ``workloads/shop/deployment/web``, and wait until it has rendered."""
         self.set_out(page)
         self.wait_drawn()
 
     def set_out(self, page: str) -> None:
-        """Go to a page without waiting, so that several tabs can wait at once."""
+        """Navigate to a page without waiting, so that several tabs can load concurrently."""
         self.page.evaluate(
             """(page) => {
               document.querySelector("main").replaceChildren();
@@ -116,7 +116,7 @@ class Tab:
         self.page.locator("main h1").wait_for()
 
     def accessibility_faults(self) -> list[str]:
-        """Return what axe-core finds (A and AA; light, dark, forced colours), and whether 320 px are too few."""
+        """Return axe-core's violations (A and AA; light, dark and forced colours) and any overflow at 320 px."""
         page, faults = self.page, []
         if not page.evaluate("'axe' in window"):
             page.evaluate(_axe())
@@ -133,7 +133,7 @@ class Tab:
         return faults
 
     def faults_of_frames(self) -> list[str]:
-        """Return what axe-core finds in the page's frames, which it does not enter by itself."""
+        """Return axe-core's violations in the page's frames, which it does not check by default."""
         for frame in (frames := self.page.main_frame.child_frames):
             frame.evaluate(_axe())
         return [fault for frame in frames for fault in frame.evaluate(_RUN_AXE, _A_AND_AA)]

@@ -1,4 +1,4 @@
-"""One browser, one namespace and three people for all tests of the dashboard, on the shared cluster."""
+"""Dashboard fixtures: one browser, one namespace and three users on the shared cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def browser(shared_cluster):
 
 @pytest.fixture(scope="package")
 def shop(shared_cluster) -> Iterator[Space]:
-    """The namespace in which "member" may edit. Tests name their objects after their page."""
+    """Create the namespace that "member" can edit. Tests name their objects after their page."""
     with space(shared_cluster.api, SHOP) as made:
         made.create(MEMBER_BINDING)
         yield made
@@ -31,7 +31,7 @@ def shop(shared_cluster) -> Iterator[Space]:
 
 @pytest.fixture(scope="package")
 def people(shared_cluster, shop) -> dict[str, Api]:
-    """A client for each of the three. Their kubeconfigs are NAME.kubeconfig in the lab's folder."""
+    """Return a client for each user. Their kubeconfigs are NAME.kubeconfig in the lab's directory."""
     clients = {"admin": shared_cluster.api}
     for who in ("member", "viewer"):
         file = shared_cluster.lab.folder / f"{who}.kubeconfig"
@@ -41,7 +41,7 @@ def people(shared_cluster, shop) -> dict[str, Api]:
 
 
 class Visits:
-    """Opens tabs. Calling it logs somebody in at a master, in a new profile, and waits until the page is drawn."""
+    """A factory of tabs. A call logs a user in to a master in a new profile and waits for the page to render."""
 
     def __init__(self, cluster, browser, people) -> None:
         self.tabs: list[Tab] = []
@@ -64,7 +64,7 @@ class Visits:
 
 @pytest.fixture
 def visit(cluster, browser, people, request) -> Iterator[Visits]:
-    """``visit("member", "workloads")`` returns a Tab. An error in any tab fails the test."""
+    """Yield a factory of tabs: ``visit("member", "workloads")``. An error in any tab fails the test."""
     visits = Visits(cluster, browser, people)
     yield visits
     for number, tab in enumerate(visits.tabs):

@@ -1,4 +1,4 @@
-"""Run one real master on 127.0.0.1, without hosts or workers: enough to look at pages and to measure them."""
+"""Run one real master on 127.0.0.1, without a lab or workers, to view and measure pages."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class LoneMaster:
 
 @contextmanager
 def lone_master() -> Iterator[LoneMaster]:
-    """Yield the master, which has the namespace shop and its member."""
+    """Yield a master that has the namespace "shop" and the role binding of "member"."""
     with tempfile.TemporaryDirectory() as folder, (Path(folder) / "log").open("w") as log:
         master = LoneMaster(Path(folder))
         where = ("--name=m1", "--address=127.0.0.1", f"--data-dir={folder}/data", master.config)

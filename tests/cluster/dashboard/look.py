@@ -1,4 +1,4 @@
-"""Write screenshots of pages into .tmp/screenshots, and print their errors and what axe-core finds. Needs no root.
+"""Save screenshots of pages in .tmp/screenshots, and print errors and axe-core violations. Does not need root.
 
 python -m tests.cluster.dashboard.look -f objects.yaml --as member problems workloads/shop/deployment/web
 """

@@ -1,4 +1,4 @@
-"""The three who use the dashboard in tests: "admin", "member" (may edit in one namespace) and "viewer"."""
+"""The users of the dashboard tests: "admin", "member" (who can edit one namespace) and "viewer"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Write docs/images/ for `make screenshots`: a small shop with a few faults on a real cluster, as root."""
+"""Generate docs/images/ for `make screenshots` from a real cluster with a small, partly broken shop. Needs root."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cluster.manifests import container, deployment, service, web_containe
 from tests.cluster.space import Space
 
 IMAGES = Path(__file__).parents[3] / "docs/images"
-# The file's name: the page, and its colours.
+# Maps each file name to its page and colour scheme.
 PAGES = {
     "problems": ("problems", "light"),
     "workloads": ("workloads?namespace=shop", "light"),
@@ -27,7 +27,7 @@ PAGES = {
 }
 _ORDERS = 'trap "exit 0" TERM; while sleep 1; do echo "INFO order $RANDOM paid, $((RANDOM % 9 + 1)) items"; done'
 _MAILER = "echo 'ERROR cannot reach smtp.shop.example:587'; exit 1"
-# Pages use the system's font, and that of a bare Debian is like nobody's desktop.
+# Pages use the system font, and the default font of a minimal Debian does not look like a typical desktop.
 _FONTS = f"""<fontconfig><dir>{TMP}/fonts</dir><dir>/usr/share/fonts</dir><cachedir>{TMP}/fonts/cache</cachedir>
 <match><test name="family" compare="contains"><string>mono</string></test>
   <edit name="family" mode="assign" binding="strong"><string>DejaVu Sans Mono</string></edit></match>
@@ -51,7 +51,7 @@ def main() -> None:
             for name, (page, colours) in PAGES.items():
                 tab.page.emulate_media(color_scheme=colours)
                 tab.go(page)
-                tab.page.wait_for_timeout(1_500)  # for what a page draws late; nothing depends on it
+                tab.page.wait_for_timeout(1_500)  # for content that renders late; no assertion depends on it
                 tab.page.screenshot(path=IMAGES / f"{name}.png", caret="initial")
             with tab.narrow():
                 tab.go("problems")

@@ -1,4 +1,4 @@
-"""The edit form, and the pages What if and Sources."""
+"""Tests of the edit form and the What if and Sources pages."""
 
 import re
 

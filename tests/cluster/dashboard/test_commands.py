@@ -1,4 +1,4 @@
-"""Each page shows a command that the real command line accepts, and that command prints the address of this page."""
+"""Tests that each page shows a valid CLI command, and that the command prints the page's URL."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The frame and the first page: whose problems they show, the keyboard, long lists, and one stream for many tabs."""
+"""Tests of the page frame and the Problems page: permissions, keyboard, long tables and the shared stream."""
 
 import re
 from contextlib import nullcontext
@@ -9,7 +9,7 @@ from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.manifests import config_map, container, deployment, pod
 from tests.cluster.space import Space
 
-# Pages of the tests' own, made of what every page is made of.
+# Scripts that build test pages from the dashboard's own components.
 FOLLOW_CONFIG_MAPS = """async (name) => {
   const { follow } = await import("/ui/lib/live.js");
   const { fill, path } = await import("/ui/lib/ui.js");
@@ -172,7 +172,8 @@ def test_seven_tabs_share_one_stream_which_outlives_the_tab_that_reads_it(cluste
     leader = visit("member")
     readers = set()
     leader.page.context.on("request", lambda request: "/v1/live" in request.url and readers.add(request.frame.page))
-    tabs = [visit.open(f"{visit.server()}/ui/", beside=leader) for _ in range(6)]  # more than a browser's connections
+    # exceeds the browser's connection limit
+    tabs = [visit.open(f"{visit.server()}/ui/", beside=leader) for _ in range(6)]
     for number, tab in enumerate(tabs):
         tab.wait_drawn()
         tab.page.evaluate(FOLLOW_CONFIG_MAPS, f"frame-{'ab'[number % 2]}")

@@ -1,4 +1,4 @@
-"""The Timeline, History and Audit pages."""
+"""Tests of the Timeline, History and Audit pages."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""People log in by link, token and certificate, and are logged out without losing what they typed."""
+"""Tests of login by link, token and certificate, and of logout without losing typed input."""
 
 import base64
 import pty

@@ -1,4 +1,4 @@
-"""The Logs page on real containers."""
+"""Tests of the Logs page with real containers."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     assert page.locator("main img").count() == 0
 
     shop.delete("Pod", first)
-    expect(lines).to_have_count(5)  # its last words, and the pod that replaces it
+    expect(lines).to_have_count(5)  # its last line, and the lines of the replacement pod
     tab.check_accessibility()
     shop.live_pods("logs-talk", 1)
     page.get_by_label("Level").select_option("error")
@@ -75,7 +75,7 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     tab.page.get_by_text("Jump to latest").click()
     expect(tab.page.locator(".log > div:last-child")).to_be_in_viewport()
 
-    # More readers than a browser has connections to one host.
+    # Open more log streams than the browser's connection limit per host.
     address = tab.page.url.replace("logs-crash", "logs-crash?match=7000")
     for other in [visit.open(address, beside=tab) for _ in range(6)]:
         expect(other.page.get_by_role("log")).to_contain_text("7000")

@@ -1,4 +1,4 @@
-"""The Masters page, and what the dashboard does while masters die."""
+"""Tests of the Masters page, and of the dashboard while masters fail."""
 
 import re
 
@@ -15,7 +15,7 @@ _ONLY_READING = {"Copy", "Show", "Search", "Diff", "Show older", "Search older"}
 
 
 def _open_every_page(tabs, addresses, header):
-    """Each page must say that it is old, show something or a reason, and offer nothing that writes."""
+    """Check that each page is marked stale, shows content or an error, and offers no write actions."""
     for tab in tabs:
         expect(tab.page.locator("#connection")).to_contain_text(header)
     usable = set()
@@ -34,7 +34,7 @@ def _open_every_page(tabs, addresses, header):
 def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluster, shop, visit):
     tab = visit("admin", "masters")
     page = tab.page
-    shop.create(config_map("masters"))  # so that there is an fsync to tell of
+    shop.create(config_map("masters"))  # causes an fsync for the page to report
     expect(page.get_by_role("table", name="Masters").get_by_text("connected")).to_have_count(3)
     expect(page.locator("main")).to_contain_text(re.compile(r"fsync p99[\d.]+ ms.*All hosts run the same version"))
     expect(page.get_by_role("table", name="Certificates").get_by_role("row", name="w2 node in")).to_be_visible()
@@ -62,7 +62,8 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
     shop.create(manifests.deployment("lasting", replicas=1, containers=[manifests.container()]))
     pod = shop.live_pods("lasting", 1)[0]["metadata"]["name"]
     slowly = '{"spec": {"minReadySeconds": 590, "template": {"metadata": {"annotations": {"version": "2"}}}}}'
-    cluster.cli("patch", "deployment", "lasting", "-n", "shop", "-p", slowly)  # a rollout runs through all that follows
+    # keeps a rollout in progress throughout the test
+    cluster.cli("patch", "deployment", "lasting", "-n", "shop", "-p", slowly)
     shop.live_pods("lasting", 2)
     tab, others = visit("admin", "masters"), [visit("member"), visit("viewer")]
     page = tab.page

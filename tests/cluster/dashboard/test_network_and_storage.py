@@ -1,4 +1,4 @@
-"""The pages Network and Storage, on a server with a claim, a client, and a policy between them."""
+"""Tests of the Network and Storage pages, with a server, its claim, a client and a NetworkPolicy."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _claim(name, **spec):
 
 @pytest.fixture(scope="module")
 def till(shop):
-    """Make everything once, and return the node of the server."""
+    """Create the objects once per module, and yield the server's node."""
     service = manifests.service("till")
     service["metadata"]["annotations"] = {"note": HOSTILE}
     backend = {"service": {"name": "till", "port": {"number": 80}}}
@@ -116,7 +116,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
 
 @pytest.fixture
 def two_kinds_of_gateway_api(cluster, people):
-    """Define Gateways and HTTPRoutes alone. Gateway API stays off, so their status is the test's to write."""
+    """Install only the Gateway and HTTPRoute CRDs. Gateway API stays disabled, so the test can write their status."""
     wanted = (f"gateways.{GROUP}", f"httproutes.{GROUP}")
     for each in installation.definitions():
         if each.metadata.name in wanted:
@@ -158,7 +158,7 @@ def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, ti
         expect(row(tab, "Gateways", "main")).to_contain_text("valid for")
         _try_edit(tab, who, button(row(tab, "Routes", "pay"), "Edit"), "HTTPRoute")
 
-    # Without a ReferenceGrant, a Gateway elsewhere tells nothing about the Secret.
+    # Without a ReferenceGrant, a Gateway in another namespace reveals nothing about the Secret.
     secure["tls"] = {"certificateRefs": [{"name": "till", "namespace": "shop"}]}
     main["metadata"]["namespace"] = "default"
     cluster.api.request("POST", f"/apis/{GROUP}/v1/namespaces/default/gateways", main)

@@ -1,4 +1,4 @@
-"""The Nodes page on real workers."""
+"""Tests of the Nodes page with real workers."""
 
 from __future__ import annotations
 

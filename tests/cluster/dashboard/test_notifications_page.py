@@ -1,4 +1,4 @@
-"""The Notifications page and `orchestr8 notify`, with a real receiver beside the hosts."""
+"""Tests of the Notifications page and `orchestr8 notify`, with a real webhook receiver on the lab network."""
 
 from __future__ import annotations
 

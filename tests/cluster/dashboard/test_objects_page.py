@@ -1,4 +1,4 @@
-"""The page for the objects of any kind."""
+"""Tests of the page that lists objects of any kind."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pages of workloads and pods, on a real Deployment that rolls out, gets stuck and is rolled back."""
+"""Tests of the workload and pod pages, with a real Deployment that rolls out, gets stuck and is rolled back."""
 
 from __future__ import annotations
 

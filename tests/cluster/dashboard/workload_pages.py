@@ -1,4 +1,4 @@
-"""Find the parts of the pages of workloads, pods, network and storage as their reader does."""
+"""Locators and checks for the workload, pod, network and storage pages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def open_tab(tab, name):
 
 
 def submit(tab, name):
-    """Accept the open dialog, after the command in it was checked."""
+    """Check the command in the open dialog, then submit the dialog."""
     dialog = tab.page.get_by_role("dialog")
     parsed(dialog.locator(".command code").inner_text())
     button(dialog, name).click()
@@ -44,7 +44,7 @@ def expect_refused(tab, control, right):
 
 
 def check_commands(tab, page):
-    """Parse each command that is shown with the real command line. That of the page must lead back to the page."""
+    """Parse each displayed command with the real CLI, and check that the page's own command links back to it."""
     for text in tab.page.locator(".command code").all_inner_texts():
         if text.startswith("orchestr8 "):
             parsed(text)

@@ -1,7 +1,7 @@
-"""Run every row of the fault matrix at full length, and report what was measured as JSON.
+"""Run every fault test at full length, and report the measurements as JSON.
 
-``python -m tests.cluster.faults --report FILE`` writes a list of objects to FILE, one a row (load.Result), and prints
-them as a table. Its exit code is pytest's.
+``python -m tests.cluster.faults --report FILE`` writes one object per fault (load.Result) to FILE and prints them as a
+table. It exits with pytest's exit code.
 """
 
 from __future__ import annotations

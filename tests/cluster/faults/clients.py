@@ -1,11 +1,11 @@
-"""Write and watch without end: ``python -m tests.cluster.faults.clients KUBECONFIG NAMESPACE FOLDER``.
+"""Write and watch continuously: ``python -m tests.cluster.faults.clients KUBECONFIG NAMESPACE DIRECTORY``.
 
-The clients write until standard input ends, and watch until they are killed. Writers create ConfigMaps, each once and
-with a name of its own, and work on a few common ones, the registers: read, overwrite, overwrite if unchanged. A call
-has ANSWER_SECONDS, then its outcome is unknown and the client goes to the next master. One watcher per master follows
-everything, continues from the revision it has reached, and never lists. One observer per master records who it says
-leads. Everything is appended to files in FOLDER as it happens: ``ops.jsonl`` (history.Op), ``watch-MASTER.jsonl``,
-``seen.jsonl``; times are seconds of the machine's monotonic clock.
+The clients write until standard input closes, and watch until they are killed. Writers create uniquely named
+ConfigMaps, and read, write and compare-and-swap a few shared ones, the registers. A call that exceeds ANSWER_SECONDS
+has an unknown outcome, and the client moves to the next master. One watcher per master follows all changes, resumes
+from its last revision and never relists. One observer per master records the leader that the master reports. Results
+are appended to ``ops.jsonl`` (history.Op), ``watch-MASTER.jsonl`` and ``seen.jsonl`` in DIRECTORY. Times are in seconds
+of the machine's monotonic clock.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ from tests.simulation.checkers.history import Call, Op, dump
 WRITERS = 8
 REGISTERS = 6
 ANSWER_SECONDS = 3.0
-_PACE_SECONDS = 0.07  # from one call's start to the next: some 90 writes a second, also where answers take a while
+_PACE_SECONDS = 0.07  # between the starts of calls: about 90 writes a second, even if responses are slow
 _AFTER_FAILURE_SECONDS = 0.05
 _LOOK_SECONDS = 0.1
 _STATUS = "/orchestr8/v1/status"
-_FAILED = (400, 403, 404, 422, 429, 503, 507)  # the answer says that nothing was done
+_FAILED = (400, 403, 404, 422, 429, 503, 507)  # statuses that guarantee that the call had no effect
 
 Answered = Callable[[Call, float, dict[str, Any]], None]
 
 
 class Place:
-    """Hold the masters as one client sees them, and the collection it works on."""
+    """One client's list of masters, and the collection that it works on."""
 
     def __init__(self, credentials: access.Access, namespace: str, first: int) -> None:
         servers = list(credentials.servers)
@@ -48,7 +48,7 @@ class Place:
         self.context: ssl.SSLContext = access.ssl_context(credentials)
 
     def connect(self, timeout_seconds: float) -> http.client.HTTPSConnection:
-        """Connect to the first master at once, so that whatever fails here was never sent."""
+        """Connect to the first master eagerly, so that a failure here means that no request was sent."""
         place = urlsplit(self.servers[0])
         connection = http.client.HTTPSConnection(
             place.hostname or "", place.port, timeout=timeout_seconds, context=self.context
@@ -61,7 +61,7 @@ class Place:
 
 
 class Lines:
-    """Append to a file from many threads."""
+    """A thread-safe, append-only file."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("ab", buffering=0)
@@ -116,7 +116,7 @@ class Writer(threading.Thread):
             try:
                 status, answer = self._ask(key, kind, value, expected)
             except (OSError, http.client.HTTPException):
-                self._give_up()  # sent, and not answered: unknown
+                self._give_up()  # sent without a response: the outcome is unknown
             else:
                 self._judge(call, status, answer)
         self._ops.add(dump([call.op]))
@@ -160,7 +160,7 @@ class Writer(threading.Thread):
 
 
 class Watcher(threading.Thread):
-    """Watch one master, and when it is gone continue at the next from the same revision."""
+    """A thread that watches one master and, if that fails, resumes on the next from the same revision."""
 
     def __init__(self, number: int, place: Place, revision: int, folder: Path, stop: threading.Event) -> None:
         super().__init__(daemon=True)
@@ -196,7 +196,7 @@ class Watcher(threading.Thread):
                 raise http.client.HTTPException("the watch has ended")
             self._revision = int(obj["metadata"]["resourceVersion"])
             if "value" not in obj.get("data", {}):
-                continue  # not one of ours: the CA certificate that every namespace has
+                continue  # skip the CA certificate that every namespace has
             self._lines.add_json(
                 type=event["type"],
                 name=obj["metadata"]["name"],
@@ -257,7 +257,7 @@ def main(kubeconfig: str, namespace: str, folder: Path) -> None:
     for writer in writers:
         writer.join()
     print("done writing", flush=True)
-    threading.Event().wait()  # the watchers have some way to go yet; whoever waits for them ends this process
+    threading.Event().wait()  # let the watchers catch up; the test kills this process
 
 
 if __name__ == "__main__":

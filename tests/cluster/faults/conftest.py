@@ -1,4 +1,4 @@
-"""Provide three real masters and a worker for all tests of this folder, repaired after each of them."""
+"""Fixtures for the fault tests: three real masters and a worker, repaired after each test."""
 
 from __future__ import annotations
 

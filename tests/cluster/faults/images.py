@@ -1,8 +1,8 @@
-"""Give hosts disks of their own: an ext4 file system in a file, which can run full and lose what was not synced.
+"""Per-host disk images: ext4 file systems that can fill up and lose unsynced data.
 
-A power cut works like this: every process on the disk is stopped, the file below it is copied, the processes are
-killed, and the host finds the copy afterwards. What fsync had not yet pushed into that file is only in the kernel's
-memory and not in the copy. This cannot show a drive that acknowledges a flush and loses it.
+To simulate a power cut, a test stops every process that uses the disk, copies the image file, kills the processes and
+mounts the copy. Data that fsync has not flushed to the image is only in the page cache, so the copy lacks it. This does
+not simulate a drive that acknowledges a flush and then loses the data.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ SIZE_MIB = 192
 
 
 class Image:
-    """Hold one file system, mounted at ``place`` in ``host`` from ``file`` outside."""
+    """A file system backed by ``file`` and mounted at ``place`` on ``host``."""
 
     def __init__(self, host: Host, file: Path, place: str) -> None:
         self._host = host
@@ -25,10 +25,10 @@ class Image:
         self._fills = 0
 
     def make(self, size_mib: int = SIZE_MIB) -> None:
-        """Create an empty one and mount it."""
+        """Create an empty file system and mount it."""
         with self.file.open("wb") as file:
             file.truncate(size_mib << 20)
-        # without reserved blocks: root, as which masters run here, could use them and would never see a full disk
+        # No reserved blocks: masters run as root here, so they could use them and would never see a full disk.
         subprocess.run(["mkfs.ext4", "-q", "-F", "-m", "0", str(self.file)], check=True, capture_output=True)
         self._host.run(["mkdir", "-p", self._place])
         self.mount()
@@ -38,22 +38,22 @@ class Image:
         self._host.run(["mount", "-o", "loop", str(self.file), self._place])
 
     def unmount(self) -> None:
-        """Unmount it; nobody may use it any more."""
+        """Unmount the file system, which must no longer be in use."""
         self._host.run(["umount", self._place])
 
     def frozen_copy(self) -> Path:
-        """Return what a power cut at this moment would leave. The processes that write to it must be stopped."""
+        """Return a copy of the image as a power cut would leave it. Stop all writing processes first."""
         copy = self.file.with_suffix(".cut")
         subprocess.run(["cp", "--sparse=always", str(self.file), str(copy)], check=True)
         return copy
 
     def after_power_cut(self, copy: Path) -> None:
-        """Put the copy in place of the file. The processes must be dead by now."""
+        """Replace the image with the copy. All processes that used it must have exited."""
         self.unmount()
         copy.replace(self.file)
         self.mount()
 
-    # -- running full -------------------------------------------------------------------------------
+    # -- full disk ----------------------------------------------------------------------------------
     def fill(self) -> None:
         """Fill the disk to the last byte, so that further writes get ENOSPC.
 

@@ -1,11 +1,11 @@
-"""Run clients that write and watch, cause a fault meanwhile, and check everything they saw.
+"""Inject a fault while clients write and watch, then check everything that they observed.
 
     with under_load(cluster, "1 leader killed") as load:
-        load.fault_begins(); cluster.kill(leader, "master"); load.wait_for_writes(); load.fault_ends()
+        load.fault_begins(); cluster.kill(leader, "master"); load.wait_for_writes(); load.fault_ends("it exited")
 
-The fault begins only when FLOOR_PER_SECOND acknowledged writes a second were reached: a slower run did not test
-anything and fails. The end of the block repairs the cluster, waits until all masters agree, and checks. What a run
-measured is kept for the report (`python -m tests.cluster.faults --report FILE`).
+The fault starts only once the clients reach FLOOR_PER_SECOND acknowledged writes a second. A slower run would prove
+nothing, so it fails. On exit, the block repairs the cluster, waits until all masters agree and runs the checks. The
+measurements are saved for the report (`python -m tests.cluster.faults --report FILE`).
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ from tests.simulation.checkers.history import Op, dump
 from tests.simulation.checkers.history import load as read_ops
 
 FLOOR_PER_SECOND = 50
-REPORT = "ORCHESTR8_FAULTS_REPORT"  # the environment's name for a file that results are added to, a line each
+REPORT = "ORCHESTR8_FAULTS_REPORT"  # environment variable: the file to append one line per result to
 _FLOOR_WINDOW_SECONDS = 1.0
 
 
 @dataclass(frozen=True)
 class Result:
-    """Hold one row of the report.
+    """One row of the report.
 
-    ``gap_seconds`` is the longest time without an acknowledged write, from the fault until its end; ``p99_seconds`` is
-    of acknowledged writes that began in that time; ``healed_seconds`` counts from its end until every master runs, is
-    connected to all and follows one leader; ``changes`` counts leaders that came after the fault began.
+    ``gap_seconds`` is the longest time without an acknowledged write during the fault. ``p99_seconds`` is the latency
+    of acknowledged writes that started during the fault. ``healed_seconds`` runs from the end of the fault until all
+    masters are connected and agree on a leader. ``changes`` lists the leaders elected after the fault started.
     """
 
     row: str
@@ -62,7 +62,7 @@ class Result:
 
 
 class Load:
-    """Run the clients of one test."""
+    """The clients of one test and their results."""
 
     def __init__(self, cluster: Cluster, row: str, here: Space, folder: Path, clients: subprocess.Popen[Any]) -> None:
         self.cluster = cluster
@@ -73,12 +73,12 @@ class Load:
         self._begun = self._ended = self._healed = self._floor = 0.0
         self._in_force = ""
         self.result: Result
-        self.listed: list[dict[str, Any]] = []  # every ConfigMap there was at the end
+        self.listed: list[dict[str, Any]] = []  # all ConfigMaps that existed at the end
         self._ready_since = self._nodes()
 
-    # -- while it runs ------------------------------------------------------------------------------
+    # -- during the run -----------------------------------------------------------------------------
     def fault_begins(self) -> None:
-        """Wait for the minimal load, and count gaps and changes of leader from here on."""
+        """Wait for the minimum write rate, then start measuring gaps and leader changes."""
         until(
             f"{FLOOR_PER_SECOND} acknowledged writes a second",
             self._recent_per_second,
@@ -90,20 +90,20 @@ class Load:
         self._begun = time.monotonic()
 
     def fault_ends(self, in_force: str) -> None:
-        """End the count. ``in_force`` says how the test knows that the fault was real."""
+        """Stop measuring. ``in_force`` describes the evidence that the fault took effect."""
         self._in_force = in_force
         self._ended = time.monotonic()
 
     def lasts(self, seconds: float) -> None:
-        """Keep the fault for this long, which is part of the test and waits for nothing else."""
+        """Keep the fault active for this long. The sleep is part of the scenario and does not wait for a condition."""
         time.sleep(seconds)
 
     def lasted(self, seconds: float) -> bool:
-        """Tell whether the fault began so long ago."""
+        """Return whether the fault started at least this long ago."""
         return time.monotonic() >= self._begun + seconds
 
     def wait_for_writes(self, count: int = 50, seconds: float = 60) -> None:
-        """Wait until so many writes that began from now on are acknowledged."""
+        """Wait until ``count`` writes that start after this call are acknowledged."""
         now = time.monotonic()
         until(
             f"{count} more acknowledged writes",
@@ -114,7 +114,7 @@ class Load:
         )
 
     def ops(self) -> list[Op]:
-        """Return all calls that have ended so far."""
+        """Return all calls that have finished so far."""
         whole, _, _ = (self._folder / "ops.jsonl").read_bytes().rpartition(b"\n")
         return read_ops(whole)
 
@@ -128,12 +128,12 @@ class Load:
             sum(verdicts.is_acknowledged_write(op) and op.ended >= begun for op in self.ops()) / _FLOOR_WINDOW_SECONDS
         )
 
-    # -- when it is over ----------------------------------------------------------------------------
+    # -- after the run ------------------------------------------------------------------------------
     def has_healed(self) -> None:
         self._healed = time.monotonic()
 
     def stop_writing(self) -> None:
-        """Return when every call has ended; the watchers continue."""
+        """Stop the writers and wait for their calls to finish. The watchers keep running."""
         assert self._clients.stdin is not None
         self._clients.stdin.close()
         self.hear("done writing")
@@ -144,9 +144,9 @@ class Load:
         assert said == word, f"the clients said {said!r}: {(self._folder / 'clients.log').read_text()}"
 
     def judge(self, *, anew: bool = False) -> None:
-        """Raise AssertionError with everything that is wrong, now that all is repaired and nobody writes any more.
+        """Raise AssertionError that lists every violation. Call this after repairing the cluster and stopping writes.
 
-        ``anew`` means that the history was interrupted on purpose, so watches had to end.
+        ``anew`` means that the history was reset on purpose, so watches must have expired.
         """
         assert self._ended, "the test did not say when its fault ended and how it knows that it was real"
         answer = self.here.api.get(self.here.path("ConfigMap"))
@@ -181,7 +181,7 @@ class Load:
         note(self.result)
 
     def _watched(self, stored: verdicts.Stored) -> dict[str, list[dict[str, Any]]]:
-        """Return what each watcher got, up to the newest stored revision."""
+        """Return the events that each watcher received, up to the newest stored revision."""
         last = max((revision for revision, _ in stored.values()), default=0)
         return {
             file.stem: until(
@@ -198,7 +198,7 @@ class Load:
         return [f"{file.stem} was not told to start anew" for file in files if b'"code": 410' not in file.read_bytes()]
 
     def _differing(self, stored: verdicts.Stored, newest: int) -> list[str]:
-        """Return the masters that do not hold by themselves what all of them said together."""
+        """Return a violation for each master whose local data differs from the consistent read."""
         path = f"{self.here.path('ConfigMap')}?resourceVersion={newest}"
         by_master = {
             master.name: contents(self.cluster.api.at(master.ip).items(path)) for master in self.cluster.masters
@@ -206,7 +206,7 @@ class Load:
         return [f"{name} holds something else than its peers" for name, held in by_master.items() if held != stored]
 
     def _nodes(self) -> dict[str, str]:
-        """Return since when each node is ready."""
+        """Return the time at which each node became ready."""
         return {
             node["metadata"]["name"]: condition["lastTransitionTime"] if condition["status"] == "True" else "not ready"
             for node in self.here.api.items(NODES)
@@ -217,7 +217,7 @@ class Load:
 
 @contextmanager
 def under_load(cluster: Cluster, row: str, *, anew: bool = False) -> Iterator[Load]:
-    """Write all the time in a namespace of its own. The block ends with the repair and the checks (see Load.judge)."""
+    """Write continuously in a new namespace. On exit, repair the cluster and run the checks of Load.judge."""
     name = f"row-{row.split()[0].lower()}-{time.monotonic_ns() // 1_000_000 % 1_000_000}"
     with space(cluster.api, name) as here, working(cluster, row, here) as load:
         yield load
@@ -230,7 +230,7 @@ def under_load(cluster: Cluster, row: str, *, anew: bool = False) -> Iterator[Lo
 
 @contextmanager
 def working(cluster: Cluster, row: str, here: Space) -> Iterator[Load]:
-    """Run only the clients for the length of the block."""
+    """Run the clients during the block, without repairs or checks."""
     folder = cluster.lab.folder / f"clients-{here.name}"
     folder.mkdir()
     (folder / "ops.jsonl").write_bytes(dump(_made_register(here, number) for number in range(REGISTERS)))
@@ -251,7 +251,7 @@ def working(cluster: Cluster, row: str, here: Space) -> Iterator[Load]:
 
 
 def _made_register(here: Space, number: int) -> Op:
-    """Create the register with which every history begins."""
+    """Create a register, and return the operation that starts its history."""
     name, began = f"register-{number}", time.monotonic()
     made = here.api.request("POST", here.path("ConfigMap"), {**config_map(name), "data": {"value": f"first of {name}"}})
     return Op(

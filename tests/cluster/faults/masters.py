@@ -1,7 +1,7 @@
-"""Run three full masters on hosts of their own and a worker.
+"""Three masters on separate hosts, and a worker, with fault injection.
 
-Each master has a disk that can run full and lose power, and runs under the shim. They are set up with the command line,
-as an operator does it; ``shims`` and ``images`` hold what can be done to each.
+Each master runs under the shim, on a disk that can fill up and lose power. The masters are set up with the CLI, as an
+operator would.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _STATE = "/var/lib/orchestr8"
 
 
 class FaultyMasters(Cluster):
-    """Control the masters' faults through ``shims`` and ``images``, by host."""
+    """A cluster whose masters' faults are controlled through ``shims`` and ``images``, keyed by host."""
 
     def __init__(self, lab: Lab, workers: Sequence[str] = WORKERS) -> None:
         super().__init__(lab, NAMES, workers)
@@ -46,12 +46,12 @@ class FaultyMasters(Cluster):
         self.process(name).send_signal(sent)
 
     def state_of(self, name: str) -> str:
-        """Return the state of the process in the kernel's words: ``T (stopped)``."""
+        """Return the process state as the kernel reports it, such as ``T (stopped)``."""
         lines = Path(f"/proc/{self.process(name).inner_pid}/status").read_text().splitlines()
         return next(line for line in lines if line.startswith("State:")).removeprefix("State:").strip()
 
     def power_cut(self, names: Iterable[str] = NAMES) -> None:
-        """Cut the power of all at once, under whatever load there is; ``mend`` starts each of them again."""
+        """Cut the power of the named masters simultaneously. ``mend`` restarts them."""
         hit = list(names)
         for name in hit:
             self.signal(name, signal.SIGSTOP)
@@ -66,7 +66,7 @@ class FaultyMasters(Cluster):
         return (self.lab.folder / f"{name}-master.log").read_text(errors="replace")
 
     def log_files(self, name: str) -> bytes:
-        """Return the files of the Raft log on a master's disk as they are now."""
+        """Return the current contents of the Raft log files on a master's disk."""
         script = "cat /var/lib/orchestr8/master/raft/wal-*"
         return subprocess.run(self.lab[name].command(["sh", "-c", script]), capture_output=True, check=True).stdout
 

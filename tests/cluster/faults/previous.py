@@ -1,7 +1,7 @@
-"""Unpack the previous version from its source, to run it beside this one.
+"""Unpack the source of earlier versions, to run them alongside this one.
 
-``previous.tar.xz`` is `git archive BASELINE orchestr8 systemd`, kept here because a clone need not hold the history.
-BASELINE is the last commit that operators may upgrade from without a stop; a release moves both forward:
+``previous.tar.xz`` is `git archive BASELINE orchestr8 systemd`. It is checked in because a clone may lack the history.
+BASELINE is the last commit that operators may upgrade from without downtime. A release updates both:
 
     git archive BASELINE orchestr8 systemd | xz -9 > tests/cluster/faults/previous.tar.xz
 
@@ -16,21 +16,21 @@ import tarfile
 from pathlib import Path
 
 BASELINE = "40eb196291cb2dc984cce9ae6fd48c33d10ba7d9"
-# Of its own time: its workers do not start with a newer cryptography, and this version has no CEL library.
+# The baseline's own libraries: its workers fail with a newer cryptography, and this version has no CEL library.
 LIBRARIES = ("cryptography==50.0.2", "cel-expr-python==0.1.4")
 ARCHIVE = Path(__file__).with_name("previous.tar.xz")
 LATEST_ARCHIVE = ARCHIVE.with_name("latest.tar.xz")
 
 
 def extract_source(directory: Path, source: Path = ARCHIVE) -> None:
-    """Extract the source alone, which is enough to import its object classes and its validation."""
+    """Extract only the source, which is enough to import its object classes and validation."""
     with tarfile.open(source) as archive:
-        archive.extraction_filter = lambda member, _: member  # Python 3.11.2 has no argument for it
+        archive.extraction_filter = lambda member, _: member  # Python 3.11.2 has no filter argument
         archive.extractall(directory)
 
 
 def unpacked(folder: Path) -> list[str]:
-    """Unpack the source into ``folder``, and return the command line that stands for its `orchestr8`."""
+    """Unpack the previous version into ``folder``, and return the command that runs its `orchestr8`."""
     extract_source(folder)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
     subprocess.run([*pip, f"--target={folder}", *LIBRARIES], check=True)
@@ -38,7 +38,7 @@ def unpacked(folder: Path) -> list[str]:
 
 
 def unpacked_latest(directory: Path) -> list[str]:
-    """Do the same for the latest release."""
+    """Unpack the latest release into ``directory``, and return the command that runs its `orchestr8`."""
     extract_source(directory, LATEST_ARCHIVE)
     return _command(directory)
 

@@ -1,8 +1,7 @@
-"""Cause faults inside one process that no cable or signal can: slow, failing or lying fsync, a full disk, a wrong
-clock.
+"""Inject faults inside one process: a slow, failing or no-op fsync, a full disk or a skewed clock.
 
-`faults.c` is compiled once per machine and preloaded into the program; a control file switches it while it runs. A log
-counts what really took effect, so that a test can tell "it held" from "nothing happened".
+`faults.c` is compiled once per machine and preloaded into the program. A control file switches faults at run time. A
+log records each fault that took effect, so that a test can distinguish "survived the fault" from "no fault occurred".
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _serials = itertools.count(1)
 
 @cache
 def library() -> Path:
-    """Return the compiled shim. It is named after its source, so an existing one is the right one."""
+    """Return the compiled shim. Its name contains the hash of its source, so an existing file is up to date."""
     text = _SOURCE.read_bytes()
     target = Path(tempfile.gettempdir()) / f"o8faults-{hashlib.sha256(text).hexdigest()[:16]}.so"
     if not target.exists():
@@ -37,9 +36,9 @@ def library() -> Path:
 
 
 class Shim:
-    """Control the faults of one process, whose command line begins with ``prefix``.
+    """The fault controls of one process, whose command line starts with ``prefix``.
 
-    Each fault stays until the next call; what happened is counted since the process was last without faults.
+    Each fault stays active until the next call. Occurrences are counted from the last call to ``calm``.
     """
 
     def __init__(self, folder: Path, name: str) -> None:
@@ -66,11 +65,11 @@ class Shim:
         self._set(delay_ms=delay_ms)
 
     def failing_fsync(self, times: int = 1) -> None:
-        """Fail fsync so often with EIO; then it works again, as it does on Linux."""
+        """Fail fsync with EIO this many times. Later calls succeed, as they do on Linux."""
         self._set(sync_errno=errno.EIO, sync_times=times)
 
     def lying_fsync(self) -> None:
-        """Let fsync succeed without doing anything, like a disk that must not be trusted."""
+        """Make fsync succeed without flushing, like an unreliable disk."""
         self._set(lies=1)
 
     def full_disk(self) -> None:
@@ -80,9 +79,9 @@ class Shim:
         self._set(offset_seconds=offset_seconds)
 
     def seen(self, fault: str) -> int:
-        """Return how often it really happened: ``delay``, ``fsync`` (an errno), ``lie``, ``pwrite``, ``clock``.
+        """Return how often a fault occurred: ``delay``, ``fsync`` (an errno), ``lie``, ``pwrite`` or ``clock``.
 
-        Raise AssertionError if it never did, since then the test did not test anything.
+        Raise AssertionError if it never occurred, because the test would then prove nothing.
         """
         count = self._count(fault)
         assert count, f"the fault {fault!r} was asked for and never happened"
@@ -105,7 +104,7 @@ class Shim:
         write_errno: int = 0,
         offset_seconds: int = 0,
     ) -> int:
-        """Write the order, and return its serial number."""
+        """Write the control file, and return its serial number."""
         numbers = (next(_serials), delay_ms, sync_errno, sync_times, lies, write_errno, offset_seconds)
         unfinished = self._control.with_suffix(".faults.new")
         unfinished.write_text(" ".join(map(str, numbers)))

@@ -1,4 +1,4 @@
-"""Test row 9: the wall clock of one master is an hour off, forwards, then backwards."""
+"""Tests of a master whose wall clock is an hour fast or slow."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_a_leader_whose_clock_is_an_hour_off_leads_on(masters: FaultyMasters) ->
 
 @pytest.mark.parametrize("offset", [_HOUR_SECONDS, -_HOUR_SECONDS], ids=["fast", "slow"])
 def test_a_follower_whose_clock_is_an_hour_off_starts_and_follows(masters: FaultyMasters, offset: int) -> None:
-    """A start makes every connection anew, so certificates are checked with the wrong clock."""
+    """A restart opens new connections, so certificates are verified against the skewed clock."""
     with under_load(masters, f"9b clock of a starting follower {offset // _HOUR_SECONDS:+d} h") as load:
         leader = masters.leader()
         wrong = masters.others(leader)[0]

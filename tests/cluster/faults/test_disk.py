@@ -1,4 +1,4 @@
-"""Test rows 6 and 7: disks that are full, slow, or fail an fsync."""
+"""Tests of disks that are full, are slow or fail an fsync."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_full_disks_everywhere_take_deletes_and_recover_alone(masters: FaultyMas
         load.here.delete("ConfigMap", "spare")
         assert "spare" not in {obj["metadata"]["name"] for obj in load.here.objects("ConfigMap")}
         for image in masters.images.values():
-            image.fill()  # the reserve, too
+            image.fill()  # also fill the reserve
         load.lasts(3)
         for name in NAMES:
             assert masters.process(name).poll() is None
@@ -80,7 +80,7 @@ def _warnings(api: Api) -> str:
 
 
 def _refusal(here: Space) -> int:
-    """Return the code with which a new object is refused, or 0 if it was accepted."""
+    """Return the status code that rejects a new object, or 0 if the object is accepted."""
     try:
         here.create(config_map(f"probe-{time.monotonic_ns()}"))
     except Refused as error:

@@ -1,4 +1,4 @@
-"""Test rows 1 and 2: the leader dies, or freezes and comes back."""
+"""Tests of a leader that is killed, or freezes and resumes."""
 
 from __future__ import annotations
 

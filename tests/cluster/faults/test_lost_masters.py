@@ -1,4 +1,4 @@
-"""Test rows 30 and 31: masters that are gone for good, as far as the others know."""
+"""Tests of masters that were removed from the cluster or permanently lost."""
 
 from __future__ import annotations
 
@@ -39,10 +39,7 @@ def test_a_removed_master_disturbs_nobody_when_it_comes_back_and_may_be_added_ag
 def test_a_survivor_founds_the_cluster_anew_and_the_others_come_back(
     lab_of: Callable[..., AbstractContextManager[Lab]],
 ) -> None:
-    """The survivor led, so it has every acknowledged write, and nothing may be missing.
-
-    Watches are told to list again.
-    """
+    """The survivor was the leader, so it has every acknowledged write. Watches must relist."""
     with lab_of(*NAMES, *WORKERS) as lab, FaultyMasters(lab) as masters:
         masters.start_masters()
         masters.start_workers()

@@ -1,4 +1,4 @@
-"""Test rows 3 to 5: links that are cut both ways, one way, between some masters, or one after another."""
+"""Tests of network partitions: complete, one-way, partial and rolling."""
 
 from __future__ import annotations
 
@@ -53,10 +53,10 @@ def test_nobody_notices_a_follower_that_is_cut_off(masters: FaultyMasters) -> No
 
 
 def test_lopsided_cables_leave_one_leader_and_no_storm(masters: FaultyMasters) -> None:
-    """First a follower does not hear the leader.
+    """Apply three partitions in turn.
 
-    Then a link is cut between two masters that both see the third. Then a leader still reaches one follower and hears
-    nobody.
+    First, a follower receives nothing from the leader. Next, two masters lose their link but both reach the third.
+    Finally, the leader can send to one follower but receives from neither.
     """
     with under_load(masters, "4 one-way and partial cuts") as load:
         load.fault_begins()

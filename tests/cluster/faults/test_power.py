@@ -1,4 +1,4 @@
-"""Test row 18: a power cut of all masters at once, under load, which really takes what was not synced."""
+"""Tests of a simultaneous power cut of all masters under load, which discards unsynced data."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_a_power_cut_of_all_masters_loses_nothing_acknowledged(masters: FaultyMa
 
 
 def test_a_power_cut_finds_out_disks_that_lie(lab_of: Callable[..., AbstractContextManager[Lab]]) -> None:
-    """This shows that the row above can fail: where fsync does nothing, no disk holds what was acknowledged."""
+    """Show that the previous test can fail: if fsync does nothing, acknowledged writes are on no disk."""
     with lab_of(*NAMES) as lab, FaultyMasters(lab, workers=()) as masters:
         masters.start_masters()
         with working(masters, "18 with disks that lie", Space(masters.api, "default")) as load:

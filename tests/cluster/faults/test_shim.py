@@ -1,4 +1,4 @@
-"""Test that the evidence of a fault belongs to the present test, not to an earlier one."""
+"""Tests that the shim counts only the faults of the current test."""
 
 from __future__ import annotations
 

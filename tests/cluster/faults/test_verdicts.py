@@ -1,4 +1,4 @@
-"""Test that each check finds the fault that is planted for it in an otherwise correct history."""
+"""Tests that each check detects a violation injected into an otherwise valid history."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def _op(key: str, kind: Any, started: float, revision: int | None, value: str | 
 
 
 def _sound() -> tuple[list[Op], dict[str, tuple[int, str]], dict[str, list[dict[str, Any]]]]:
-    """Return operations, what is stored at the end, and what two watchers got."""
+    """Return valid operations, the final stored state and the events of two watchers."""
     ops = [
         _op("a", "cas", 1, 11, "va", expected=0),
         _op("register-0", "write", 2, 12, "v1"),

@@ -1,7 +1,7 @@
-"""Test row 29: masters of the previous version and of this one together.
+"""Tests of clusters that mix this version with an earlier one.
 
-They are upgraded and put back one by one under load; this version reads what the previous one has stored and backed up.
-A worker of the previous version goes on serving Ingresses by Caddy.
+Masters are upgraded and downgraded one at a time under load. This version reads the previous version's data and
+backups. A worker of the previous version keeps serving Ingresses with Caddy.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.support.cluster.ingress.ingress import asked_until, ingress, proxy_on
 
 _ENCODED = "aHVudGVyMg=="
 _INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
-# This version without the ten minutes in which it leaves its files readable for the previous one.
+# Runs this version without the ten minutes during which it keeps its files readable by the previous version.
 _WITHOUT_WAY_BACK = "from orchestr8 import limits, __main__; limits.LEVEL_SETTLE_SECONDS = 0; __main__.main()"
 
 
@@ -49,12 +49,12 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         caddy = until("Caddy runs", lambda: proxy_on(cluster, "w1").get("containerID"), holds=bool)
         with under_load(cluster, "29 rolling upgrade and back") as load:
             load.fault_begins()
-            # The leader goes last: until then masters of this version follow one of the previous version.
+            # Upgrade the leader last, so that new masters follow an old leader until then.
             leader = cluster.leader()
             for name in [*(each for each in NAMES if each != leader), leader]:
                 _restart(cluster, name, "master", [ORCHESTR8])
                 load.wait_for_writes()
-            # Back, as when an upgrade disappoints: one of the previous version follows this one.
+            # Downgrade one follower, so that an old master follows a new leader.
             back = next(name for name in NAMES if name != cluster.leader())
             _restart(cluster, back, "master", old)
             load.wait_for_writes()
@@ -66,7 +66,7 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         _wait_served(lab, "new.lab")
         assert proxy_on(cluster, "w1")["containerID"] == caddy, "it was never started again"
         assert without_haproxy(cluster.api.at(lab[newer].ip)) == ["node w1"]
-        # A worker of the previous version gives no notice when it is started again: its node may be missed for a while.
+        # An old worker does not announce its restart, so its node may briefly be NotReady.
         _restart(cluster, "w1", "worker", [ORCHESTR8])
         upgraded = next(name for name in NAMES if name != back)
         for path, body in (("rotate", {}), ("revoke", {"name": "jo"})):
@@ -124,13 +124,13 @@ def test_hosts_of_the_latest_release_are_upgraded_while_their_pods_keep_running(
 
 
 def _wait_served(lab: Lab, host: str) -> None:
-    """Wait for the answer for an Ingress without a Service; without the Ingress it would be 404."""
+    """Wait for the 503 of an Ingress without a Service. Without the Ingress, the status would be 404."""
     with entered(lab.segment):
         asked_until(lab["w1"].ip, host, status=503)
 
 
 def _not_checked(cluster: Cluster, master: str) -> set[str]:
-    """Return the hosts that `doctor --all` at this master names as too old to be checked."""
+    """Return the hosts that `doctor --all` on this master reports as too old to check."""
     report = cluster.api.at(cluster.lab[master].ip).request("POST", "/orchestr8/v1/doctor", timeout_seconds=60)
     return {each["hurts"].split()[1] for each in report["problems"] if "runs an older version" in each["cause"]}
 
@@ -141,7 +141,7 @@ def _files_with_the_secret(cluster: Cluster, master: str) -> list[str]:
 
 
 def _backup(cluster: Cluster) -> tuple[str, str]:
-    """Return a master and the newest backup that it has made by itself."""
+    """Return a master and its newest automatic backup."""
 
     def newest() -> list[tuple[str, str]]:
         by_master = cluster.api.get("/orchestr8/v1/backups")["masters"]
@@ -151,7 +151,7 @@ def _backup(cluster: Cluster) -> tuple[str, str]:
 
 
 def _restore(cluster: Cluster, master: str, backup: str) -> str:
-    """Return what the command line says when ``master`` is asked to restore it."""
+    """Restore the backup through ``master``, and return the CLI's output."""
     host, file = cluster.lab[master], cluster.lab.folder / "alone.kubeconfig"
     file.write_text(host.run([ORCHESTR8, "kubeconfig", f"--server=https://{host.ip}:{API_PORT}"]).stdout)
     command = f"KUBECONFIG={file} HOME={cluster.lab.folder} {ORCHESTR8} backup restore {backup} --yes 2>&1 || true"

@@ -1,7 +1,8 @@
-"""Check what a run must have kept, from what its clients saw: pure functions that return complaints, or none.
+"""Consistency checks of a run: pure functions that return a list of violations in what the clients observed.
 
-``stored`` is what a linearizable list found at the end, name to (revision, value); ``events`` what one watcher got, in
-order; ``seen`` what masters said of themselves. The tests of these functions plant what each must find.
+``stored`` maps each name to its (revision, value) in a final linearizable list. ``events`` are the events of one
+watcher, in order. ``seen`` is the status that the masters reported. test_verdicts.py injects a violation for each
+check.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ _SHOWN = 5
 
 @dataclass(frozen=True)
 class Seen:
-    """Hold one master's own view from ``at`` on.
+    """One master's view of the cluster, starting at time ``at``.
 
-    ``leader`` is None if it knows none. ``claim`` is the number under which the last leader works, as applied here, or
-    None in a version that does not tell.
+    ``leader`` is None if the master knows no leader. ``claim`` is the last leader's claim number as applied on this
+    master, or None if its version does not report it.
     """
 
     at: float
@@ -34,14 +35,14 @@ class Seen:
 
 
 def lost_or_moved(ops: Iterable[Op], stored: Stored) -> list[str]:
-    """Check that every acknowledged create is there, at the revision and with the value that its client was told."""
+    """Check that every acknowledged create is stored with the revision and value that its client received."""
     created = [op for op in ops if _creates(op) and op.outcome == "ok" and op.revision]
     wrong = [op for op in created if stored.get(op.key) != (op.revision, op.value)]
     return [f"{len(wrong)} of {len(created)} acknowledged writes are not there: {_first(wrong)}"] if wrong else []
 
 
 def undead(ops: Iterable[Op], stored: Stored) -> list[str]:
-    """Check that refused writes did not happen, and that no create with a name of its own found that name taken."""
+    """Check that rejected creates had no effect, and that no create of a unique name found the name taken."""
     created = [op for op in ops if _creates(op)]
     wrong = [op for op in created if op.outcome == "failed" and op.key in stored]
     twice = [op for op in created if op.outcome == "ok" and op.revision == REFUSED]
@@ -55,7 +56,7 @@ def undead(ops: Iterable[Op], stored: Stored) -> list[str]:
 
 
 def not_linearizable(ops: Sequence[Op], stored: Stored, ended: float) -> list[str]:
-    """Check each key as a register; what is there at the end counts as one more read."""
+    """Check that each key is a linearizable register. The final stored value counts as one more read."""
     keys = {op.key for op in ops}
     last = [
         Op(
@@ -75,7 +76,7 @@ def not_linearizable(ops: Sequence[Op], stored: Stored, ended: float) -> list[st
 
 
 def watched_wrongly(watches: Mapping[str, Sequence[Mapping[str, Any]]], ops: Sequence[Op]) -> list[str]:
-    """Check each watcher: revisions grow, no write is missing or comes twice, and all watchers saw the same."""
+    """Check that revisions increase, no write is missing or duplicated, and all watchers saw the same events."""
     complaints = []
     acknowledged = {
         op.revision: op
@@ -93,7 +94,8 @@ def watched_wrongly(watches: Mapping[str, Sequence[Mapping[str, Any]]], ops: Seq
         if missing:
             complaints.append(f"{name}: misses {len(missing)} writes: {_first(acknowledged[at] for at in missing)}")
         values = Counter(event["value"] for event in events if event["type"] in ("ADDED", "MODIFIED"))
-        again = [value for value, count in values.items() if count > 1 and value is not None]  # None: not a client's
+        # None: not written by a client
+        again = [value for value, count in values.items() if count > 1 and value is not None]
         if again:
             complaints.append(f"{name}: saw {again[:_SHOWN]} written more than once")
     histories = {tuple((event.get("revision"), event.get("name")) for event in events) for events in watches.values()}
@@ -123,20 +125,20 @@ def claimed_too_often(seen: Sequence[Seen], since: float) -> list[str]:
 
 
 def changes_of_leader(seen: Iterable[Seen], since: float) -> list[tuple[int, str]]:
-    """Return the terms and leaders that came after ``since``, as the masters told."""
+    """Return the terms and leaders that the masters first reported after ``since``."""
     known = {(each.term, each.leader) for each in seen if each.at <= since and each.leader}
     later = {(each.term, each.leader) for each in seen if each.at > since and each.leader}
     return sorted((term, leader) for term, leader in later - known if leader is not None)
 
 
 def longest_gap(ops: Iterable[Op], since: float, until: float) -> float:
-    """Return the seconds between two acknowledged writes, whoever's, in which there was none."""
+    """Return the longest interval, in seconds, without an acknowledged write from any client."""
     at = sorted(op.ended for op in ops if is_acknowledged_write(op) and since <= op.ended <= until)
     return max((b - a for a, b in zip([since, *at], [*at, until], strict=True)), default=until - since)
 
 
 def p99(ops: Iterable[Op], since: float, until: float) -> float:
-    """Return the seconds that the slowest hundredth of the acknowledged writes took at least; 0 without any."""
+    """Return the 99th percentile latency of acknowledged writes in seconds, or 0 if there are none."""
     took = sorted(op.ended - op.started for op in ops if is_acknowledged_write(op) and since <= op.started <= until)
     return took[len(took) * 99 // 100] if took else 0.0
 

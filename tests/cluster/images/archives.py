@@ -1,4 +1,4 @@
-"""Files as `podman save` writes them, made of the lab's images: both forms that `orchestr8 image load` reads."""
+"""Write the lab's images in the two `podman save` formats that `orchestr8 image load` reads."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.cluster.lab.images import Image
 
 
 def oci(path: Path, image: Image, name: str) -> int:
-    """Bytes of all parts of the image."""
+    """Write an OCI archive, and return the total size of its blobs in bytes."""
     described = {
         "mediaType": json.loads(image.manifest)["mediaType"],
         "digest": image.digest,

@@ -1,4 +1,4 @@
-"""The shared cluster with a registry of our own making beside the lab's, once in the clear and once behind TLS."""
+"""Fixtures for image tests: the shared cluster and a fake registry, served over both HTTP and HTTPS."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _ROOT = Path(__file__).resolve().parents[3]
 
 
 class Registry:
-    """``authority``: the certificate (PEM) of who vouches for SECURE."""
+    """A client of the fake registry's controls. ``authority`` is the CA certificate (PEM) for SECURE."""
 
     def __init__(self, host: Host, authority: str) -> None:
         self._host = host
@@ -36,7 +36,7 @@ class Registry:
         self._ask("-X", "POST", f"http://{PLAIN}/control/break/{way}")
 
     def asked(self, path: str) -> list[list[str]]:
-        """[user, method, path] of what was asked below ``path``, in order."""
+        """Return [user, method, path] of each request whose path contains ``path``, in order."""
         return [entry for entry in json.loads(self._ask(f"http://{PLAIN}/control/log")) if path in entry[2]]
 
     def _ask(self, *arguments: str) -> str:
@@ -44,7 +44,7 @@ class Registry:
 
 
 class Settings:
-    """The one ClusterSettings object; gone again at the end of the test."""
+    """The cluster's ClusterSettings object, which is deleted at the end of the test."""
 
     def __init__(self, api: Api) -> None:
         self._api = api

@@ -1,14 +1,15 @@
-"""A registry that misbehaves on request: ``python -m tests.cluster.images.server PORT [CERT KEY]``, inside a host.
+"""A registry that fails on demand. Run ``python -m tests.cluster.images.server PORT [CERT KEY]`` in a host.
 
-The first part of a repository's name says how it is served, the second which image it is:
+The first part of a repository's name selects the behaviour, and the second part selects the image:
 
-    public/NAME    as it should be             missing/NAME   404 for the manifest
-    private/NAME   to ``keeper``/``secret``    denied/NAME    401 for everybody
-    broken/NAME    500                         stalled/NAME   half of a layer, then silence
-    wrong/NAME     a layer with one bit off    slow/NAME      slowly, and to the end only when mended
+    public/NAME    served normally                   missing/NAME   404 for the manifest
+    private/NAME   requires ``keeper``/``secret``    denied/NAME    401 for every user
+    broken/NAME    500                               stalled/NAME   sends half of a layer, then hangs
+    wrong/NAME     flips one bit of a layer          slow/NAME      slow, and finishes only once fixed
 
-``POST /control/mend/WAY`` serves that way as it should be from then on, ``POST /control/break/WAY`` as above again;
-``GET /control/log`` is a JSON list of [user, method, path], in order. Source: OCI distribution specification 1.0.
+``POST /control/mend/WAY`` makes that prefix behave normally, and ``POST /control/break/WAY`` restores its fault.
+``GET /control/log`` returns the requests as a JSON list of [user, method, path]. Source: OCI distribution specification
+1.0.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _SLOW_BYTES, _SLOW_SECONDS = 8_192, 0.05
 
 
 class Shelf:
-    """The images by name, what is served how, and what was asked for."""
+    """The registry's state: its images, the faults that are switched off, and the request log."""
 
     def __init__(self) -> None:
         self._made: dict[tuple[str, str], images.Image] = {}
@@ -54,7 +55,7 @@ def busybox(way: str) -> images.Image:
 
 
 def layered(way: str) -> images.Image:
-    """busybox and above it LAYERS - 1 layers of noise that no compression makes smaller; others for each way."""
+    """Return busybox plus LAYERS - 1 layers of incompressible random data, which differs for each ``way``."""
     noise = random.Random(way)
     more = [{f"data/{i}": (noise.randbytes(_LAYER_BYTES), 0o644)} for i in range(LAYERS - 1)]
     base = images.busybox()
@@ -81,7 +82,7 @@ class Handler(BaseHTTPRequestHandler):
         self._send(200, b"")
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Log nothing here; the only log is what ``/control/log`` reports."""
+        """Disable the default logging. Requests are available from ``/control/log``."""
 
     def _answer(self, *, body: bool) -> None:
         if self.path == "/control/log":
@@ -90,7 +91,7 @@ class Handler(BaseHTTPRequestHandler):
         with self.shelf.lock:
             self.shelf.log.append((self._user(), self.command, self.path))
         parts = self.path.strip("/").split("/")
-        if parts == ["v2"]:  # clients send a name and password only when asked for them here
+        if parts == ["v2"]:  # clients send credentials only if this endpoint challenges them
             known = self._user() == USER
             self._send(200 if known else 401, b"{}", {} if known else _ASKS)
             return
@@ -161,7 +162,7 @@ def _error(code: str, message: str) -> bytes:
 
 
 def digest_of(way: str, name: str) -> str:
-    """The digest under which the server serves this image."""
+    """Return the digest under which the server serves this image."""
     return _MAKERS[name](way).digest
 
 

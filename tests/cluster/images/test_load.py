@@ -1,4 +1,4 @@
-"""`orchestr8 image load`: an image reaches every node without a registry, and each part of it once."""
+"""Tests of `orchestr8 image load`, which sends each blob of an image once to every node, without a registry."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _LISTED = ["podman", "images", "--format", "{{.Repository}}:{{.Tag}}"]
 
 
 def received(cluster: Cluster, name: str) -> dict[str, int]:
-    """Bytes that were sent to each node that has the image of this name."""
+    """Return the number of bytes sent to each node that has loaded the named image."""
     for item in cluster.api.items(_OBJECTS):
         if name in item["spec"]["names"]:
             nodes = item.get("status", {}).get("nodes", ())
@@ -62,7 +62,7 @@ def test_a_node_that_was_off_gets_the_image_when_it_comes_and_all_lose_it_when_i
     until("w1 has it", lambda: received(cluster, name), holds=lambda bytes_by_node: "w1" in bytes_by_node)
     cluster.start_worker("w2")
     base = server.busybox("late")
-    new_bytes = parts_bytes - len(base.blobs[_layer_of(base)])  # which was here before
+    new_bytes = parts_bytes - len(base.blobs[_layer_of(base)])  # the base layer is already on the nodes
     both = {"w1": new_bytes, "w2": new_bytes}
     until("w2 has it, too", lambda: received(cluster, name), holds=lambda bytes_by_node: bytes_by_node == both)
     cluster.cli("image", "remove", name)

@@ -1,4 +1,4 @@
-"""A tag that has moved at a real registry is told as a problem, and the remedy mends it."""
+"""Tests that a tag that moved in a real registry is reported as a problem, and that the remedy fixes it."""
 
 from __future__ import annotations
 

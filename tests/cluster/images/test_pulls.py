@@ -1,4 +1,4 @@
-"""Every way a pull goes well or fails, with real Podman and a registry that misbehaves (row 15 of the fault matrix)."""
+"""Tests of successful and failing image pulls, with real Podman and a faulty registry."""
 
 from __future__ import annotations
 
@@ -211,7 +211,7 @@ def test_unused_images_go_but_none_in_use_or_loaded_by_hand(
     settings.set(
         registries=[INSECURE], images={"highThresholdPercent": 0, "lowThresholdPercent": 0, "minimumAgeSeconds": 0}
     )
-    # Podman fails a list while an image of it is being removed.
+    # Podman fails to list images while one is being removed.
     names = ["podman", "images", "--format", "{{.Repository}}:{{.Tag}}"]
     done = until(
         "the unused image goes",

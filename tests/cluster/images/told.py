@@ -1,4 +1,4 @@
-"""Pods that only need an image, and what is told of them."""
+"""Build pods and pull secrets for image tests, and read pull errors and events."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ INSECURE = {"prefix": PLAIN, "insecure": True}
 
 
 def of_image(name: str, image: str, policy: str = "IfNotPresent", *, node: str = "w1", **spec: Any) -> dict[str, Any]:
-    """A pod that runs for ever on ``node`` once its image is there."""
+    """Return a pod that runs forever on ``node`` once its image is available."""
     main = {"name": "main", "image": image, "imagePullPolicy": policy, "command": ["sh", "-c", FOR_EVER]}
     return pod(name, main, nodeSelector={"kubernetes.io/hostname": node}, **spec)
 
@@ -33,14 +33,14 @@ def pull_secret(name: str, host: str = PLAIN) -> dict[str, Any]:
 
 
 def waiting(pod: dict[str, Any]) -> tuple[str, str]:
-    """Reason and message of the first container; empty when it does not wait."""
+    """Return the waiting reason and message of the first container, or empty strings if it is not waiting."""
     statuses = pod["status"].get("containerStatuses") or [{}]
     state = statuses[0].get("state", {}).get("waiting", {})
     return state.get("reason", ""), state.get("message", "")
 
 
 def fails_with(here: Space, name: str, *words: str, seconds: float = 30) -> str:
-    """The message, as soon as the pod says that its pull has failed in these words."""
+    """Wait until the pod reports a pull error that contains all ``words``, and return the message."""
     failing_pod = here.pod_when(
         name,
         f"fails to pull with {words}",
@@ -53,7 +53,7 @@ def fails_with(here: Space, name: str, *words: str, seconds: float = 30) -> str:
 
 
 def events(here: Space, name: str) -> list[tuple[str, str]]:
-    """Reason and message of the events about a pod."""
+    """Return the reason and message of each event about a pod."""
     return [
         (event["reason"], event["message"])
         for event in here.objects("Event")

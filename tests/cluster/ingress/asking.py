@@ -1,4 +1,4 @@
-"""Requests to a proxy by address, with any host, over HTTP or HTTPS."""
+"""Send HTTP or HTTPS requests with any Host header to a proxy's address."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _SECONDS = 10
 
 
 def ask(address: str, host: str, path: str = "/", *, trust: str = "") -> tuple[int, str]:
-    """Status and body. ``trust``: PEM of the authority; then HTTPS, with ``host`` as server name."""
+    """Return the status and body. If ``trust`` (a CA's PEM) is given, use HTTPS with ``host`` as the server name."""
     if trust:
         context = ssl.create_default_context(cadata=trust)
         raw = socket.create_connection((address, 443), timeout=_SECONDS)
@@ -29,7 +29,7 @@ def ask(address: str, host: str, path: str = "/", *, trust: str = "") -> tuple[i
 
 
 class Asking:
-    """``with Asking(address, host) as asking``: request after request, each on a connection of its own."""
+    """Send requests continuously, each on a new connection: ``with Asking(address, host) as asking``."""
 
     def __init__(self, address: str, host: str) -> None:
         self.count = 0

@@ -1,4 +1,4 @@
-"""An ACME authority inside the lab: Debian's pebble, and a DNS server for it that knows every name as one address."""
+"""An ACME server for the lab: Debian's Pebble, with a DNS server that resolves every name to one address."""
 
 from __future__ import annotations
 
@@ -20,7 +20,11 @@ _PORT, _MANAGEMENT, _DNS = 14000, 15000, 8053
 
 @dataclass(frozen=True)
 class Authority:
-    """``directory``: where orders are taken. ``trust``: PEM to believe that; ``issuer``: PEM of what it issues."""
+    """A running ACME server.
+
+    ``directory`` is its directory URL, ``trust`` is the CA (PEM) of that URL, and ``issuer`` is the CA (PEM) of the
+    certificates that it issues.
+    """
 
     directory: str
     trust: str
@@ -31,7 +35,7 @@ class Authority:
 def pebble(
     cluster: Cluster, host: Host, authority: ca.Authority, now: dt.datetime, *, names_are: str
 ) -> Iterator[Authority]:
-    """Run Pebble on ``host``; every name it looks up is ``names_are``, port 80, as in real life."""
+    """Run Pebble on ``host``. It resolves every name to ``names_are`` and validates challenges on port 80."""
     key = ca.new_key()
     chain = certificates.issue(authority, key.public_key(), certificates.master("pebble", [host.ip]), now)
     host.write("/etc/pebble.crt", chain.decode())

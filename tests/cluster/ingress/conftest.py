@@ -1,4 +1,4 @@
-"""Ingress switched on for the whole cluster, with a proxy on every worker."""
+"""Fixtures that enable Ingress for the shared cluster, with a proxy on every worker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gateway API on a real cluster: beside Ingress on the nodes, and at the addresses of a pool."""
+"""Tests of Gateway API on a real cluster: alongside Ingress on the nodes, and on addresses from a pool."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ingress on a real cluster: HAProxy on every worker, real Services behind it, HTTP and HTTPS from the segment."""
+"""Tests of Ingress on a real cluster: HAProxy on every worker, real Services, and HTTP and HTTPS clients."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def test_a_node_without_haproxy_serves_by_caddy_until_it_has_the_package(ingress
     served_by("haproxy", [])
 
 
-@pytest.mark.program("Pebble", "ran its main job", "as the ACME authority: issues the certificate of an Ingress")
+@pytest.mark.program("Pebble", "ran its main job", "as the ACME server: issues the certificate of an Ingress")
 def test_a_certificate_is_obtained_by_acme_kept_as_a_secret_and_served_by_every_node(
     ingress_on: Cluster, kubectl: Program
 ) -> None:

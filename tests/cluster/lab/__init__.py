@@ -1,11 +1,11 @@
-"""Several machines on one machine: each host is a set of namespaces with its own disk, Podman store and address.
+"""Simulate several hosts on one machine. Each is a set of namespaces with its own disk, Podman store and address.
 
     with Lab(hosts=["m1", "w1"]) as lab:
         lab["w1"].run(["podman", "info"])
         lab.cut("m1", "w1")
         lab["w1"].power_off()
 
-Nothing here needs the product; nothing leaves the machine: the hosts' bridge has no uplink.
+This package does not depend on orchestr8. The hosts' bridge has no uplink, so no traffic leaves the machine.
 """
 
 from tests.cluster.lab.host import CommandFailed, Host, HostProcess

@@ -1,8 +1,8 @@
-"""Looks after labs from a shell.
+"""Manage labs from a shell.
 
-python -m tests.cluster.lab list                       which labs there are
-python -m tests.cluster.lab down [ID ...]              take down those named, or all whose owner is gone, kept ones too
-python -m tests.cluster.lab enter ID HOST [COMMAND ..] run a command (a shell) in a host
+python -m tests.cluster.lab list                       list the labs
+python -m tests.cluster.lab down [ID ...]              tear down the named labs, or all orphaned and kept labs
+python -m tests.cluster.lab enter ID HOST [COMMAND ..] run a command (by default a shell) in a host
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _init_pid(lab_id: str, host: str) -> int:
-    """The process that the host itself sees as 1."""
+    """Return the outside pid of the host's init process."""
     for pid in sorted(cgroups.processes(lab_id, host)):
         status = Path(f"/proc/{pid}/status").read_text()
         (numbers,) = (line.split()[1:] for line in status.splitlines() if line.startswith("NSpid:"))

@@ -1,8 +1,8 @@
-"""The control groups of a lab: one folder per host in every hierarchy, shown to the host as its own root.
+"""The cgroups of a lab: one directory per host in every hierarchy, which the host sees as its root.
 
-What a host starts lands below that folder, so "every process of this host" and "nothing is left" are exact. Knows
-both layouts: v1 (one hierarchy per controller, perhaps an extra v2 tree, which crun refuses and the host unmounts)
-and v2 alone. Source: Linux cgroup-v1/cgroups.rst, cgroup-v2.rst, cgroup_namespaces(7).
+Everything that a host starts is below that directory, so its processes can be listed and leaks detected exactly. Both
+layouts are supported: v1 (one hierarchy per controller, and possibly an extra v2 tree, which crun rejects and the host
+unmounts) and pure v2. Sources: Linux cgroup-v1/cgroups.rst, cgroup-v2.rst, cgroup_namespaces(7).
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from pathlib import Path
 ROOT = Path("/sys/fs/cgroup")
 _PREFIX = "o8lab-"
 _REMOVE_SECONDS = 5.0
-_CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids")  # what podman uses, on v2
+_CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids")  # the controllers that Podman uses on v2
 
 
 def is_unified() -> bool:
-    """True on a machine with cgroup v2 alone."""
+    """Return whether the machine uses only cgroup v2."""
     return (ROOT / "cgroup.controllers").exists()
 
 
 def create(lab_id: str, host: str) -> list[Path]:
-    """Makes the host's folders and returns them: the process that unshares its cgroup namespace must be in them."""
+    """Create and return the host's cgroups. The process that unshares the cgroup namespace must be in them."""
     if is_unified():
         return [_create_unified(lab_id, host)]
     folders = []
@@ -41,9 +41,9 @@ def create(lab_id: str, host: str) -> list[Path]:
 
 
 def settle(lab_id: str, host: str) -> list[Path]:
-    """Return, after the boot, the folders that a process must be written to in order to belong to the host.
+    """Return the cgroups that a process must join to belong to the booted host.
 
-    v2 hands controllers on only from a folder without processes, so those of the host go to a leaf, ``init``.
+    v2 delegates controllers only from a cgroup without processes, so the host's processes move to the leaf ``init``.
     """
     if not is_unified():
         return [hierarchy / f"{_PREFIX}{lab_id}" / host for hierarchy in _hierarchies()]
@@ -58,24 +58,24 @@ def settle(lab_id: str, host: str) -> list[Path]:
 
 
 def mount_script(lab_id: str, host: str) -> str:
-    """Shell lines that show the host its own folders as the whole of /sys/fs/cgroup (private mount namespace)."""
+    """Return shell commands that mount the host's cgroups over /sys/fs/cgroup in a private mount namespace."""
     if is_unified():
         return f"mount --bind {ROOT}/{_PREFIX}{lab_id}/{host} {ROOT}"
     binds = [f"mount --bind {h}/{_PREFIX}{lab_id}/{host} {h}" for h in _hierarchies()]
-    # crun refuses a mixed layout whose v2 tree holds a controller: the host sees v1 only. The tmpfs catches the
-    # folders that crun makes there all the same.
+    # crun rejects a hybrid layout whose v2 tree has a controller, so the host sees only v1. The tmpfs holds the
+    # directories that crun still creates there.
     unified = f"if mountpoint -q {ROOT}/unified; then umount {ROOT}/unified; mount -t tmpfs tmpfs {ROOT}/unified; fi"
     return "\n".join([*binds, unified])
 
 
 def processes(lab_id: str, host: str | None = None) -> set[int]:
-    """Pids (as seen here) of everything that runs in the host, or in the whole lab."""
+    """Return the outside pids of all processes in the host, or in the whole lab."""
     pids = {int(pid) for folder in _folders(lab_id, host) for pid in _read(folder / "cgroup.procs").split()}
-    return pids - {0}  # 0: lives in a pid namespace that cannot be seen from here
+    return pids - {0}  # 0 is a process in a pid namespace that is not visible from here
 
 
 def kill(lab_id: str, host: str | None = None) -> None:
-    """SIGKILL for everything there; repeated, since a process may fork meanwhile."""
+    """Send SIGKILL to all processes until none is left, since a process may fork in the meantime."""
     deadline = time.monotonic() + _REMOVE_SECONDS
     while pids := processes(lab_id, host):
         for pid in pids:
@@ -89,7 +89,7 @@ def kill(lab_id: str, host: str | None = None) -> None:
 
 
 def remove(lab_id: str, host: str | None = None) -> None:
-    """Removes the host's folders (or the lab's) in every hierarchy; none there: success."""
+    """Remove the cgroups of the host, or of the lab, in every hierarchy, if they exist."""
     deadline = time.monotonic() + _REMOVE_SECONDS
     for folder in _folders(lab_id, host):
         while folder.exists():
@@ -98,19 +98,19 @@ def remove(lab_id: str, host: str | None = None) -> None:
             except FileNotFoundError:
                 break
             except OSError:
-                # Busy for some milliseconds after the last process has ended.
+                # A cgroup stays busy for a few milliseconds after its last process exits.
                 if time.monotonic() > deadline:
                     raise
                 time.sleep(0.005)
 
 
 def folders_of(lab_id: str) -> list[Path]:
-    """Every folder that exists for the lab, deepest first."""
+    """Return all cgroup directories of the lab, deepest first."""
     return _folders(lab_id, None)
 
 
 def _hierarchies() -> list[Path]:
-    """Mount points of the v1 hierarchies; a link such as ``cpu -> cpu,cpuacct`` is left out."""
+    """Return the mount points of the v1 hierarchies, without links such as ``cpu -> cpu,cpuacct``."""
     mount_points = []
     for line in Path("/proc/self/mountinfo").read_text().splitlines():
         left, _, right = line.partition(" - ")

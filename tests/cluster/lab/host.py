@@ -1,8 +1,8 @@
-"""One machine of the lab: network, mount, pid, uts, ipc and cgroup namespaces below an init that reaps.
+"""One host of the lab: network, mount, pid, uts, ipc and cgroup namespaces, with an init that reaps children.
 
-The host sees the machine's own files, but what it writes in /etc, /root, /var/lib and /var/log is its own (overlays
-that survive ``power_off``), /run and /dev/shm are empty at each boot, and /var/lib/containers is a folder of its own on
-a real disk. Its boot id changes with each boot. ``power_off`` is a power cut: nothing gets a chance to say goodbye.
+The host sees the machine's files, but its writes to /etc, /root, /var/lib and /var/log go to private overlays that
+survive ``power_off``. /run and /dev/shm are empty at each boot, and /var/lib/containers is a private directory on a
+real disk. The boot id changes with each boot. ``power_off`` simulates a power cut, with no graceful shutdown.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ from tests.cluster.lab import cgroups
 from tests.cluster.lab.segment import LabFailed, Segment
 
 _OVERLAYS = ("etc", "root", "var/lib", "var/log")
-# What orchestr8 has on the machine itself, where somebody tried it, is not there on its hosts.
+# Hide any orchestr8 installation on the machine itself from its hosts.
 _HIDDEN = (
     *("/etc/orchestr8", "/root/.kube", "/var/lib/orchestr8", "/var/log/pods", "/var/log/containers"),
     "/etc/containers/registries.conf.d/90-orchestr8.conf",
     *(f"/etc/systemd/system/orchestr8-{role}.service" for role in ("master", "worker")),
-    "/var/lib/dpkg/info",  # or `podman info` would search all its lists ten times at each start of a worker
+    "/var/lib/dpkg/info",  # otherwise `podman info` searches all its file lists ten times per worker start
 )
 _BASE_ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
     "LANG": "C.UTF-8",
-    # podman 5 warns on every call otherwise
+    # Podman 5 otherwise warns on every call.
     "PODMAN_IGNORE_CGROUPSV1_WARNING": "1",
 }
 _CONTAINERS_CONF = """\
@@ -56,7 +56,7 @@ _END_SECONDS = 10.0
 
 
 class CommandFailed(Exception):
-    """A command in a host ended with another exit code than 0."""
+    """A command in a host exited with a non-zero code."""
 
     def __init__(self, host: str, argv: Sequence[str], done: subprocess.CompletedProcess[str]) -> None:
         super().__init__(
@@ -72,7 +72,7 @@ class HostProcess(subprocess.Popen[Any]):
 
     @property
     def inner_pid(self) -> int:
-        """Pid of the command as seen from outside the host; 0 once it has ended."""
+        """Return the outside pid of the command, or 0 once it has exited."""
         deadline = time.monotonic() + 2
         while self.poll() is None and time.monotonic() < deadline:
             children = Path(f"/proc/{self.pid}/task/{self.pid}/children")
@@ -86,7 +86,7 @@ class HostProcess(subprocess.Popen[Any]):
         return 0
 
     def send_signal(self, sig: int) -> None:
-        """SIGSTOP stops the helper as well (it follows its child); after a SIGCONT and a SIGKILL it must go on, too."""
+        """Signal the command. SIGSTOP also stops the helper, so resume the helper after SIGCONT and SIGKILL."""
         pid = self.inner_pid
         if not pid:
             return
@@ -96,8 +96,11 @@ class HostProcess(subprocess.Popen[Any]):
 
 
 class Host:
-    """``lab[name]``. ``ip``: its address on the lab's segment. ``folder``: its disk, as seen from outside.
-    ``netns``: the name of its network namespace, for ``nsenter --net=/run/netns/NAME`` from outside."""
+    """A host, as returned by ``lab[name]``.
+
+    ``ip`` is its address on the lab's segment, and ``folder`` is its disk as seen from outside. ``netns`` is the name
+    of its network namespace, for ``nsenter --net=/run/netns/NAME``.
+    """
 
     def __init__(self, lab_id: str, name: str, ip: str, folder: Path, segment: Segment) -> None:
         self.name = name
@@ -110,7 +113,7 @@ class Host:
         self._init_pid = 0
         self._started: list[subprocess.Popen[Any]] = []
 
-    # -- using it -----------------------------------------------------------------------------------
+    # -- commands and files -------------------------------------------------------------------------
 
     def run(
         self,
@@ -122,7 +125,7 @@ class Host:
         cwd: str = "/",
         timeout_seconds: float = 60,
     ) -> subprocess.CompletedProcess[str]:
-        """Runs a command to its end; output as text. Raises CommandFailed unless ``check`` is False."""
+        """Run a command to completion and capture its output as text. Raise CommandFailed if ``check`` is set."""
         done = subprocess.run(
             self.command(argv, cwd=cwd),
             input=input,
@@ -140,8 +143,10 @@ class Host:
     def popen(
         self, argv: Sequence[str], *, env: Mapping[str, str] | None = None, cwd: str = "/", **options: Any
     ) -> HostProcess:
-        """Starts a command that runs on; it is killed when this process's handle is, and with the host's power.
-        ``options`` go to ``subprocess.Popen`` (stdin, stdout, text, ...)."""
+        """Start a background command, which is killed with its returned process or when the host loses power.
+
+        ``options`` are passed to ``subprocess.Popen`` (stdin, stdout, text, ...).
+        """
         options.setdefault("stdin", subprocess.DEVNULL)
         process = HostProcess(
             self.command(argv, cwd=cwd),
@@ -153,14 +158,13 @@ class Host:
         return process
 
     def command(self, argv: Sequence[str], *, cwd: str = "/") -> list[str]:
-        """The full command line that runs ``argv`` in the host, for ``trio.run_process``; the environment is the
-        caller's."""
+        """Return the command line that runs ``argv`` in the host, with the caller's environment."""
         if not self.is_on:
             raise LabFailed(f"{self.name} is off: boot() it first")
         return entering(self.name, self._init_pid, self._cgroups, ["env", "-C", cwd, *argv])
 
     def processes(self) -> set[int]:
-        """Pids (as seen from outside) of everything that runs in the host, init included."""
+        """Return the outside pids of all processes in the host, including init."""
         return cgroups.processes(self._lab_id, self.name)
 
     @property
@@ -168,7 +172,7 @@ class Host:
         return self._init_pid != 0
 
     def write(self, path: str, text: str, mode: int = 0o644) -> None:
-        """Puts a file below /etc, /root or /var/lib of the host (which may be off)."""
+        """Write a file below /etc, /root or /var/lib of the host, which may be powered off."""
         target = self._in_upper(path)
         if self.is_on:
             script = 'mkdir -p "${1%/*}" && cat >"$1" && chmod "$2" "$1"'
@@ -181,9 +185,9 @@ class Host:
     # -- power --------------------------------------------------------------------------------------
 
     def boot(self) -> None:
-        """Switch the host on (again), on the old disk, with the old address and a new boot id.
+        """Boot the host with its existing disk and address, and a new boot id.
 
-        Cuts at this host are forgotten.
+        Booting clears the host's network faults.
         """
         if self.is_on:
             raise LabFailed(f"{self.name} is on already")
@@ -219,7 +223,7 @@ class Host:
         self._init_pid = int(children[0])
 
     def power_off(self) -> None:
-        """A power cut: the cable goes silent, so that peers see no farewell, then all is gone. Off: nothing to do."""
+        """Cut the power, if the host is on. The link goes down first, so that peers see no connection close."""
         if not self.is_on:
             return
         self._segment.silence(self.name)
@@ -229,14 +233,14 @@ class Host:
         cgroups.remove(self._lab_id, self.name)
 
     def reap(self) -> None:
-        """Waits for the end of all that this object started; call it when the host's init has been killed."""
+        """Wait for all processes that this object started. Call it after killing the host's init."""
         for process in self._started:
             process.wait(timeout=_END_SECONDS)
         self._started.clear()
         self._init_pid = 0
 
     def _in_upper(self, path: str) -> Path:
-        """Return where the host's own version of a file lies."""
+        """Return the path of the host's own copy of a file."""
         for part in _OVERLAYS:
             if path.startswith(f"/{part}/"):
                 return self.folder / part / "upper" / Path(path).relative_to(f"/{part}")
@@ -254,7 +258,7 @@ class Host:
         self.write("/etc/hostname", f"{self.name}\n")
         self.write("/etc/hosts", hosts_file)
         self.write("/etc/machine-id", f"{uuid.uuid4().hex}\n")
-        # The machine's own is often a link into /run, which is empty here; and there is nobody to ask.
+        # The machine's file is often a link into /run, which is empty here, and the lab has no DNS server.
         self.write("/etc/resolv.conf", "options timeout:1 attempts:1\n")
         self.write("/etc/containers/containers.conf", _CONTAINERS_CONF)
         self.write("/etc/containers/registries.conf", _REGISTRIES_CONF.format(registry=registry))
@@ -283,7 +287,7 @@ exec catatonit -P >/dev/null
 
 
 def entering(name: str, init_pid: int, folders: Sequence[Path], argv: Sequence[str]) -> list[str]:
-    """The command line that runs ``argv`` in the host of this init; ``folders``: see ``cgroups.settle``."""
+    """Return the command line that runs ``argv`` in the host of this init, in the cgroups ``folders``."""
     enter = f"nsenter --target {init_pid} --mount --uts --ipc --net --pid --cgroup"
     start = ("sh", "-c", f'{_join(folders)}exec {enter} -- "$@"', f"in-{name}")
     return [*start, "setpriv", "--pdeathsig", "KILL", *argv]

@@ -1,8 +1,8 @@
-"""Images made offline from busybox, and how they get into a registry.
+"""Build images from busybox offline, and push them to a registry.
 
-An image here is one layer, its configuration and its manifest in OCI form, built in memory: the same input gives the
-same digests. ``python -m tests.cluster.lab.images REGISTRY`` builds all and pushes them over plain HTTP; it needs
-only the standard library, so that it runs inside any host. Sources: OCI image specification 1.0, distribution 1.0.
+An image is a layer, a configuration and a manifest in OCI format. It is built in memory, and the same input gives the
+same digests. ``python -m tests.cluster.lab.images REGISTRY`` builds all images and pushes them over plain HTTP. It uses
+only the standard library, so it runs in any host. Sources: OCI image specification 1.0, distribution 1.0.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ echo "$(hostname) $REMOTE_ADDR"
 
 @dataclass(frozen=True)
 class Image:
-    """``blobs``: digest -> content of the layer and the configuration; ``manifest``: JSON."""
+    """An OCI image. ``blobs`` maps digests to the layers and the configuration, and ``manifest`` is JSON."""
 
     name: str
     tag: str
@@ -52,13 +52,16 @@ class Image:
 
 
 def busybox() -> Image:
-    """``busybox:1``: a shell and small tools; runs ``sh`` unless told otherwise."""
+    """Return ``busybox:1``, which has a shell and small tools and runs ``sh`` by default."""
     return build("busybox", "1", _busybox_files(), cmd=["sh"])
 
 
 def web() -> Image:
-    """``web:1``: an HTTP server on port 8080. ``/cgi-bin/who`` prints its host name and the caller's address,
-    ``/healthz`` says ok, ``/`` names the image. ``web:2`` differs only there, for rolling updates."""
+    """Return ``web:1``, an HTTP server on port 8080.
+
+    ``/cgi-bin/who`` returns its hostname and the client's address, ``/healthz`` returns ok, and ``/`` returns the image
+    name. ``web:2``, which is for rolling updates, differs only in that name.
+    """
     return _web("1")
 
 
@@ -75,7 +78,10 @@ def build(
     cmd: Sequence[str] = (),
     env: Sequence[str] = ("PATH=/bin",),
 ) -> Image:
-    """``files``: path -> (content, mode). ``links``: path -> target; the default are busybox's applets."""
+    """Build an image from ``files`` (path -> (content, mode)) and ``links`` (path -> target).
+
+    The default links are busybox's applets.
+    """
     layer_tar = _tar(files, _applet_links() if links is None else links)
     layer = gzip.compress(layer_tar, compresslevel=1, mtime=0)
     config = _json(
@@ -98,7 +104,7 @@ def build(
 
 
 def stack(name: str, tag: str, base: Image, more: Sequence[Mapping[str, tuple[bytes, int]]]) -> Image:
-    """``base`` with a layer of these files on top for each of ``more``."""
+    """Return ``base`` with one additional layer for each set of files in ``more``."""
     manifest = json.loads(base.manifest)
     config = json.loads(base.blobs[manifest["config"]["digest"]])
     blobs = {layer["digest"]: base.blobs[layer["digest"]] for layer in manifest["layers"]}
@@ -115,7 +121,7 @@ def stack(name: str, tag: str, base: Image, more: Sequence[Mapping[str, tuple[by
 
 
 def push(image: Image, registry: str) -> None:
-    """``registry``: host:port. Raises urllib's errors if it refuses."""
+    """Push the image to ``registry`` (host:port). Failures raise urllib's errors."""
     base = f"http://{registry}/v2/{image.name}"
     for digest, blob in image.blobs.items():
         with _request("POST", f"{base}/blobs/uploads/") as answer:

@@ -1,6 +1,6 @@
-"""Runs Python code of this process inside a lab's network: in a thread that has entered the namespace, or here.
+"""Run this process's Python code in a lab's network namespace, in a dedicated thread or the current one.
 
-Sockets made there belong to the namespace for ever; everything else (files, memory) is this process's own.
+Sockets created there stay in the namespace. Files and memory are shared with the rest of the process.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _CLONE_NEWNET = 0x40000000
 
 
 class Inside:
-    """``with Inside(host.netns) as inside: inside(function, ...)``; ``netns``: a name below /run/netns."""
+    """A thread in the namespace /run/netns/``netns``: ``with Inside(host.netns) as inside: inside(function)``."""
 
     def __init__(self, netns: str) -> None:
         self._threads = ThreadPoolExecutor(max_workers=1, initializer=_enter, initargs=(netns,))
@@ -39,7 +39,7 @@ class Inside:
 
 @contextmanager
 def entered(netns: str) -> Iterator[None]:
-    """This thread, and what it starts, is inside while the block runs."""
+    """Move this thread, and anything that it starts, into the namespace for the duration of the block."""
     here = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         _enter(netns)
@@ -58,6 +58,6 @@ def _enter(netns: str) -> None:
 
 
 def _set(descriptor: int, what: str) -> None:
-    # os.setns came with Python 3.12 only.
+    # os.setns requires Python 3.12.
     if ctypes.CDLL(None, use_errno=True).setns(descriptor, _CLONE_NEWNET) != 0:
         raise OSError(ctypes.get_errno(), f"cannot enter {what}")

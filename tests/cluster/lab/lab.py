@@ -1,8 +1,8 @@
-"""A lab: hosts on one segment without uplink, and their cables.
+"""A lab: hosts on one network segment without an uplink, with injectable network faults.
 
-10.77.0.1 is the segment itself: the place of a client that is not part of the cluster (``lab.outside``). Hosts are
-10.77.0.11, .12, ... in the order given; the registry is .2. Everything is named after the lab's id, so several labs
-run side by side and each is taken down exactly.
+10.77.0.1 is the segment itself, where clients outside the cluster run (``lab.outside``). Hosts are 10.77.0.11, .12, ...
+in the given order, and the registry is .2. All resources are named after the lab's id, so several labs can run
+concurrently and be torn down independently.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from tests.cluster.lab.segment import PREFIX, LabFailed, Segment, run
 
 REGISTRY_HOST = "registry"
 REGISTRY = "registry.lab:5000"
-_OUTSIDE = "outside"  # the control group of what runs on the segment itself
+_OUTSIDE = "outside"  # the cgroup of processes that run on the segment itself
 _FAULT_TABLE = "inet lab_fault"
 
 
 class Lab:
-    """``with Lab(hosts=["m1", "w1"]) as lab``; all hosts are on when the block is entered.
+    """A set of hosts, which boot on entering ``with Lab(hosts=["m1", "w1"]) as lab``.
 
-    ``registry``: also a host named ``registry``; ``registry.start(lab)`` serves images there, and every host's
-    podman knows it. ``keep``: a name under which the lab outlives this process, until
-    ``python -m tests.cluster.lab down``, unless the block ends with an error.
+    ``registry`` adds a host named ``registry``, which every host's Podman trusts. ``registry.start(lab)`` serves images
+    there. ``keep`` is a name under which the lab outlives this process until ``python -m tests.cluster.lab down``,
+    unless the block raises an exception.
     """
 
     def __init__(self, hosts: Sequence[str], *, registry: bool = False, keep: str = "") -> None:
@@ -38,7 +38,7 @@ class Lab:
         self._keep = keep
         self._hosts: dict[str, Host] = {}
         self._outside: list[subprocess.Popen[Any]] = []
-        self._with_faults: set[str] = set()  # the hosts that may have the table of faults
+        self._with_faults: set[str] = set()  # the hosts that may have the fault table
 
     # -- lifetime -----------------------------------------------------------------------------------
 
@@ -61,7 +61,7 @@ class Lab:
             self.down()
 
     def down(self) -> None:
-        """Takes everything down; also called at the end of the ``with`` block."""
+        """Tear down the lab. The end of the ``with`` block also calls this."""
         record.take_down(self.id)
         for host in self._hosts.values():
             host.reap()
@@ -76,7 +76,7 @@ class Lab:
 
     @property
     def folder(self) -> Path:
-        """Return the lab's folder, which is on a real disk, has the same path in every host and goes with the lab."""
+        """Return the lab's temporary directory, which is on a real disk and has the same path in every host."""
         return self._record.folder
 
     @property
@@ -87,7 +87,7 @@ class Lab:
         return self._hosts[name]
 
     def outside(self, argv: Sequence[str], *, check: bool = True, timeout_seconds: float = 60) -> str:
-        """Runs a command on the segment but on none of the hosts (address 10.77.0.1); returns its output."""
+        """Run a command on the segment, outside the hosts (address 10.77.0.1), and return its output."""
         done = subprocess.run(
             self.outside_command(argv), capture_output=True, text=True, timeout=timeout_seconds, check=False
         )
@@ -96,8 +96,10 @@ class Lab:
         return done.stdout
 
     def popen_outside(self, argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
-        """Starts a program on the segment that ends with the lab. ``options`` go to ``subprocess.Popen``; without any
-        it has no standard streams."""
+        """Start a program on the segment that is killed with the lab.
+
+        ``options`` are passed to ``subprocess.Popen``. The standard streams default to /dev/null.
+        """
         join = "".join(f"echo $$ >{folder}/cgroup.procs && " for folder in cgroups.create(self.id, _OUTSIDE))
         for stream in ("stdin", "stdout", "stderr"):
             options.setdefault(stream, subprocess.DEVNULL)
@@ -107,32 +109,32 @@ class Lab:
         return process
 
     def outside_command(self, argv: Sequence[str]) -> list[str]:
-        """The full command line for ``outside``."""
+        """Return the command line that runs ``argv`` on the segment."""
         return ["nsenter", f"--net=/run/netns/{self.segment}", "--", *argv]
 
     @property
     def segment(self) -> str:
-        """The name of the segment's own network namespace, for ``Inside``."""
+        """Return the name of the segment's network namespace, for ``Inside``."""
         return self._segment.netns
 
-    # -- cables -------------------------------------------------------------------------------------
+    # -- network faults -----------------------------------------------------------------------------
 
     def cut(self, a: str, b: str) -> None:
-        """No packet passes between a and b, either way, until ``heal`` or ``join``."""
+        """Drop all packets between a and b, in both directions, until ``heal`` or ``join``."""
         self.cut_one_way(a, b)
         self.cut_one_way(b, a)
 
     def join(self, a: str, b: str) -> None:
-        """Restore what was cut, or made lossy, between these two hosts alone."""
+        """Remove the partitions and packet loss between these two hosts only."""
         for source, target in ((a, b), (b, a)):
             self._nft(target, f"{_chain(source, '')}flush chain {_FAULT_TABLE} from-{source}\n")
 
     def cut_one_way(self, source: str, target: str) -> None:
-        """Packets from ``source`` are dropped at ``target``; the other direction still arrives there."""
+        """Drop packets from ``source`` to ``target``. The opposite direction still works."""
         self.fault(target, f"ip saddr {self._hosts[source].ip} counter drop", source)
 
     def cut_dialling(self, source: str, target: str) -> None:
-        """``source`` cannot open a connection to ``target``; those that are open, and the other way, go on."""
+        """Block new connections from ``source`` to ``target``. Established and reverse connections still work."""
         self.fault(target, f"ip saddr {self._hosts[source].ip} tcp flags syn / syn,ack counter drop", source)
 
     def lose(self, source: str, target: str, percent: int) -> None:
@@ -140,23 +142,25 @@ class Lab:
         self.fault(target, f"ip saddr {self._hosts[source].ip} numgen random mod 100 < {percent} counter drop", source)
 
     def isolate(self, name: str) -> None:
-        """No packet reaches the host from any other, until ``heal``; the host itself runs on."""
+        """Drop all packets from other hosts to this one until ``heal``. The host keeps running."""
         self.fault(name, f"ip saddr {PREFIX}.0/24 ip saddr != {self._hosts[name].ip} counter drop")
 
     def fault(self, target: str, rule: str, source: str = "anyone") -> None:
-        """One nft rule on everything that comes in at ``target``, before connection tracking; rules add up. ``source``:
-        the host that it is about, for ``join``."""
+        """Add an nft rule for packets that arrive at ``target``, ahead of connection tracking.
+
+        Rules accumulate. ``source`` names the host that the rule concerns, so that ``join`` can remove it.
+        """
         self._nft(target, _chain(source, rule))
 
     def fault_packets(self, target: str) -> int:
-        """Return how many packets the faults at ``target`` have dropped: 0 means that no fault was really in force."""
+        """Return how many packets the faults at ``target`` dropped. 0 means that no fault took effect."""
         self._nft(target, f"table {_FAULT_TABLE}\n")
         netns = f"--net=/run/netns/{self._hosts[target].netns}"
         words = run("nsenter", netns, "nft", "list", "table", *_FAULT_TABLE.split()).split()
         return sum(int(words[i + 1]) for i, word in enumerate(words) if word == "packets")
 
     def heal(self) -> None:
-        """Removes every fault on every host that is on."""
+        """Remove every fault from every running host."""
         for name in sorted(self._with_faults):
             if self._hosts[name].is_on:
                 self._nft(name, f"table {_FAULT_TABLE}\ndelete table {_FAULT_TABLE}\n")
@@ -186,6 +190,6 @@ class Lab:
 
 
 def _chain(source: str, rule: str) -> str:
-    """The rules about one source stand together, so that they can go together."""
+    """Return a rule in the chain for its source, so that all rules for one source can be flushed together."""
     hook = "type filter hook prerouting priority -400"
     return f"table {_FAULT_TABLE} {{\nchain from-{source} {{\n{hook}\n{rule}\n}}\n}}\n"

@@ -1,4 +1,4 @@
-"""Find what a lab left on the machine. Everything of a lab carries its id, so that labs of others do not disturb."""
+"""Find resources that a lab leaked. They all carry the lab's id, so concurrent labs do not interfere."""
 
 from __future__ import annotations
 
@@ -11,13 +11,12 @@ from tests.cluster.lab import cgroups, record
 
 
 def traces(lab_id: str) -> list[str]:
-    """One line for each thing of the lab that is still there; empty after a clean end. Looks at processes, mounts,
-    namespaces, control groups and files."""
+    """Return one line for each process, mount, namespace, cgroup or directory that the lab left behind."""
     return list(_traces(lab_id))
 
 
 def machine_state() -> set[str]:
-    """Return what in the machine's own (not the labs') network could have been changed by mistake: tables and links."""
+    """Return the nftables tables, links and routes of the machine itself, to detect accidental changes."""
     tables = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=True).stdout
     links = subprocess.run(["ip", "-j", "link"], capture_output=True, text=True, check=True).stdout
     routes = subprocess.run(["ip", "route", "show", "table", "all"], capture_output=True, text=True, check=True).stdout

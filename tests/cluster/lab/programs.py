@@ -1,4 +1,4 @@
-"""Make images of this machine's programs, and put them into the lab's registry."""
+"""Build images from this machine's programs, and push them to the lab's registry."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST, Lab
 
 
 def with_libraries(*programs: Path) -> dict[str, tuple[bytes, int]]:
-    """Return the programs and the libraries that they load as files of an image, at the paths that they have here."""
+    """Return the programs and their shared libraries as image files, at the same paths as on this machine."""
     listed = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=True).stdout
     paths = [*programs, *map(Path, re.findall(r"(/\S+) \(0x", listed))]
     return {str(path).lstrip("/"): (path.read_bytes(), 0o755) for path in paths}
 
 
 def push_on_busybox(lab: Lab, name: str, files: Mapping[str, tuple[bytes, int]]) -> str:
-    """Put busybox with these files on top into the registry, and return the image's name."""
+    """Push busybox with these files as an additional layer, and return the image's name."""
     registry = REGISTRY.replace("registry.lab", lab[REGISTRY_HOST].ip)
     with entered(lab.segment), mock.patch.dict(os.environ, no_proxy="*"):
         images.push(images.stack(name, "1", images.busybox(), [files]), registry)

@@ -1,7 +1,7 @@
-"""Record a lab on disk so that somebody else can take it down: ``/var/tmp/o8lab-ID/record.json``.
+"""Record a lab in ``/var/tmp/o8lab-ID/record.json``, so that another process can tear it down.
 
-All names (namespaces, control groups, folder) follow from the lab's id, so the record needs little more than the
-owner. A lab whose owner is dead is taken down by whoever starts the next one, unless it was kept on purpose.
+The names of its namespaces, cgroups and directory derive from its id, so the record holds little more than the owner.
+Starting a lab tears down every lab whose owner has exited, unless it was explicitly kept.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 
 from tests.cluster.lab import cgroups
 
-# On a real disk, and not below what each host has of its own (/etc, /root, /var/lib, /run).
+# Must be on a real disk, and outside the directories that are private to each host (/etc, /root, /var/lib, /run).
 BASE = Path(os.environ.get("ORCHESTR8_LAB_DIR", "/var/tmp"))
 _PREFIX = "o8lab-"
 _NETNS = Path("/run/netns")
@@ -26,8 +26,11 @@ _NETNS = Path("/run/netns")
 
 @dataclass(frozen=True)
 class Record:
-    """``owner_start``: start time of the owner in clock ticks, since pids are used again. ``kept_as``: the name under
-    which it was kept on purpose; "": it ends with its owner."""
+    """The record of one lab.
+
+    ``owner_start`` is the owner's start time in clock ticks, which guards against pid reuse. ``kept_as`` is the name
+    under which the lab is kept, or "" if it ends with its owner.
+    """
 
     id: str
     owner_pid: int
@@ -40,7 +43,7 @@ class Record:
         return BASE / f"{_PREFIX}{self.id}"
 
     def save(self) -> None:
-        """The folder appears together with its record: one without record belongs to nobody and may be swept."""
+        """Save the record. A new directory appears atomically with it, since one without a record may be swept."""
         text = json.dumps(asdict(self), indent=1)
         if self.folder.exists():
             temporary = self.folder / "record.json.new"
@@ -57,7 +60,7 @@ class Record:
 
 
 def create(hosts: tuple[str, ...]) -> Record:
-    """The record of a lab that this process is about to build, on disk."""
+    """Save and return the record of a lab that this process is about to build."""
     pid = os.getpid()
     record = Record(id=secrets.token_hex(3), owner_pid=pid, owner_start=start_time(pid) or "", hosts=hosts)
     record.save()
@@ -65,12 +68,12 @@ def create(hosts: tuple[str, ...]) -> Record:
 
 
 def keep(record: Record, name: str) -> None:
-    """Keep the lab: from now on only an explicit ``down`` removes the lab."""
+    """Keep the lab until an explicit ``down`` removes it."""
     replace(record, kept_as=name).save()
 
 
 def kept(name: str) -> list[str]:
-    """The ids of the labs that were kept under this name."""
+    """Return the ids of the labs that are kept under this name."""
     records = (load(lab_id) for lab_id in sorted(lab_ids()))
     return [record.id for record in records if record is not None and record.kept_as == name]
 
@@ -85,8 +88,11 @@ def load(lab_id: str) -> Record | None:
 
 
 def lab_ids() -> set[str]:
-    """Every lab of this machine. The folder is made first and removed last, so what has none is somebody else's: a
-    container's view of the control groups, say, shows labs that are not its own."""
+    """Return the id of every lab on this machine.
+
+    A lab's directory is created first and removed last, so resources without a directory are not ours. For example, a
+    container can see the cgroups of labs outside it.
+    """
     return {path.name.removeprefix(_PREFIX) for path in BASE.glob(f"{_PREFIX}*")}
 
 
@@ -95,7 +101,7 @@ def netns_names(lab_id: str) -> list[str]:
 
 
 def take_down(lab_id: str) -> None:
-    """Removes everything of the lab: processes, namespaces, control groups, files. Nothing there: success."""
+    """Remove whatever exists of the lab's processes, namespaces, cgroups and files."""
     cgroups.kill(lab_id)
     for name in netns_names(lab_id):
         subprocess.run(["ip", "netns", "delete", name], check=False, capture_output=True)
@@ -107,7 +113,7 @@ def take_down(lab_id: str) -> None:
 
 
 def sweep(*, kept_too: bool = False) -> list[str]:
-    """Takes down every lab whose owner is dead (kept ones only if asked); returns their ids."""
+    """Tear down every lab whose owner has exited, and kept labs if ``kept_too``. Return their ids."""
     swept = []
     for lab_id in sorted(lab_ids()):
         record = load(lab_id)
@@ -121,7 +127,7 @@ def sweep(*, kept_too: bool = False) -> list[str]:
 
 
 def start_time(pid: int) -> str | None:
-    """Field 22 of /proc/PID/stat: with the pid it names one process for as long as the machine runs."""
+    """Return field 22 of /proc/PID/stat, which together with the pid identifies a process until reboot."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
     except (FileNotFoundError, ProcessLookupError):

@@ -1,4 +1,4 @@
-"""The lab's image registry: Debian's docker-registry on a host of its own, plain HTTP."""
+"""The lab's image registry: Debian's docker-registry on its own host, over plain HTTP."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _START_SECONDS = 10.0
 
 
 def start(lab: Lab) -> HostProcess:
-    """Starts it, builds the images offline and pushes them: BUSYBOX, WEB and WEB2. Ends with the lab."""
+    """Start the registry, then build and push BUSYBOX, WEB and WEB2. The registry stops with the lab."""
     host = lab[REGISTRY_HOST]
     (host.folder / "images").mkdir(exist_ok=True)
     host.write("/etc/registry.yml", _CONFIG.format(folder=host.folder / "images"))

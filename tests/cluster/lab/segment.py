@@ -1,4 +1,4 @@
-"""The network segment that joins a lab's hosts: a bridge in a namespace of its own, without uplink."""
+"""The network segment that connects a lab's hosts: a bridge in its own namespace, without an uplink."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ _BRIDGE_MAC = "02:00:0a:4d:00:01"
 
 
 class LabFailed(Exception):
-    """A tool that builds the lab refused; the message holds its words."""
+    """A command that sets up the lab failed. The message contains its output."""
 
 
 class Segment:
-    """``netns``: the bridge's namespace. A host's port gets a new name at each boot: the kernel removes links late."""
+    """A bridge in the namespace ``netns``. Ports are renamed at each boot, as the kernel removes links late."""
 
     def __init__(self, lab_id: str) -> None:
         self.netns = f"o8lab-{lab_id}-net"
@@ -22,8 +22,8 @@ class Segment:
 
     def make(self) -> None:
         run("ip", "netns", "add", self.netns)
-        # An address of its own: else it takes the lowest of its ports' and changes it when that host goes off; the
-        # others learn that only from ARP's time-outs.
+        # Give the bridge a fixed MAC address. Otherwise it takes the lowest of its ports' addresses and changes it when
+        # that host powers off, which the other hosts notice only after an ARP timeout.
         bridge = (
             f"link add br0 address {_BRIDGE_MAC} type bridge",
             f"addr add {PREFIX}.1/24 dev br0",
@@ -32,19 +32,19 @@ class Segment:
         _ip(self.netns, "link set lo up", *bridge)
 
     def connect(self, host: str, netns: str, ip: str) -> None:
-        """Makes the host's network namespace with its ``eth0`` on the bridge."""
+        """Create the host's network namespace, with its ``eth0`` on the bridge."""
         self._boots[host] += 1
         port = self._port(host)
         run("ip", "netns", "add", netns)
         _ip(self.netns, f"link add {port} type veth peer name eth0 netns {netns}", f"link set {port} master br0 up")
-        # A link-local address that counts at once, as on a host that is up for long: while the kernel tries one of its
-        # own, for up to two seconds, IPv6 finds no neighbour.
+        # Add a link-local address that is usable immediately. The kernel's own address is tentative for up to two
+        # seconds, during which IPv6 neighbour discovery fails.
         local = f"addr add fe80::{ip.rpartition('.')[2]}/64 dev eth0 nodad"
         own = ("link set eth0 addrgenmode none", f"addr add {ip}/24 dev eth0", "link set eth0 up", local)
         _ip(netns, "link set lo up", *own)
 
     def silence(self, host: str) -> None:
-        """Silence the host: from now on nothing of it is heard on the segment."""
+        """Take the host's link down, so that none of its packets reach the segment."""
         _ip(self.netns, f"link set {self._port(host)} down")
 
     def disconnect(self, host: str, netns: str) -> None:
@@ -56,7 +56,7 @@ class Segment:
 
 
 def run(*argv: str, stdin: str | None = None) -> str:
-    """A tool's output as text. Raises LabFailed with its words if it refuses."""
+    """Run a command and return its output. Raise LabFailed with its error output if it fails."""
     done = subprocess.run(argv, input=stdin, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise LabFailed(f"`{' '.join(argv)}` ended with {done.returncode}: {done.stderr.strip()}\n{stdin or ''}")

@@ -1,4 +1,4 @@
-"""Service accounts with rights in the whole cluster."""
+"""Service accounts with cluster-wide permissions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _ROLES, _BINDINGS = f"/apis/{_GROUP}/v1/clusterroles", f"/apis/{_GROUP}/v1/clust
 
 @contextmanager
 def account(here: Space, name: str, *rules: Object) -> Iterator[None]:
-    """Make the service account ``name``, which has these rights until the block ends."""
+    """Create the service account ``name``, and grant it these rules for the duration of the block."""
     named = {"metadata": {"name": name}}
     role = {"apiGroup": _GROUP, "kind": "ClusterRole", "name": name}
     subject = {"kind": "ServiceAccount", "name": name, "namespace": here.name}

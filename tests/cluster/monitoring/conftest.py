@@ -1,4 +1,4 @@
-"""One namespace with a pod to be watched, for the monitoring programs of others."""
+"""A namespace with one pod for third-party monitoring tools to observe."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _SHOP = (
 
 @pytest.fixture(scope="package")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    """The pod "shop" on w1 writes two lines, serves a series, holds 20 MiB, runs into its CPU limit and has a claim."""
+    """Run the pod "shop" on w1. It logs two lines, serves a metric, uses 20 MiB, is throttled and has a claim."""
     with space(shared_cluster.api, "monitoring") as made:
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         shop = container(

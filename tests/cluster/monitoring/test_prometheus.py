@@ -1,4 +1,4 @@
-"""The real Prometheus, in a pod with a service account, finds what to scrape and answers kube-prometheus' queries."""
+"""Tests of a real Prometheus in a pod: target discovery, scraping and the queries of kube-prometheus."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _META = "__meta_kubernetes"
 
 
 def _configuration(namespace: str) -> str:
-    """Return the configuration of the docs, at a quicker pace and with two more jobs."""
+    """Return the documented configuration, with shorter intervals and two more jobs."""
     documented = yaml.safe_load(EXAMPLE["ConfigMap"]["data"]["prometheus.yml"])
     of_pods = {
         "job_name": "pods",
@@ -105,13 +105,13 @@ def test_it_finds_and_scrapes_nodes_pods_and_masters(cluster: Cluster, here: Spa
         )
         findings = [
             line for line in checked.stderr.splitlines() if not line.startswith("kubelet_evictions ")
-        ]  # its name
+        ]  # the linter rejects this name, which is the kubelet's
         assert "# TYPE" in text and findings == []
     log = cluster.kubectl("logs", "prometheus", "-n", here.name)
     assert "Using pod service account" in log and "Failed to watch" not in log
 
 
-@pytest.mark.program("Prometheus", "ran its main job", "answers queries on use as kube-prometheus asks them")
+@pytest.mark.program("Prometheus", "ran its main job", "answers the resource usage queries of kube-prometheus")
 def test_queries_as_those_of_kube_prometheus_have_answers(cluster: Cluster, here: Space, prometheus: str) -> None:
     def answers(query: str, holds: Callable[[float], bool]) -> None:
         path = f"{prometheus}/query?{urlencode({'query': query})}"
@@ -146,7 +146,9 @@ def test_queries_as_those_of_kube_prometheus_have_answers(cluster: Cluster, here
     answers('sum(apiserver_request_total{job="apiserver", verb="POST", resource="pods", code="201"})', lambda n: n >= 2)
 
 
-@pytest.mark.program("Prometheus", "ran its main job", "runs the alert rules, and the queries of the Grafana dashboard")
+@pytest.mark.program(
+    "Prometheus", "ran its main job", "evaluates the alert rules and the queries of the Grafana dashboard"
+)
 def test_the_rules_run_and_every_query_of_the_dashboard_has_data(
     cluster: Cluster, here: Space, prometheus: str
 ) -> None:
@@ -159,7 +161,7 @@ def test_the_rules_run_and_every_query_of_the_dashboard_has_data(
         return all(series["value"][1] == "NaN" for series in found)
 
     def without_data() -> list[str]:
-        # An idle cluster writes nothing, and has no time of fsync to show.
+        # Write something, because an idle cluster has no fsync latency to report.
         here.patch("Pod", "shop", {"metadata": {"annotations": {"look": str(next(looks))}}})
         return list(filter(is_empty, queries))
 
@@ -180,7 +182,7 @@ def test_the_rules_run_and_every_query_of_the_dashboard_has_data(
         step=0.5,
     )
     assert [rule["name"] for rule in rules if rule["state"] == "firing"] == []
-    # These have samples only while something is wrong, or where a Job or Deployment is.
+    # These have samples only if something is wrong, or if a Job or Deployment exists.
     rare = {
         "orchestr8_problem",
         "kube_pod_container_status_waiting_reason",

@@ -1,4 +1,4 @@
-"""A real log agent, rsyslog with mmkubernetes, finds a pod's lines in /var/log/containers and asks for its labels."""
+"""Tests that rsyslog with mmkubernetes reads a pod's logs from /var/log/containers and looks up its labels."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.cluster.space import Object, Space
 
 UNPACKED = Path(__file__).resolve().parents[3] / ".tmp" / "rsyslog" / "usr"
 RIGHTS = {"apiGroups": [""], "resources": ["pods", "namespaces"], "verbs": ["get"]}
-# The rules by which it reads pod, namespace and container from the name of a file are its built-in ones.
+# rsyslog's built-in rules parse the pod, namespace and container from the file name.
 CONFIGURATION = """\
 global(workDirectory="{folder}")
 module(load="imfile")
@@ -31,7 +31,7 @@ ruleset(name="pods") {{
 """
 
 
-@pytest.mark.program("rsyslog", "ran its main job", "as a process on a node: collects a pod's lines with its labels")
+@pytest.mark.program("rsyslog", "ran its main job", "as a process on a node: collects a pod's logs with its labels")
 def test_it_collects_the_lines_of_a_pod_with_its_labels(cluster: Cluster, here: Space, tmp_path: Path) -> None:
     assert UNPACKED.exists(), "`make test-packages` unpacks it"
     (modules,) = UNPACKED.glob("lib/*/rsyslog")

@@ -1,4 +1,4 @@
-"""Provide one namespace for the tests in this folder that need pods in a whole cluster."""
+"""A namespace for the DNS tests that need pods in a full cluster."""
 
 from __future__ import annotations
 

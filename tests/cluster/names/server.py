@@ -14,7 +14,7 @@ from orchestr8.worker.dns.base import DnsData
 from orchestr8.worker.dns.server import DnsServer
 from tests.support.dns.objects import endpoint, known, service, slice_of
 
-MANY = 40  # a Service with this many endpoints has an answer that fits no datagram
+MANY = 40  # with this many endpoints, the response does not fit in a datagram
 
 
 async def main() -> None:

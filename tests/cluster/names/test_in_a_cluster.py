@@ -1,4 +1,4 @@
-"""Test names and network policies in pods of a whole cluster, set with kubectl, and also without masters."""
+"""Tests of DNS and network policies in pods of a full cluster, including while all masters are down."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ KUBERNETES_NAMES = "names.svc.cluster.local"
 
 @pytest.fixture(scope="module")
 def pods(here: Space) -> Space:
-    """Run ``client`` on w1, ``web`` behind a Service on w2, and a StatefulSet ``db`` of two pods behind a headless
-    Service."""
+    """Run ``client`` on w1, ``web`` behind a Service on w2, and two ``db`` pods behind a headless Service."""
     here.create(
         pod("client", nodeSelector={"kubernetes.io/hostname": "w1"}),
         pod("web", web_container(), nodeSelector={"kubernetes.io/hostname": "w2"}),
@@ -126,7 +125,7 @@ def test_a_policy_is_in_force_on_running_and_on_new_pods_and_by_label(cluster: C
 def test_names_and_policies_hold_without_masters_and_after_a_restart_of_the_worker(
     cluster: Cluster, pods: Space
 ) -> None:
-    """Ask from the node in the pod's namespaces, because kubectl needs a master."""
+    """Run commands with Podman on the node, because kubectl needs a master."""
     assert {"deny", "friends"} <= {each["metadata"]["name"] for each in pods.objects("NetworkPolicy")}
     web, address = _ip(pods, "web"), pods.address("web")
     host = cluster.lab["w1"]

@@ -1,7 +1,6 @@
-"""Test the cluster's DNS on one node with real packets: who gets answers, which ones, and what happens while it
-restarts.
+"""Tests of cluster DNS on one node with real packets: access control, responses and restarts.
 
-The pod is a program in namespaces of its own with the resolv.conf that pods get. It asks through the C library.
+The pod is a program in its own namespaces, with a pod's resolv.conf. It resolves names through the C library.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from tests.cluster.names import server, upstream
 from tests.cluster.network.conftest import ROOT, SERVICE_CIDR, Network
 
 POD_IP, POD_CIDR = "10.70.1.5", "10.70.1.0/24"
-# The program reads one name per line, and answers with one line of addresses or the error.
+# The program reads one name per line, and prints one line with the addresses or the error.
 ASKING = """
 import socket, sys
 print("listening", flush=True)
@@ -50,7 +49,7 @@ except Exception as error:
 
 
 class Program:
-    """Run a process of the lab that says when it is ready."""
+    """A process in the lab that prints a line when it is ready."""
 
     def __init__(self, host: Host, argv: list[str]) -> None:
         self.process: HostProcess = host.popen(argv, cwd=str(ROOT), stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -80,8 +79,7 @@ class Program:
 
 
 class Node:
-    """Run ``w1``, which serves its pod, and ``w2``, which has an upstream server on two addresses and is a neighbour on
-    the segment."""
+    """The node ``w1`` with its pod, and its neighbour ``w2``, which hosts upstream DNS servers."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab, self.w1, self.w2 = lab, lab["w1"], lab["w2"]
@@ -168,7 +166,7 @@ def test_names_of_the_world_are_asked_once_and_a_dead_server_is_passed_over(node
 
 def test_a_question_in_the_gap_of_a_restart_is_answered_late_rather_than_refused(node: Node) -> None:
     node.pod.say("api.default.svc.cluster.local")
-    time.sleep(0.5)  # the question is on its way, and nobody listens
+    time.sleep(0.5)  # let the query go out while no server is listening
     began = time.monotonic()
     with node.served():
         assert node.pod.line() == "10.96.0.5 fd00:96::5"

@@ -1,6 +1,6 @@
-"""Serve one name outside the cluster, ``www.example.com``, over UDP and TCP, in a host of the lab.
+"""An upstream DNS server for a lab host, which serves ``www.example.com`` over UDP and TCP.
 
-``upstream.py ADDRESS IP`` answers with IP and prints each name and type that it was asked for.
+``upstream.py ADDRESS IP`` responds with IP, and prints the name and type of each query.
 """
 
 from __future__ import annotations

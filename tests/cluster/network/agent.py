@@ -1,9 +1,9 @@
-"""Drive a KernelNetwork in a host of the lab, with one JSON request and one JSON answer per line.
+"""Drive a KernelNetwork in a lab host, with one JSON request and one JSON response per line.
 
-Start it with ``python -m tests.cluster.network.agent STATE-FOLDER [WIREGUARD-PROGRAM]``.
+Start it with ``python -m tests.cluster.network.agent STATE-DIRECTORY [WIREGUARD-PROGRAM]``.
 
-A request is ``[method, arguments]``, and an answer is ``["ok", value]`` or ``["failed", message]``. The methods are
-those of the network, and ``outside``, which sets the addresses to announce, the health checks to answer, and whether
+A request is ``[method, arguments]``, and a response is ``["ok", value]`` or ``["failed", message]``. The methods are
+those of KernelNetwork, plus ``outside``, which sets the addresses to announce, the health checks to serve, and whether
 the node can reach the masters.
 """
 

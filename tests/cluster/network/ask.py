@@ -1,7 +1,6 @@
-"""Ask as a client: ``python ask.py tcp|udp ADDRESS PORT COUNT SOURCE-PORT`` prints the answer or the error of each
-question.
+"""A client that prints each response or error: ``python ask.py tcp|udp ADDRESS PORT COUNT SOURCE-PORT``.
 
-With a source port other than 0 all UDP questions are one flow. This needs only the standard library.
+With a non-zero source port, all UDP requests form one flow. It uses only the standard library.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Answer as a pod: tell every client, over TCP and UDP on port 8080, the pod's name and the client's address.
+"""A fake pod that responds with its name and the client's address, over TCP and UDP on port 8080.
 
-Start it with ``python backend.py NAME``. TCP answers ``NAME CLIENT-ADDRESS`` and closes; UDP answers the same to each
-datagram. This needs only the standard library and starts before the namespace has a link.
+Start it with ``python backend.py NAME``. It sends ``NAME CLIENT-ADDRESS`` to each TCP connection, then closes it, and
+sends the same in reply to each datagram. It uses only the standard library, and starts before the namespace has a link.
 """
 
 from __future__ import annotations

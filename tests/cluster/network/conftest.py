@@ -1,4 +1,4 @@
-"""Set up two nodes with real networks. Their pods are programs in namespaces of their own, without Podman."""
+"""Two nodes with real networking, whose pods are programs in their own namespaces, without Podman."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ STATE_FOLDER = "/var/lib/orchestr8/worker"
 
 
 class Question(TypedDict, total=False):
-    """Say how to ask. With a source port other than 0, all ``count`` UDP questions are one flow."""
+    """Request options. With a non-zero source port, all ``count`` UDP requests form one flow."""
 
     protocol: str
     count: int
@@ -33,7 +33,7 @@ class Question(TypedDict, total=False):
 
 
 class Pod:
-    """Run a program in a network namespace of its own on a node. It tells who asks."""
+    """A program in its own network namespace on a node, which responds with the client's address."""
 
     def __init__(self, host: Host, name: str, ip: str) -> None:
         self.host, self.name, self.ip = host, name, ip
@@ -70,15 +70,14 @@ class Pod:
 
 
 class Answers:
-    """Collect the answers to a client that asks without a pause. They are complete after the block. A line that is no
-    answer is a failure."""
+    """The responses to a client that sends continuously. They are complete once the block has exited."""
 
     def __init__(self, process: HostProcess) -> None:
         self._process = process
         self._lines: list[str] = []
 
     def wait(self, more: int) -> None:
-        """Wait for ``more`` further answers."""
+        """Wait for ``more`` additional responses."""
         assert self._process.stdout is not None
         self._lines += [self._process.stdout.readline().decode().strip() for _ in range(more)]
 
@@ -95,7 +94,7 @@ class Answers:
 
 
 class Network:
-    """Call the methods of one node's KernelNetwork, which runs in the host."""
+    """A proxy for one node's KernelNetwork, which runs in the host."""
 
     def __init__(self, host: Host, node_ip: str, wireguard_program: str = "") -> None:
         self.host, self.node_ip = host, node_ip
@@ -129,8 +128,7 @@ class Network:
 
 
 class Nodes:
-    """Hold ``w1`` with pods a and b, and ``w2`` with pods c and d. All links and routes are up, and there are no
-    Services."""
+    """``w1`` with pods a and b, and ``w2`` with pods c and d. Links and routes are up, and there are no Services."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -153,7 +151,7 @@ class Nodes:
 
     @contextmanager
     def lab_routes(self, *addresses: str, by: Network) -> Iterator[None]:
-        """Route packets from outside for these addresses to that node."""
+        """Route external traffic for these addresses to the node ``by``."""
         for address in addresses:
             self.lab.outside(["ip", "route", "add", f"{address}/32", "via", by.node_ip])
         try:
@@ -188,7 +186,7 @@ def _of(backends: tuple[Backend, ...], prefix: str) -> tuple[Backend, ...]:
 
 
 def answering(name: str) -> list[str]:
-    """Return the command of the program that answers on port 8080 with its name and the client's address."""
+    """Return the command of a server that responds on port 8080 with its name and the client's address."""
     return [sys.executable, str(HERE / "backend.py"), name]
 
 
@@ -199,5 +197,5 @@ def wait_listening(process: subprocess.Popen[Any]) -> None:
 
 
 def asking(address: str, port: int, protocol: str = "tcp", count: int = 1, source_port: int = 0) -> list[str]:
-    """Return the command of the program that asks and prints one line per answer."""
+    """Return the command of a client that prints one line per response."""
     return [sys.executable, str(HERE / "ask.py"), protocol, address, str(port), str(count), str(source_port)]

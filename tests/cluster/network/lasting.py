@@ -1,8 +1,9 @@
-"""Hold TCP connections open. This needs only the standard library.
+"""A server and a client for long-lived TCP connections, using only the standard library.
 
-``python lasting.py answer NAME`` answers every line on port 8081 with NAME.
-``python lasting.py ask ADDRESS PORT COUNT`` opens COUNT connections, and for every line of its input prints what each
-of them answers.
+``python lasting.py answer NAME`` responds to every line on port 8081 with NAME.
+
+``python lasting.py ask ADDRESS PORT COUNT`` opens COUNT connections. For every line of input, it prints the response on
+each connection.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""Speak the first two packets of an SCTP association on a raw socket, so that no kernel needs SCTP sockets.
+"""Exchange the first two packets of an SCTP association over a raw socket, without kernel SCTP sockets.
 
-``python sctp.py answer NAME`` answers each INIT to port 8080 with an INIT ACK whose cookie is ``NAME CLIENT-ADDRESS``.
-``python sctp.py ask ADDRESS PORT COUNT`` prints each cookie, or ``no answer``. Both ignore a packet whose checksum,
-port or sender is wrong. This needs only the standard library. Source: RFC 9260, sections 3.1 to 3.3.3.
+``python sctp.py answer NAME`` responds to each INIT on port 8080 with an INIT ACK whose cookie is
+``NAME CLIENT-ADDRESS``. ``python sctp.py ask ADDRESS PORT COUNT`` prints each cookie, or ``no answer``. Neither accepts
+a packet with a wrong checksum, port or sender. It uses only the standard library. Source: RFC 9260, sections 3.1 to
+3.3.3.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ _HEADER, _CHUNK = struct.Struct("!HHI4s"), struct.Struct("!BBHIIHHI")
 
 
 def checksum(data: bytes) -> bytes:
-    """Return the CRC32c of a packet, whose own checksum counts as zero."""
+    """Return the CRC32c of a packet, computed with its checksum field set to zero."""
     crc = 0xFFFFFFFF
     for byte in data[:8] + bytes(4) + data[12:]:
         crc ^= byte

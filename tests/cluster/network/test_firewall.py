@@ -1,5 +1,4 @@
-"""Test nodes whose host has a firewall of its own (Docker, ufw, firewalld): pods' packets pass, or a finding says what
-to type."""
+"""Tests of hosts with their own firewall (Docker, ufw, firewalld): pod traffic passes, or a fix is suggested."""
 
 from __future__ import annotations
 
@@ -17,13 +16,13 @@ DOOR = {"protocol": "tcp", "port": 7443, "purpose": "the master on this host"}
 
 
 def tend(nodes: Nodes, *doors: object) -> list[str]:
-    """Let each node check its host, and return the messages of the first."""
+    """Run the host check on each node, and return the first node's messages."""
     first, _ = [[each["message"] for each in network.check_host(list(doors))] for network in nodes.networks]
     return first
 
 
 def names(host: Host, nodes: Nodes) -> list[str]:
-    """Run a program in place of the cluster's DNS and return what a pod gets from it."""
+    """Run a stand-in for cluster DNS, and return the responses that a pod gets from it."""
     script = (
         "import socket as s; a = s.socket(s.AF_INET, s.SOCK_DGRAM); a.bind(('169.254.1.1', 53));"
         "print('listening', flush=True); a.sendto(b'here', a.recvfrom(99)[1])"
@@ -58,7 +57,7 @@ def test_pods_and_services_answer_beside_a_firewall_that_drops_what_it_does_not_
         assert nodes.a.ask("10.96.0.20", 80) == ["c 10.70.1.5"]
         assert names(hosts[0], nodes) == ["here"]
         assert nodes.ask_from_outside(nodes.w1.node_ip, 30080) == [f"c {nodes.w1.node_ip}"]
-        for host in hosts:  # the firewall's own restart
+        for host in hosts:  # simulate a restart of the firewall
             host.run([command, "-F"])
         assert nodes.a.ask(nodes.c.ip) == ["no answer"]
         tend(nodes)

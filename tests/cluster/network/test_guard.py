@@ -1,4 +1,4 @@
-"""Test what no pod may reach: the metadata services of clouds, and the port at which masters talk to nodes."""
+"""Tests that pods cannot reach the cloud metadata address or the masters' RPC port."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ METADATA = "169.254.169.254"
 
 @pytest.fixture(autouse=True)
 def servers(nodes: Nodes) -> Iterator[None]:
-    """Run a server on port 8080 of each node. That of w2 also answers for the metadata address."""
+    """Run a server on port 8080 of each node. The one on w2 also serves the metadata address."""
     nodes.lab["w2"].run(["ip", "addr", "add", f"{METADATA}/32", "dev", "lo"])
     nodes.lab["w1"].run(["ip", "route", "add", METADATA, "via", nodes.w2.node_ip])
     running = [nodes.lab[name].popen(answering(name), stdout=subprocess.PIPE) for name in ("w1", "w2")]

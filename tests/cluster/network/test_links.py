@@ -1,5 +1,4 @@
-"""Test that pods and nodes reach each other by plain routes, and that links survive restarts of agents and
-sandboxes."""
+"""Tests of plain routing between pods and nodes, and of links across agent and sandbox restarts."""
 
 from __future__ import annotations
 

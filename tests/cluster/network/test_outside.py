@@ -1,4 +1,4 @@
-"""Test addresses that nodes announce, with real ARP and neighbour discovery, and the ports of health checks."""
+"""Tests of address announcement with real ARP, and of health check ports."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ VIP = "10.77.0.222"
 
 @pytest.fixture
 def vip(nodes: Nodes) -> Iterator[str]:
-    """Return the virtual IP at which a Service is reached, whichever node announces it."""
+    """Yield a virtual IP of a Service, which either node can announce."""
     nodes.serve(service(nodes.a, nodes.c, external_ips=(VIP,)))
     yield VIP
     for network in nodes.networks:
@@ -100,7 +100,7 @@ def test_a_node_that_starts_without_masters_asks_first_whether_another_has_the_a
     nodes.w2.outside([], [], True)
     nodes.w1.outside([], [], False)
     _forget(nodes)
-    nodes.w1.outside([vip], [], False)  # anew, and now nobody has it
+    nodes.w1.outside([vip], [], False)  # announce again, now that no node has the address
     until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     assert _known(nodes) == _mac(nodes.w1)
 

@@ -1,4 +1,4 @@
-"""Test Services with real packets: from pods, nodes and outside, over TCP and UDP."""
+"""Tests of Services with real packets: from pods, nodes and outside, over TCP, UDP and SCTP."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.cluster.network.services import WEB, names, service
 
 
 def inside(pod: Pod, program: str, *arguments: object) -> list[str]:
-    """Return the command that runs a program of this folder in the pod's network."""
+    """Return the command that runs a program from this directory in the pod's network namespace."""
     return [
         "nsenter",
         "--target",
@@ -199,7 +199,7 @@ def test_pods_reach_the_world_by_their_nodes_address(nodes: Nodes) -> None:
     nodes.serve()
     with subprocess.Popen(nodes.lab.outside_command(answering("world")), stdout=subprocess.PIPE) as world:
         wait_listening(world)
-        # The segment has no route to pods, so no answer would come back if the address were not translated.
+        # The segment has no route to pods, so the response arrives only if the source address is translated.
         assert nodes.a.ask("10.77.0.1") == ["world 10.77.0.11"]
         assert nodes.c.ask("10.77.0.1") == ["world 10.77.0.12"]
         world.kill()
@@ -233,7 +233,7 @@ def test_only_what_somebody_broke_is_put_back(nodes: Nodes) -> None:
     assert nodes.a.ask(WEB, 80) == ["no answer"]
     nodes.serve(service(nodes.c), service(nodes.d, name="default/other/80", cluster_ip="10.96.0.11"))
     assert names(nodes.a.ask(WEB, 80)) == {"c"}
-    # The rule still has its handle from the kernel, so nobody has loaded it again.
+    # The rule has the same kernel handle, so it was not reloaded.
     assert host.run(["nft", "-a", "list", "chain", "ip", "o8", "s_default/other/80"]).stdout == before
 
 
@@ -268,7 +268,7 @@ def test_a_pods_host_port_is_reached_on_the_node_and_sees_who_asks(nodes: Nodes)
 def test_affinity_ends_when_the_client_stayed_away_for_the_time_that_was_set(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, nodes.c, nodes.d, affinity_seconds=1))
     clients: set[str] = set()
-    for _ in range(20):  # by chance, it returns to the same one of three each time only once in 10^9 runs
+    for _ in range(20):  # the chance of picking the same one of three backends every time is 1 in 10^9
         clients |= names(nodes.b.ask(WEB, 80))
         if len(clients) > 1:
             return

@@ -1,4 +1,4 @@
-"""Test Services of both families with real packets: the rules of IPv6 do what those of IPv4 do."""
+"""Tests that Services work over IPv6 as they do over IPv4, with real packets."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PODS = {"a": "fd00:70:0:1::5", "b": "fd00:70:0:1::6", "c": "fd00:70:0:2::5", "d"
 
 @pytest.fixture(scope="module")
 def dual(session_lab_of: MakeLab) -> Iterator[Nodes]:
-    """Return the nodes of ``nodes`` with addresses of both families."""
+    """Yield nodes like those of ``nodes``, but dual-stack."""
     with session_lab_of("w1", "w2") as lab:
         lab.outside(["ip", "addr", "add", "fd00:77::1/64", "dev", "br0", "nodad"])
         for name, ip in NODES.items():

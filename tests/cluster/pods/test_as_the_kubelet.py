@@ -1,4 +1,4 @@
-"""Test what programs that were written for the kubelet read on a node and of its pods."""
+"""Tests of the log files and events that tools written for the kubelet rely on."""
 
 from __future__ import annotations
 

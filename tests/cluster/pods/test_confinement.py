@@ -1,6 +1,6 @@
-"""Test what a pod shares with its node, who its processes are and what they may do.
+"""Tests of pod isolation: host namespaces, users, capabilities and other security settings.
 
-Each pod says what it sees, and ends.
+Each pod prints what it sees and exits.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SECOND = container("sleep 30", name="second")
 SERVES = "timeout 1 httpd -f -p 80; [ $? = 143 ] && echo bind ok"
 PING = "import socket; socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP); print('ping ok')"
 PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
-    # name: what the container runs, its own fields, the pod's
+    # name: (script, container fields, pod fields)
     "best-effort": (SCORE, {}, {}),
     "burstable": (SCORE, {"resources": {"requests": {"memory": "1Gi"}}}, {}),
     "guaranteed": (SCORE, {"resources": {"limits": {"memory": "32Mi", "cpu": "50m"}}}, {}),
@@ -111,7 +111,7 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
 
 @pytest.fixture(scope="module")
 def said(shared_cluster: Cluster, here: Space) -> dict[str, str]:
-    """Return what each pod wrote; all run at once, on one node."""
+    """Run all pods concurrently on one node, and return the output of each."""
     host = shared_cluster.workers[0]
     host.write("/var/lib/orchestr8/worker/seccomp/no-mkdir.json", PROFILE)
     for name, (script, own, spec) in PODS.items():
@@ -161,7 +161,7 @@ def test_hardened_defaults_confine_a_pod_that_asks_for_nothing(cluster: Cluster,
 def test_setuid_programs_and_ping_work_for_an_ordinary_user_unless_the_pod_forbids_it(
     cluster: Cluster, here: Space
 ) -> None:
-    """Root makes setuid copies of the machine's programs; busybox gives up such rights by itself."""
+    """Use a setuid copy of the machine's setpriv, because busybox drops setuid privileges."""
     folders = [name for name in ("usr", "lib", "lib64") if Path(f"/{name}").exists()]
     volumes = [
         {"name": "tools", "emptyDir": {}},
@@ -278,7 +278,7 @@ def test_safe_kernel_parameters_are_set_for_the_pod_alone(cluster: Cluster, said
 
 
 def test_ordinary_users_serve_low_ports_and_ping(cluster: Cluster, here: Space, said: dict[str, str]) -> None:
-    """The lab's busybox pings as root only: the host's Python opens the socket that others' ping opens."""
+    """The lab's busybox can ping only as root, so the host's Python opens the socket that other pings use."""
     assert "bind ok" in said["low-port"].splitlines()
     host, uid = cluster.workers[0], here.get("Pod", "low-port")["metadata"]["uid"]
     pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{uid}-infra"]).stdout.strip()

@@ -1,4 +1,4 @@
-"""Devices: from the node's settings and its CDI files to the scheduler, and into the container."""
+"""Tests of devices: from node settings and CDI files, through the scheduler, into the container."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ GADGETS = {
 
 @pytest.fixture(scope="module", autouse=True)
 def devices(shared_cluster: Cluster) -> Iterator[None]:
-    """The second worker offers two shares of one file and two devices by CDI, and nothing afterwards."""
+    """Make the second worker offer two shares of a device file and two CDI devices during this module."""
     host = shared_cluster.workers[1]
     host.write("/etc/orchestr8/worker.d/50-devices.toml", SETTINGS)
     host.write("/etc/cdi/gadgets.json", json.dumps(GADGETS))
@@ -53,7 +53,7 @@ def restart(cluster: Cluster) -> None:
 
 
 def offered(cluster: Cluster, **wanted: str) -> None:
-    """Waits until the node says so, in capacity and in what pods may have."""
+    """Wait until the node reports these amounts as both capacity and allocatable."""
     names = {"fuse": "example.com/fuse", "gadget": "example.com/gadget"}
     until(
         f"the node offers {wanted}",

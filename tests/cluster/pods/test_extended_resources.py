@@ -1,4 +1,4 @@
-"""Extended resources that somebody writes into a node's capacity: asked for, counted, and preempted for."""
+"""Tests of extended resources in a node's capacity: requests, accounting and preemption."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Test the order in which containers start and stop, and how pods are ended.
+"""Tests of the order in which containers start and stop, and of pod termination.
 
-The containers are real processes that write down what they do.
+The containers are real processes that log their starts and stops to a shared directory.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ UNTIL_TERM = "trap 'echo {0} >>/book/stops; exit 0' TERM; while :; do sleep 0.1;
 
 
 def writes(name: str, **fields: Any) -> dict[str, Any]:
-    """A container that notes its start and its SIGTERM."""
+    """Return a container that logs its start and its SIGTERM."""
     script = f"echo {name} >>/book/starts; {UNTIL_TERM.format(name)}"
     return container(script, name=name, volumeMounts=AT_BOOK, **fields)
 
 
 def book(cluster: Cluster, name: str) -> tuple[Path, dict[str, Any]]:
-    """A folder that outlives the pod, and the volume that is it."""
+    """Create a directory that outlives the pod, and return it with a volume that mounts it."""
     folder = cluster.lab.folder / name
     folder.mkdir()
     return folder, {"name": "book", "hostPath": {"path": str(folder)}}
@@ -114,7 +114,7 @@ def test_a_container_that_ends_says_why_by_its_file_or_its_log(cluster: Cluster,
 
 
 def test_a_grpc_probe_decides_on_readiness(cluster: Cluster, here: Space) -> None:
-    """The server says what any gRPC server would, frame by frame, to whoever connects."""
+    """The server sends the canned frames of a gRPC health response to every client."""
     settings, headers = r"\000\000\000\004\000\000\000\000\000", r"\000\000\001\001\004\000\000\000\001\210"
     message = r"\000\000\007\000\000\000\000\000\001\000\000\000\000\002\010\00"
     trailers = r"\000\000\001\001\005\000\000\000\001\276"

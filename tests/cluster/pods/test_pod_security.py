@@ -1,4 +1,4 @@
-"""A namespace's label decides which pods it takes, from users and from controllers alike."""
+"""Tests of Pod Security admission for pods that users and controllers create."""
 
 from __future__ import annotations
 

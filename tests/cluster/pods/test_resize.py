@@ -1,4 +1,4 @@
-"""CPU and memory of running pods are changed: in the kernel, in the status, and for the scheduler."""
+"""Tests of in-place resizing of CPU and memory, as seen in the kernel and the pod status."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ def resize(cluster: Cluster, here: Space, name: str, cpu: str, memory: str) -> N
 
 
 def has(cpu: str, memory: str) -> Any:
-    """Return a predicate for a pod whose container really has these resources."""
+    """Return a predicate that checks that a pod is ready and its container reports these resources."""
     return lambda pod: is_ready(pod) and status_of(pod).get("resources") == size(cpu, memory)
 
 
 def in_kernel(cluster: Cluster, pod: Object) -> tuple[int, int]:
-    """(memory limit in bytes, CPU quota in thousandths of a second per second) of the pod's container."""
+    """Return the memory limit in bytes and the CPU quota in millicores of the pod's container."""
     host = next(each for each in cluster.workers if each.name == pod["spec"]["nodeName"])
     identity = status_of(pod)["containerID"].removeprefix("podman://")
     pid = host.run(["podman", "inspect", identity, "--format", "{{.State.Pid}}"]).stdout.strip()
@@ -91,7 +91,7 @@ def own_group(cluster: Cluster, pod: Object) -> tuple[Host, str]:
 
 
 def pod_group(cluster: Cluster, pod: Object) -> list[int]:
-    """Return the memory limit, the CPU quota and the weight of the pod's own control group; nothing without one."""
+    """Return the memory limit, CPU quota and weight of the pod's cgroup, or [] if it does not exist."""
     host, group = own_group(cluster, pod)
     files = [f"{group}/{name}" for name in ("memory.max", "cpu.max", "cpu.weight")]
     files += [f"memory/{group}/memory.limit_in_bytes", f"cpu/{group}/cpu.cfs_quota_us", f"cpu/{group}/cpu.shares"]

@@ -1,4 +1,4 @@
-"""Pods that write more than they may onto the node's disk."""
+"""Tests of pods that exceed their ephemeral storage limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that Debian's sudo, with PAM, makes an ordinary user root in a pod unless the pod forbids that."""
+"""Tests that Debian's sudo, with PAM, works in a pod unless privilege escalation is disabled."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SETTINGS = {
 
 
 def push_sudo(cluster: Cluster) -> str:
-    """Put the package's files, with their modes and this machine's libraries, into an image; return its name."""
+    """Push an image with the package's files and this machine's libraries, and return its name."""
     own = [
         each for part in ("etc", "usr/bin", "usr/libexec") for each in (UNPACKED / part).rglob("*") if each.is_file()
     ]
@@ -37,7 +37,9 @@ def push_sudo(cluster: Cluster) -> str:
     return push_on_busybox(cluster.lab, "sudo", files)
 
 
-@pytest.mark.program("sudo", "ran its main job", "Debian's package in a pod's image: makes an ordinary user root")
+@pytest.mark.program(
+    "sudo", "ran its main job", "Debian's package in a pod: runs a command as root for a non-root user"
+)
 def test_sudo_makes_a_user_root_unless_the_pod_forbids_it(cluster: Cluster, here: Space) -> None:
     image, script = push_sudo(cluster), "id -u; /usr/bin/sudo -n /bin/id -u 2>&1 || echo refused"
     users = [

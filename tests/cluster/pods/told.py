@@ -1,4 +1,4 @@
-"""Read off a pod what the tests in this folder need."""
+"""Helpers that read the state and output of pods."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ def has_ended(pod: Object) -> bool:
 
 
 def state_of(pod: Object, name: str = "main") -> dict[str, Any]:
-    """Return the state of the named container, or {} before the node has said anything of it."""
+    """Return the state of the named container, or {} if the node has not reported it yet."""
     statuses = [*pod["status"].get("containerStatuses", []), *pod["status"].get("initContainerStatuses", [])]
     state: dict[str, Any] = next((each["state"] for each in statuses if each["name"] == name), {})
     return state
 
 
 def output(cluster: Cluster, here: Space, name: str, container: str = "main", *, ends_well: bool = True) -> str:
-    """Return the output of a container of a pod that has ended."""
+    """Wait until the pod has finished, and return the output of a container."""
     done = here.pod_when(name, "has ended", has_ended)
     text = cluster.kubectl("logs", "-n", here.name, name, "-c", container)
     assert done["status"]["phase"] == "Succeeded" or not ends_well, f"{done['status']}\n{text}"
@@ -29,7 +29,7 @@ def output(cluster: Cluster, here: Space, name: str, container: str = "main", *,
 
 
 def ended_by_deadline(cluster: Cluster, here: Space, name: str) -> Object:
-    """Give a pod a deadline of two seconds once it has printed that it listens for signals. Return it as it ended."""
+    """Set a two-second deadline once the pod logs that it handles signals, and return the finished pod."""
     here.pod_when(name, "runs", lambda pod: "running" in state_of(pod))
     until(f"{name} listens", lambda: cluster.kubectl("logs", "-n", here.name, name), holds=bool)
     here.patch("Pod", name, {"spec": {"activeDeadlineSeconds": 2}})

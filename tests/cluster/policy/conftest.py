@@ -1,8 +1,8 @@
-"""Run three namespaces of three pods on two nodes, with real links, routes and rules. Only masters and Podman are
-missing.
+"""Three namespaces of three pods on two nodes, with real links, routes and rules, but no masters or Podman.
 
-Each pod is a program in a network namespace that asks all others at once (prober.py). The masters' own code computes
-what they would tell the nodes (``TwoNodes``), and a naive reading of the objects says what should pass.
+Each pod is a program in a network namespace that probes all others concurrently (prober.py). The masters' own code
+computes what they would send to the nodes (``TwoNodes``). A naive interpretation of the objects gives the expected
+results.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SERVICE_CIDR_V6 = "fd00:96::/112"
 
 
 class Prober:
-    """Run the program of one pod."""
+    """The prober process of one pod."""
 
     def __init__(self, host: Host, pod: Pod) -> None:
         self.pod = pod
@@ -65,7 +65,7 @@ class Prober:
 
 
 class Nine:
-    """Hold the nine pods: ``a`` and ``c`` of each namespace run on w1, ``b`` on w2."""
+    """The nine pods. In each namespace, ``a`` and ``c`` run on w1 and ``b`` runs on w2."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -84,14 +84,14 @@ class Nine:
         self.told = TwoNodes(*(namespace(space, ns=space) for space in SPACES), *self.pods)
 
     def open(self, name: str) -> None:
-        """Prepare the nodes as an agent does at its start."""
+        """Set up the node's network as an agent does at startup."""
         other = next(each for each in NODES if each != name)
         self.networks[name].open(self._ips[name], self._ranges[name], [SERVICE_CIDR, SERVICE_CIDR_V6])
         route = NodeRoute(node=other, node_ips=self._ips[other], pod_cidrs=self._ranges[other])
         self.networks[name].sync_routes([route])
 
     def apply(self, *policies: NetworkPolicy) -> None:
-        """Put exactly these policies in force on both nodes before returning."""
+        """Replace all policies with these, and enforce them on both nodes before returning."""
         for each in self.told.world.view.list(NetworkPolicy):
             self.told.world.remove(each)
         for each in policies:
@@ -104,7 +104,7 @@ class Nine:
             network.sync_policies(self.told.policies(name))
 
     def mismatches(self) -> list[str]:
-        """Let all pods ask all others at once, and return every pair whose result differs from what it should be."""
+        """Probe from every pod to every pod concurrently, and return each unexpected result."""
         expected: dict[int, list[bool]] = {}
         asked: list[list[str]] = []
         for number, prober in enumerate(self.probers):

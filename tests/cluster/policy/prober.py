@@ -1,8 +1,8 @@
-"""Act as a pod: serve ports 80 and 81 over TCP and UDP, and ask others on command.
+"""A fake pod that serves ports 80 and 81 over TCP and UDP, and probes other pods on request.
 
-Each line is one JSON request, ``{"targets": [[address, port, "tcp"|"udp"], ...], "expected": N}``, and the answer holds
-the indexes of the targets that replied. All are asked at once. The program waits until as many have replied as
-expected, and then twice as long as the slowest of them took, for one reply too many. This needs only the standard
+Each input line is a JSON request, ``{"targets": [[address, port, "tcp"|"udp"], ...], "expected": N}``. The response
+lists the indexes of the targets that replied. All targets are probed concurrently. The program waits for the expected
+number of replies, and then for twice as long as the slowest took, to catch unexpected ones. It uses only the standard
 library.
 """
 
@@ -19,13 +19,13 @@ import time
 PORTS = (80, 81)
 _LONGEST_SECONDS = 6.0
 _LINGER_SECONDS = 0.15
-# No port is used twice, because the flow of its last user may still count as established.
+# Never reuse a source port, because its previous flow may still count as established.
 _source_ports = itertools.count(1_024)
-_AGAIN_SECONDS = 0.25  # with UDP, nobody else repeats a lost question
+_AGAIN_SECONDS = 0.25  # UDP does not retransmit lost probes
 
 
 def serve() -> selectors.DefaultSelector:
-    """Open the sockets, each for both families. All exist when this returns."""
+    """Open the dual-stack listening sockets. All are bound when this returns."""
     chosen = selectors.DefaultSelector()
     for port in PORTS:
         for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):

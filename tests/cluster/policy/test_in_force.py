@@ -1,4 +1,4 @@
-"""Test special cases of policies: nodes and probes, Services, established connections, reloads, restarts, new pods."""
+"""Tests of network policy edge cases: probes, Services, established connections, reloads, restarts, new pods."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def inside(nine: Nine, name: str) -> list[str]:
 
 
 def reaches(nine: Nine, source: str, target: str, *, port: int = 80, expected: bool) -> bool:
-    """Tell whether the target replies. ``expected`` only says how long to wait."""
+    """Return whether the target replies. ``expected`` affects only how long to wait."""
     asking = prober(nine, source)
     asking.begin([(target, port, "tcp")], int(expected))
     return bool(asking.answered())
@@ -94,7 +94,7 @@ def test_a_node_always_reaches_its_own_pods_but_not_those_of_others(nine: Nine) 
 
 @pytest.fixture
 def web(nine: Nine) -> Iterator[str]:
-    """Return the address of a Service that has port 8000 in front of y/b and another port in front of x/a itself."""
+    """Yield the address of a Service whose port 8000 forwards to y/b and whose port 8001 forwards to x/a."""
     behind = Backend(address(nine, "y/b"), 80)
     own_address = Backend(address(nine, "x/a"), 80)
     ports = [
@@ -150,7 +150,7 @@ def test_a_connection_that_stands_goes_on_and_a_new_one_is_refused(nine: Nine) -
 
 @pytest.mark.parametrize("what", ["whole", "by what changed"])
 def test_nothing_gets_through_while_rules_are_loaded_again_and_again(nine: Nine, what: str) -> None:
-    """Send all the time, both from a pod that is allowed and from one that is not."""
+    """Send continuously from both an allowed and a denied pod."""
     only_y = at(ingress=(come(spaces(labels(ns="y"))),))
     nine.apply(only_y, at(name="q", ingress=(come(block("192.0.2.0/24")),)))
     both = policy_table(nine.told.policies("w1"))
@@ -169,7 +169,7 @@ def test_nothing_gets_through_while_rules_are_loaded_again_and_again(nine: Nine,
 
 @pytest.mark.parametrize(("what", "source_port"), [("whole", 998), ("by what changed", 999)])
 def test_no_packet_of_a_flood_gets_through_while_a_policy_changes(nine: Nine, what: str, source_port: int) -> None:
-    """A packet that is inside the rules at the moment of a change sees a part of the old and a part of the new."""
+    """A packet that is traversing the rules during an update sees a mix of the old and new rules."""
     tables = []
     for space in "xy":
         nine.apply(at(ingress=(come(spaces(labels(ns=space))),)))
@@ -182,14 +182,14 @@ def test_no_packet_of_a_flood_gets_through_while_a_policy_changes(nine: Nine, wh
         assert not was_answered()
     with flooding(nine, "y/c", "x/a", source_port) as was_answered:
         asking = prober(nine, "y/c")
-        asking.begin([(address(nine, "x/a"), 80, "udp")], 1)  # its answer comes after the flood's first
+        asking.begin([(address(nine, "x/a"), 80, "udp")], 1)  # its reply arrives after the flood's first reply
         assert asking.answered() == {0}
         assert was_answered(), "did not test: no flood is ever answered"
 
 
 @contextmanager
 def flooding(nine: Nine, source: str, target: str, source_port: int) -> Iterator[Callable[[], bool]]:
-    """Send datagrams without a pause, until the yielded function is called. It tells whether one was answered."""
+    """Send datagrams continuously until the yielded function is called. It returns whether any got a reply."""
     argv = [*inside(nine, source), sys.executable, "-c", FLOOD, address(nine, target), str(source_port)]
     process = nine.lab["w1"].popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert process.stdin is not None
@@ -206,7 +206,7 @@ def flooding(nine: Nine, source: str, target: str, source_port: int) -> Iterator
 
 
 def there_and_back(what: str, in_force: nft_table.NftTable, other: nft_table.NftTable) -> list[str]:
-    """Return the inputs for nft that lead to the other table and back, whole or by what changed."""
+    """Return nft scripts that switch to the other table and back, as full replacements or as diffs."""
     if what == "whole":
         return [*replacements(other), *replacements(in_force)]
     there, back = nft_table.difference(in_force, other), nft_table.difference(other, in_force)
@@ -216,10 +216,9 @@ def there_and_back(what: str, in_force: nft_table.NftTable, other: nft_table.Nft
 
 @contextmanager
 def loading(nine: Nine, node: str, texts: list[str]) -> Iterator[Callable[[], None]]:
-    """Load the texts one after the other without a pause, as long as the block runs. The last one always stays in
-    force.
+    """Load the scripts in a loop while the block runs. The loop always finishes with the last script.
 
-    The yielded function waits until all texts were loaded once more, however slow the machine is.
+    The yielded function waits for one more complete round, however slow the machine is.
     """
     files = [nine.lab.folder / f"rules{number}" for number in range(len(texts))]
     for file, text in zip(files, texts, strict=True):

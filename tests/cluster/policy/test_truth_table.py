@@ -1,7 +1,7 @@
-"""Test policies with real packets: in each case, exactly those of nine pods reach each other that a naive reading of
-the policies allows.
+"""Tests that real traffic among nine pods matches a naive interpretation of the policies.
 
-This is tried on two ports, over TCP and UDP, IPv4 and IPv6. The cases come from Kubernetes' own tests of policies.
+Each case is probed on two ports, over TCP and UDP, and over IPv4 and IPv6. The cases come from Kubernetes' own
+NetworkPolicy tests.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One namespace for every file here, and the cluster's settings for nodes, put back after each test."""
+"""Fixtures for node pressure tests: a namespace, and node settings that are reset after each test."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 @pytest.fixture
 def set_nodes(cluster: Cluster) -> Iterator[SetNodes]:
-    """``set_nodes(evictionHard={...})``: ClusterSettings' spec.nodes is exactly this."""
+    """Yield a function that replaces spec.nodes of ClusterSettings: ``set_nodes(evictionHard={...})``."""
 
     def put(**nodes: Any) -> None:
         remove(cluster)
@@ -36,7 +36,7 @@ def set_nodes(cluster: Cluster) -> Iterator[SetNodes]:
         cluster.api.request("POST", SETTINGS, body)
 
     yield put
-    put(evictionPressureTransitionPeriod="1s")  # by default a pressure lasts minutes, and the next test wants pods
+    put(evictionPressureTransitionPeriod="1s")  # by default, pressure would block the next test's pods for minutes
     until("no node is under pressure", lambda: _pressures(cluster), holds=lambda pressures: not pressures, seconds=60)
     remove(cluster)
 

@@ -1,4 +1,4 @@
-"""The control group of a whole host of the lab: a limit there makes it a small host, whatever the machine has."""
+"""Read and limit the memory of a lab host's cgroup, to simulate a small host on any machine."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def folder(lab: Lab, host: Host) -> Path:
 
 
 def used(lab: Lab, host: Host) -> int:
-    """The working set of everything that runs there, in bytes."""
+    """Return the working set of all processes in the host, in bytes."""
     own = folder(lab, host)
     total = int((own / ("memory.current" if is_unified() else "memory.usage_in_bytes")).read_text())
     stat = dict(line.split() for line in (own / "memory.stat").read_text().splitlines())

@@ -1,4 +1,4 @@
-"""Row 16: a container that takes too much memory, forks without end or floods its log harms only itself."""
+"""Tests that a container that exhausts memory, forks endlessly or floods its log affects only itself."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_fork_bomb_is_held_by_its_own_bound_and_nobody_else_notices(
         holds=lambda count: count >= PIDS_LIMIT // 2,
     )
     assert max(_processes(here, cluster) for _ in range(50)) <= PIDS_LIMIT
-    # The node works on: a new pod starts, the neighbours were not touched, heartbeats go on.
+    # The node still works: a new pod starts, other pods are unaffected, and heartbeats continue.
     here.create(pod("after", nodeName="w1"))
     here.pod_when("after", "runs", is_live)
     now = here.get("Pod", "neighbour")
@@ -67,7 +67,7 @@ def test_a_fork_bomb_is_held_by_its_own_bound_and_nobody_else_notices(
 
 
 def _processes(here: Space, cluster: Cluster) -> int:
-    """Count the processes of the bomb's container, as the kernel counts them."""
+    """Return the kernel's process count for the fork bomb's container."""
     w1 = cluster.lab["w1"]
     running = [each for each in containers.running(w1, here.get("Pod", "bomb")) if each.name == "main"]
     if not running:
@@ -81,7 +81,7 @@ def _processes(here: Space, cluster: Cluster) -> int:
 
 
 def _log_kilobytes(cluster: Cluster, host: str, pod: Object) -> int:
-    """Return what the logs of the pod's containers take on the disk; files that are linked twice count once."""
+    """Return the disk usage of the pod's logs in KiB. Hard-linked files count once."""
     folders = f"/var/log/pods/*_{pod['metadata']['uid']}/*/*.log*"
     listed = cluster.lab[host].run(["sh", "-c", f"du -kc {folders} | tail -n 1"]).stdout
     return int(listed.split()[0])
@@ -90,7 +90,7 @@ def _log_kilobytes(cluster: Cluster, host: str, pod: Object) -> int:
 def test_a_flood_of_log_lines_takes_no_more_room_than_its_files_may(
     cluster: Cluster, here: Space, set_nodes: SetNodes
 ) -> None:
-    """Some 200 MB as fast as they can be written; what is kept is in order, up to the end."""
+    """Write about 200 MB at full speed. The retained lines must be in order and include the last one."""
     set_nodes(containerLogMaxSize="1Mi", containerLogMaxFiles=4)
     here.create(pod("calm", nodeName="w1"))
     here.pod_when("calm", "runs", is_live)

@@ -1,4 +1,4 @@
-"""Real pressure on small hosts: conditions, taints, who is ended and who is not, and that it passes."""
+"""Tests of real resource pressure on small hosts: conditions, taints, eviction order and recovery."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.cluster.pressure.bounds import gone
 MIB = 1024**2
 GIB = 1024 * MIB
 STATE = "/var/lib/orchestr8/worker"
-HOLDS = "(head -c {bytes} /dev/zero; sleep 1000) | tail >/dev/null"  # so many bytes of memory
+HOLDS = "(head -c {bytes} /dev/zero; sleep 1000) | tail >/dev/null"  # holds this many bytes of memory
 SCRATCH = {"volumes": [{"name": "scratch", "emptyDir": {}}]}
 AT_SCRATCH = [{"name": "scratch", "mountPath": "/scratch"}]
 
@@ -119,7 +119,7 @@ def test_a_soft_threshold_of_processes_taints_and_ends_nobody_before_its_time(
 
 @pytest.fixture
 def small_disk(cluster: Cluster) -> Iterator[Host]:
-    """w2 with all files of its agent and of its pods' volumes on a file system of 100 MB."""
+    """Run w2 with its agent's state and its pods' volumes on a 100 MB file system."""
     w2 = cluster.lab["w2"]
     cluster.kill("w2", "worker")
     mount = "mkdir -p /run/small && mount -t tmpfs -o size=100m small /run/small"
@@ -144,7 +144,7 @@ def test_a_full_disk_ends_the_pod_that_wrote_most_and_takes_pods_soon_after(
 
     here.create(writes("tidy", 5))
     here.pod_when("tidy", "runs", is_live)
-    here.create(writes("untidy", 200))  # until nothing is left
+    here.create(writes("untidy", 200))  # fills the disk
     ended = here.pod_when("untidy", "is evicted", failed)
     assert ended["status"]["reason"] == "Evicted"
     assert "The node was low on resource: ephemeral-storage." in ended["status"]["message"]

@@ -1,4 +1,4 @@
-"""Row 17 and what comes before it: a host that shuts down stops its pods in order; after the boot they are back."""
+"""Tests that a host stops its pods in order at shutdown, and restarts them after a reboot or power cut."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.cluster.manifests import container, pod
 from tests.cluster.pressure.conftest import SetNodes
 from tests.cluster.space import Object, Space
 
-# The pod stays bound to its node however long that is away.
+# Keep the pod bound to its node while the node is down.
 STAYS = [
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 600}
     for taint in ("not-ready", "unreachable")
@@ -24,7 +24,7 @@ def restarts(pod: Object) -> list[int]:
 
 
 def runs_again(here: Space, name: str, lives: int) -> Object:
-    """The pod, when each of its containers was started again so many times and it is ready."""
+    """Wait until the pod is ready and its container has restarted ``lives`` times, and return the pod."""
 
     def life() -> tuple[bool, list[int], str]:
         pod = here.get("Pod", name)
@@ -70,7 +70,7 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
         output = cluster.kubectl("exec", "-n", here.name, name, "-c", "main", "--", "cat", "/scratch/lives")
         assert len(output.splitlines()) >= 2, "the volume holds what the life before the boot wrote"
     until("w1 is ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=lambda n: _ready(n))
-    # A power cut instead of a shutdown: the same.
+    # A power cut has the same result as a shutdown.
     w1.power_off()
     w1.boot()
     cluster.start_worker("w1")

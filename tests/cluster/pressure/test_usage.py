@@ -1,4 +1,4 @@
-"""Test the reports of current usage, as real clients ask for them: kubectl top and our own."""
+"""Tests of resource usage metrics through `kubectl top` and our CLI."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluste
 
 
 def _millis(text: str, container: str) -> int:
-    """``spins  busy  99m  3Mi`` -> 99."""
+    """Return a container's CPU usage in millicores: 99 for the row ``spins  busy  99m  3Mi``."""
     for line in text.splitlines():
         words = line.split()
         if words[1:2] == [container]:

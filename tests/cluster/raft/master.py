@@ -1,16 +1,16 @@
-"""Run one master's store as a process of its own, which takes orders as lines of JSON on stdin and answers on stdout.
+"""Run one master's store as a process that reads JSON commands from stdin and responds on stdout.
 
-`python -m tests.cluster.raft.master FOLDER NAME MEMBERS_JSON [SEED]`: the folder holds the certificate and gets the
-log; with SEED its messages go through misbehaving_network.py. The orders are:
+Usage: `python -m tests.cluster.raft.master DIRECTORY NAME MEMBERS_JSON [SEED]`. The directory holds the certificate and
+the Raft log. With SEED, messages pass through misbehaving_network.py. The commands are:
 
     {"do": "load", "writers", "seconds", "bytes", "prefix", "tell"}, "names", "status", "transfer", "cpu"
-    {"do": "put", "request", "name"}    one write under a request id of the caller's
-    {"do": "mischief"}                  what the network has done so far
-    {"do": "remove", "name"}            takes a master out of the members
+    {"do": "put", "request", "name"}    write once, with the caller's request id
+    {"do": "mischief"}                  count the network faults injected so far
+    {"do": "remove", "name"}            remove a member
     {"do": "arm", "points": [...]}      see faultpoints.py
-    "churn", "tick", "stalls"           see strain.py; after "tick" a ticker watches the loop, without an answer
+    "churn", "tick", "stalls"           see strain.py; "tick" starts a loop monitor and has no response
 
-With "tell" each acknowledged write is a line {"ack": name, "revision", "at"} before the writer continues.
+With "tell", a writer prints {"ack": name, "revision", "at"} for each acknowledged write before it continues.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ async def load(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
         sequence = 0
         while trio.current_time() < end:
             sequence += 1
-            # told writes are all different objects; a plain load overwrites one object per writer
+            # With "tell", each write creates a new object. Otherwise each writer overwrites one object.
             name = f"{order['prefix']}-{number}" + (f"-{run:x}-{sequence}" if order.get("tell") else "")
             put = Put(Key("ConfigMap", "bench", name), config_map(name, order["bytes"]))
             began = trio.current_time()
@@ -157,7 +157,7 @@ async def main(folder: Path, name: str, members: dict[str, str], seed: str) -> N
             async with trio.open_nursery() as nursery:
                 await nursery.start(server.serve, network, members[name], service)
                 tell(ready=name, pid=os.getpid())
-                gc.freeze()  # this and the next as supervise.py does for the whole master
+                gc.freeze()  # this line and the next match what supervise.py does for a full master
                 sys.setswitchinterval(0.001)
                 buffer = b""
                 async with trio.lowlevel.FdStream(os.dup(0)) as orders:

@@ -1,4 +1,4 @@
-"""Run masters' stores as real processes on the loopback of their own network namespace, with real TLS and disk."""
+"""Run masters' stores as real processes, with real TLS and disk, on the loopback of a private namespace."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _numbers = itertools.count()
 
 
 class Master:
-    """Run one process. A thread reads its lines as they come, so that it never waits for the test."""
+    """One master process. A thread drains its output, so that the process never blocks on the test."""
 
     def __init__(self, namespace: str, folder: Path, name: str, members: dict[str, str], seed: str = "") -> None:
         self.name = name
         self.acks: list[dict[str, Any]] = []
-        self.lives = 0  # how often its store was opened: anew when it comes back as a new member
+        self.lives = 0  # how often its store was opened; rejoining as a new member reopens it
         self._answers: SimpleQueue[dict[str, Any]] = SimpleQueue()
         self._log = (folder / "stderr.log").open("ab")
         program = (sys.executable, "-m", "tests.cluster.raft.master")
@@ -46,7 +46,7 @@ class Master:
         assert self.process.stdout is not None
         for line in self.process.stdout:
             if not line.endswith(b"\n"):
-                return  # cut off by the kill: nobody can have relied on it
+                return  # truncated by the kill, so no client can have relied on it
             value = json.loads(line)
             if "ready" in value:
                 self.lives += 1
@@ -95,7 +95,7 @@ class Master:
 
 
 class Masters:
-    """Run several. ``seed`` controls what goes wrong with each master's messages; "" means nothing."""
+    """A group of master processes. ``seed`` seeds the message faults, and "" disables them."""
 
     def __init__(self, namespace: str, folder: Path, size: int, seed: str = "") -> None:
         self.namespace = namespace
@@ -120,13 +120,13 @@ class Masters:
             assert self.running[name].answer()["ready"] == name
 
     def begin(self, name: str) -> Master:
-        """Start it without waiting."""
+        """Start a master without waiting for it to be ready."""
         seed = f"{self.seed} of {name}" if self.seed else ""
         self.running[name] = Master(self.namespace, self.folder / name, name, self.members, seed)
         return self.running[name]
 
     def kill(self, *names: str) -> list[Master]:
-        """Kill all at once: the signals are sent before the test waits for any of them."""
+        """Kill the masters simultaneously, by sending every signal before waiting for any of them."""
         gone = [self.running.pop(name) for name in names or list(self.running)]
         for master in gone:
             master.process.kill()
@@ -149,18 +149,14 @@ class Masters:
         return [master for master in self.running.values() if master is not leader]
 
     def held(self) -> list[dict[str, Any]]:
-        """Return what each running master holds behind a read barrier and at one index: names to revisions, and the
-        digest.
-        """
+        """Return each running master's revisions by name and its digest, after a read barrier and at one index."""
         while True:
             answers = [master.ask("names") for master in self.running.values()]
             if len({answer["index"] for answer in answers}) == 1:
-                return answers  # else a new leader's claim was just on its way
+                return answers  # the indexes differ while a new leader's claim is being replicated
 
     def assert_kept(self, acknowledged: dict[str, int]) -> None:
-        """Check that every acknowledged write is on every master at its revision, and that all masters hold the
-        same.
-        """
+        """Check that every master has every acknowledged write at its revision, and that their digests match."""
         answers = self.held()
         for answer in answers:
             revisions = answer["names"]

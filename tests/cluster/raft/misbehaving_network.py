@@ -1,8 +1,8 @@
-"""Repeat, replay and reorder Raft's messages between real masters.
+"""Duplicate, replay and reorder Raft messages between real masters.
 
-Nobody on the wire can do this, because TLS passes whole records or ends the connection. So it happens between the
-connection and TLS, where messages still are lists in frames. Messages of earlier connections to the same peer are
-replayed too, as a master might do that mixes up its own queues. Lost messages need nothing of this: see Lab.lose.
+TLS prevents this on the wire, so the faults are injected between the RPC connection and TLS, where messages are still
+lists in frames. Messages from earlier connections to the same peer are also replayed, as a master with mixed-up queues
+might do. For message loss, see Lab.lose.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from orchestr8.rpc.frame import MESSAGE, FrameDecoder, encode
 from orchestr8.rpc.network import Network, StreamHandler
 from orchestr8.rpc.service import RpcPeer
 
-_REPEATED, _REPLAYED, _SWAPPED = 0.2, 0.1, 0.2  # how likely for a message, a frame, a frame
+_REPEATED, _REPLAYED, _SWAPPED = 0.2, 0.1, 0.2  # probabilities per message, frame and frame
 _REMEMBERED = 500
 
 
 class Mischief:
-    """Wrap a network. ``done`` counts how often each thing was really done."""
+    """A network wrapper that injects message faults. ``done`` counts each kind of fault."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self.done: Counter[str] = Counter()

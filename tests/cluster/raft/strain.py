@@ -1,7 +1,7 @@
-"""Make large stores for the masters of these tests, and measure how long a loop stood still.
+"""Generate large stores for test masters, and measure event loop stalls.
 
-The stores have objects of about 1 KiB and files of many of them. The code under test writes the files, without a log of
-a hundred thousand writes: a snapshot, and a journal that continues from it.
+The stores hold many objects of about 1 KiB. To avoid replaying a hundred thousand writes, the code under test writes
+the files directly: a snapshot, and a journal that continues from it.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def config_map(number: int, version: int = 0, size_bytes: int = 1_000) -> Put:
 
 
 def pod(number: int, version: int = 0) -> Put:
-    """Return a pod as a small Deployment's looks while it runs: labels, an owner, a node, conditions, one container."""
+    """Return a typical running pod of a Deployment, with labels, an owner, a node, conditions and one container."""
     key = Key("Pod", f"ns-{number % _NAMESPACES}", f"web-{number:06d}")
     owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": f"rs-{number // 20}"}
     container = {
@@ -100,7 +100,7 @@ def add(state: State, kind: str, objects: int) -> None:
 
 
 def plant(folder: Path, name: str, members: Mapping[str, str], state: State, index: int) -> None:
-    """Write the folder of a master whose log up to ``index`` made ``state``, all of it in a snapshot of term 1."""
+    """Write a master's directory with ``state`` as a snapshot at ``index`` in term 1."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     head = snapshot.SnapshotHead(index, 1, founding_members(members))
     with (folder / head.name).open("wb") as file:
@@ -116,7 +116,7 @@ def plant(folder: Path, name: str, members: Mapping[str, str], state: State, ind
 
 
 class Ticker:
-    """Wake up each millisecond, and record how much later it really was."""
+    """A task that wakes every millisecond and records how late it was."""
 
     def __init__(self) -> None:
         self._late: list[float] = []
@@ -132,8 +132,8 @@ class Ticker:
     def take(self) -> dict[str, float]:
         """Return the delays in milliseconds since the last call.
 
-        ``busy_ms`` is the most processor time that the loop's thread took in one go; what the wall clock shows beyond
-        that, other processes and threads took.
+        ``busy_ms`` is the most CPU time that the loop's thread used between two ticks. Any further wall-clock delay
+        comes from other processes and threads.
         """
         late, busy = sorted(self._late), self._busy
         self._late, self._busy = [], []

@@ -1,7 +1,8 @@
-"""Test row 8 on files of real masters: torn, flipped and zeroed tails, damage before the end, lost files.
+"""Tests of damaged files of real masters: torn, flipped and zeroed tails, earlier corruption and lost files.
 
-An interrupted write at the very end is cut off and caught up. Anything else means that the master may have forgotten
-what it promised: among others it comes back as a new member with a fresh copy, alone it refuses to start.
+An interrupted final write is truncated, and the master catches up. After any other damage, the master may have
+forgotten its votes and acknowledgements. It then rejoins as a new member with a fresh copy, or refuses to start if it
+is the only master.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _FOUNDERS = {name: f"127.0.0.{number}:7443" for number, name in enumerate(("m1",
 
 @pytest.fixture(scope="module")
 def written(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the log's folder of a master that was killed under load; its last block is one small write."""
+    """Return the Raft directory of a master that was killed under load. Its last block is one small write."""
     folder = tmp_path_factory.mktemp("written")
     with masters(folder) as cluster:
         cluster.start()
@@ -42,7 +43,7 @@ def written(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def _recover(folder: Path) -> tuple[RecoveredMaster, list[str]]:
-    """Recover the folder as a starting master does, and return what it logs."""
+    """Recover the directory as a starting master does, and return the result and the log messages."""
 
     async def start() -> RecoveredMaster:
         async with DirectoryDisk(folder) as disk:
@@ -77,7 +78,7 @@ def test_the_last_record_is_cut_off_wherever_it_is_harmed_and_nothing_before_it(
     content = file.read_bytes()
     file.write_bytes(content[:-1])
     whole, _ = _recover(folder)
-    begin = file.stat().st_size  # recovery has cut the file to what came before the last record
+    begin = file.stat().st_size  # recovery truncated the file to the start of the last record
     assert 0 < len(content) - begin < 2_000, "the last record is not the small write that it should be"
     for place in range(begin, len(content)):
         harmed = harm(content, place)
@@ -116,7 +117,7 @@ def test_a_snapshot_that_is_harmed_at_any_byte_of_its_end_is_refused(written: Pa
             with pytest.raises(CorruptState, match=name):
                 _recover(folder)
     file.write_bytes(content)
-    (folder / f"{name}.new").write_bytes(content[: len(content) // 2])  # half of the next one
+    (folder / f"{name}.new").write_bytes(content[: len(content) // 2])  # a half-written next snapshot
     _recover(folder)
     assert not (folder / f"{name}.new").exists()
 
@@ -125,14 +126,14 @@ def test_a_name_that_is_harmed_at_any_byte_is_refused(written: Path, tmp_path: P
     folder = shutil.copytree(written, tmp_path / "raft")
     content = (folder / IDENTITY).read_bytes()
     for harm in (_torn, _flipped, _zeroed):
-        for place in range(len(content) - 1):  # the line's end says nothing
+        for place in range(len(content) - 1):  # the trailing newline does not matter
             (folder / IDENTITY).write_bytes(harm(content, place))
             with pytest.raises((ConfigError, CorruptState)):
                 _recover(folder)
 
 
 def _write_snapshot(folder: Path) -> str:
-    """Write a snapshot of the state that the journal there makes."""
+    """Write a snapshot of the state that results from replaying the journal."""
     recovered, _ = _recover(folder)
     log = recovered.journal
     for place in range(log.base_index + 1, log.last_index + 1):
@@ -162,10 +163,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Masters]:
 
 
 def _kept_while_one_is_away(cluster: Masters, harm: Callable[[Path], None], lives: int = 1) -> str:
-    """Kill a follower, damage its files, write on meanwhile, start it, and check that all masters hold everything.
+    """Kill a follower, damage its files, write, restart it, and check that every master has every write.
 
-    Return what it logged since. ``lives`` is how often it opens its store; with an empty folder it must first hear from
-    the others that data is missing.
+    Return the follower's log since the restart. ``lives`` is how often it opens its store. With an empty directory, it
+    must first learn from the others that data is missing.
     """
     leader = cluster.leader()
     acknowledged = {f"b-{leader.ask('status')['applied_index']}": 0}

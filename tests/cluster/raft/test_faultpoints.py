@@ -1,6 +1,4 @@
-"""Test real masters that die exactly at a named point of the code, under load: what was acknowledged is there
-afterwards.
-"""
+"""Tests that acknowledged writes survive a master that crashes at a named fault point under load."""
 
 from __future__ import annotations
 

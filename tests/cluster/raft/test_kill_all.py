@@ -1,4 +1,4 @@
-"""Test SIGKILL for three real processes at once, under load: what was acknowledged is there afterwards."""
+"""Tests that acknowledged writes survive a simultaneous SIGKILL of three masters under load."""
 
 from __future__ import annotations
 

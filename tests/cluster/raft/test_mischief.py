@@ -1,4 +1,4 @@
-"""Test row 19: messages that come twice, late or in another order, and repeated requests, change nothing."""
+"""Tests that duplicated, delayed and reordered messages, and retried requests, have no effect."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_request_that_is_repeated_anywhere_is_answered_as_the_first_time(tmp_p
     with masters(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()
-        for master in cluster.running.values():  # all at once
+        for master in cluster.running.values():  # concurrently
             master.order("put", request="r-1", name="one")
         answers = [master.answer()["revision"] for master in cluster.running.values()]
         cluster.kill(leader.name)

@@ -1,4 +1,4 @@
-"""Test row 30: a master was removed while it was away, and comes back with its old disk without disturbing anybody."""
+"""Tests of a master that is removed while it is down and then restarts with its old disk."""
 
 from __future__ import annotations
 
@@ -39,6 +39,6 @@ def _standing(master: Master) -> tuple[str, int]:
 
 
 def _many_elections_pass(master: Master) -> None:
-    """Wait until it would have called several elections, had the others listened to it."""
+    """Wait for several election timeouts of this master."""
     now = master.ask("cpu")["at"]
     wait_for(lambda: master.ask("cpu")["at"] > now + 8, 30)

@@ -1,6 +1,4 @@
-"""Test three real processes, one with another state at the same index: it is found, stops, and comes back like the
-rest.
-"""
+"""Tests that a master whose state diverges at the same index is detected, stops and resyncs."""
 
 from __future__ import annotations
 
@@ -19,7 +17,7 @@ def test_a_master_with_another_state_stops_and_comes_back_with_the_majoritys(
 ) -> None:
     monkeypatch.setenv("O8_TEST_AUDIT_SOON_SECONDS", "1")
     with masters(tmp_path) as cluster:
-        for name, objects in (("m1", 50), ("m2", 50), ("m3", 51)):  # sound files; but one tells another story
+        for name, objects in (("m1", 50), ("m2", 50), ("m3", 51)):  # valid files, but m3 has a different state
             plant(cluster.folder / name / "raft", name, cluster.members, state_of("ConfigMap", objects), _INDEX)
         cluster.start()
         odd = cluster.running["m3"]

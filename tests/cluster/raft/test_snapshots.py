@@ -1,4 +1,4 @@
-"""Test snapshots under kills: while one is written, while one is sent, and for a follower that was away for long."""
+"""Tests of masters that are killed while a snapshot is written or sent to a lagging follower."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_masters_that_are_killed_while_a_snapshot_is_written_lose_nothing(tmp_pa
         cluster.start()
         cluster.leader()
         cluster.assert_kept(acknowledged)
-        # The next one may be under way already; half a one that was left behind would never go.
+        # The next snapshot may already be in progress, so wait. A leaked partial file would never disappear.
         wait_for(lambda: not any(_is_being_written(cluster, name) for name in cluster.members), 60)
 
 

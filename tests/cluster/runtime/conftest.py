@@ -1,5 +1,4 @@
-"""Provide a host with a real Podman. Tests that need its processes and control groups run inside it: pytest starts
-pytest there."""
+"""A host with a real Podman. Tests that need its processes and cgroups run in a nested pytest inside it."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ RunInside = Callable[..., None]
 
 @pytest.fixture(scope="module")
 def podman_host(session_lab_of: MakeLab) -> Iterator[Host]:
-    """Start the host. Podman itself has pulled localhost/busybox:1 from the lab's registry."""
+    """Start the host, and pull localhost/busybox:1 from the lab's registry with Podman."""
     with session_lab_of("w1", registry=True) as lab:
         registry.start(lab)
         host = lab["w1"]
@@ -31,8 +30,7 @@ def podman_host(session_lab_of: MakeLab) -> Iterator[Host]:
 
 @pytest.fixture
 def run_inside(podman_host: Host) -> RunInside:
-    """Return ``run_inside(file, test="")``, which runs the tests of that file in the host and fails with their
-    output."""
+    """Return ``run_inside(file, test="")``, which runs a test file in the host and reports its failures."""
 
     def run(file: str, test: str = "") -> None:
         chosen = ("-k", test) if test else ()

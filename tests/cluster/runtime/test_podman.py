@@ -1,4 +1,4 @@
-"""Test the runtime on a real Podman, on a host of its own."""
+"""Tests of the runtime with a real Podman on its own host."""
 
 from __future__ import annotations
 

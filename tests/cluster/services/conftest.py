@@ -1,5 +1,4 @@
-"""Provide the cluster with a pool of addresses for load balancers, and a namespace with an HTTP server on both
-workers."""
+"""Fixtures for Service tests: a load balancer address pool, and an HTTP server on both workers."""
 
 from __future__ import annotations
 
@@ -16,7 +15,7 @@ from tests.cluster.space import Space, space
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 POOL = "10.77.0.200-10.77.0.219"
-# The program ends at the first signal, as many do, and refuses later requests. There is no preStop hook.
+# Like many servers, this one exits on SIGTERM and refuses later requests. It has no preStop hook.
 ABRUPT = {"command": ["sh", "-c", "httpd -f -p 8080 -h /www & trap 'kill $!; exit 0' TERM; wait"], "lifecycle": {}}
 
 
@@ -35,7 +34,7 @@ def use_pools(cluster: Cluster, *addresses: str) -> None:
 
 
 def outside_address(space: Space, name: str) -> str:
-    """Return the address of the Service as soon as it has one."""
+    """Wait for the Service's load balancer address, and return it."""
     found = space.when(
         "Service", name, "is reached from outside", lambda s: s["status"].get("loadBalancer", {}).get("ingress")
     )
@@ -48,10 +47,10 @@ def announcer(service: dict[str, Any]) -> str:
 
 
 def who(cluster: Cluster, address: str, *options: str) -> str:
-    """Return the answer of the web image's ``who`` to a host on the segment, or "" if there is none."""
+    """Return the response of the web image's ``who`` page to a client on the segment, or "" on failure."""
     command = ["curl", "-s", "--max-time", "2", *options, f"http://{address}/cgi-bin/who"]
     output = cluster.lab.outside(command, check=False).strip()
-    return output.replace("[::ffff:", "").replace("]", "")  # a socket of both families writes an IPv4 client this way
+    return output.replace("[::ffff:", "").replace("]", "")  # a dual-stack socket reports IPv4 clients in this form
 
 
 def neighbour(cluster: Cluster, address: str) -> str:
@@ -81,8 +80,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 @pytest.fixture
 def web(cluster: Cluster, here: Space) -> Space:
-    """Return ``web`` after repairing whatever an earlier test did to it: it has pods on both workers and is reached
-    from outside."""
+    """Return the namespace once ``web`` has a pod on each worker again and is reachable from outside."""
 
     def placed() -> set[str]:
         return {pod["spec"]["nodeName"] for pod in here.live_pods("web", 2)}

@@ -1,8 +1,7 @@
-"""Run clients that ask without a pause, beside a test: ``python load.py THREADS URL...``, started by ``load``.
+"""Generate HTTP load during a test. ``load`` starts ``python load.py THREADS URL...``.
 
-Each thread asks one URL after the other, over a new connection every time and with 2 s for the answer, until standard
-input ends. Then the program prints ``{"sent": n, "failed": ["12.345 s URL: why", ...]}``. This needs only the standard
-library.
+Each thread requests the URLs in turn, with a new connection and a 2 s timeout each time, until standard input closes.
+The program then prints ``{"sent": n, "failed": ["12.345 s URL: why", ...]}``. It uses only the standard library.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _PAUSE_SECONDS = 0.01  # the machine has few cores, and all hosts share them
 
 @dataclass
 class Asked:
-    """Hold the results, which are filled in at the end of the block."""
+    """The results, which are filled in at the end of the block."""
 
     sent: int = 0
     failed: list[str] = field(default_factory=list)
@@ -36,7 +35,7 @@ class Asked:
 
 @contextmanager
 def load(host: Host, *addresses: str, threads: int = 4) -> Iterator[Asked]:
-    """Ask the web image at each of the ``addresses``, given as host or host:port."""
+    """Send requests to the web image at each of the ``addresses`` (host or host:port) during the block."""
     results = Asked()
     urls = [f"http://{address}/healthz" for address in addresses]
     process = host.popen([sys.executable, __file__, str(threads), *urls], stdin=subprocess.PIPE, stdout=subprocess.PIPE)

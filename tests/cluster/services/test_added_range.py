@@ -1,4 +1,4 @@
-"""Test a Service whose address is from a range that a ServiceCIDR has added."""
+"""Tests of a Service whose address comes from an additional ServiceCIDR."""
 
 from __future__ import annotations
 

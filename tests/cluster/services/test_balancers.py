@@ -1,5 +1,4 @@
-"""Test Services of type LoadBalancer: one node announces an address on the segment, and another takes over when it
-dies."""
+"""Tests of LoadBalancer Services: one node announces the address, and another takes over if it fails."""
 
 from __future__ import annotations
 

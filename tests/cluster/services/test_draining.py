@@ -1,5 +1,4 @@
-"""Test pods that end under load: no request fails, even if their programs end at the first signal and have no preStop
-hook."""
+"""Tests that no request fails while pods terminate, even if they exit on SIGTERM and have no preStop hook."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test a cluster of both IP families: pods and Services have two addresses, and each is reached at either."""
+"""Tests of a dual-stack cluster, in which pods and Services have an address in each IP family."""
 
 from __future__ import annotations
 

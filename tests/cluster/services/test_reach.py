@@ -1,5 +1,4 @@
-"""Test ways to a pod that no other test here takes: host ports, preferred endpoints, and endpoints that the user has
-written."""
+"""Tests of host ports, traffic distribution and manually written endpoints."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""The clients of tests/cluster/clients/ against the one cluster, each test in a namespace of its own.
+"""The client fixtures of tests/cluster/clients/, with a namespace per test that is deleted in the background.
 
-What a test leaves goes while the next one runs: that deletion works is not tested here, and waiting costs more than the
-tests.
+These tests do not cover namespace deletion, and waiting for it would take longer than the tests themselves.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ __all__ = ["cli", "kubectl"]
 
 @pytest.fixture
 def namespace(shared_cluster: Cluster, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[str]:
-    """Test and clients are on the segment, on no host."""
+    """Create a namespace named after the test. The test and its clients run on the segment, outside the hosts."""
     name = request.node.name.removeprefix("test_").replace("_", "-").replace("[", "-").rstrip("]")[-50:].strip("-")
     kubectl = Program("kubectl", shared_cluster.kubeconfig, tmp_path)
     with entered(shared_cluster.lab.segment):

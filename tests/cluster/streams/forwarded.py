@@ -1,4 +1,4 @@
-"""A port-forward under way, and what a client of it does."""
+"""Helpers that run a port-forward and send requests through it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+) -> ")
 def forwarding(
     program: Program, *words: str, env: dict[str, str] | None = None
 ) -> Iterator[tuple[int, subprocess.Popen[str]]]:
-    """``program port-forward ...`` with a free port here, which is the first thing in the block; killed at its end."""
+    """Run ``program port-forward ...`` during the block, and yield its local port and its process."""
     with program.running("port-forward", *words, env=env) as process:
         assert process.stdout is not None
         line = process.stdout.readline()
@@ -39,7 +39,7 @@ def page(port: int, path: str = "/") -> bytes:
 
 
 def said_again(port: int, data: bytes) -> bytes:
-    """Return what a server that repeats everything answers, after the client has ended its half."""
+    """Send data to an echo server, half-close the connection, and return the response."""
     with socket.create_connection(("127.0.0.1", port), timeout=_ANSWER_SECONDS) as client:
         client.sendall(data)
         client.shutdown(socket.SHUT_WR)

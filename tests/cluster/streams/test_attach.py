@@ -1,4 +1,4 @@
-"""Attach with kubectl and with our own verb: input that is open once or for ever, and terminals."""
+"""Tests of run and attach with kubectl and our CLI: stdin handling and terminals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files into containers and out of them, with kubectl and with our own verb."""
+"""Tests of copying files to and from containers with kubectl and our CLI."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""kubectl debug and our own: an ephemeral container beside a target, a copy of the pod, a node."""
+"""Tests of debug with kubectl and our CLI: ephemeral containers, pod copies and nodes."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_copy_of_the_pod_with_a_debugger(kubectl: Program, cli: Program) -> No
 
 
 def test_a_node_and_its_files(kubectl: Program, cli: Program) -> None:
-    # Not the directory above: the worker replaces files there while the pod starts, and ls fails if an entry vanishes.
+    # Do not list the parent directory: the worker replaces files there while the pod starts, which makes ls fail.
     for program in (kubectl, cli):
         program("debug", "node/w1", f"--image={IMAGE}", "--", "ls", "/host/var/lib/orchestr8/worker/pki")
         (name,) = kubectl.out("get", "pods", "-o", "name").split()

@@ -1,4 +1,4 @@
-"""Test that nothing of a stream stays when a client, pod or worker goes: no process, Podman session or wait."""
+"""Tests that no process, Podman session or hung client remains when a stream's client, pod or worker dies."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.cluster.lab import Host
 from tests.support.cluster.streams.attach import start
 
 Pod = dict[str, Any]
-GONE_SECONDS = 30  # row 20 of the fault matrix
+GONE_SECONDS = 30  # how long cleanup may take after one end of a stream dies
 
 
 def host_of(cluster: Cluster, kubectl: Program) -> Host:

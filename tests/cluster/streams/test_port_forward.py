@@ -1,4 +1,4 @@
-"""Ports of pods reached from elsewhere: kubectl's tunnel, the Python client's channels, and our own verb."""
+"""Tests of port-forward with kubectl and our CLI."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ DATA = random.Random(7).randbytes(1_000_000)
 
 
 def check(program: Program) -> None:
-    """Requests side by side, a large answer, a half close, through one port-forward."""
+    """Check concurrent requests, large responses and a half-close through one port-forward."""
     with forwarding(program, "pod/p", ":9090", ":9091") as (port, process):
         assert process.stdout is not None
         second = next(line for line in process.stdout if line.startswith("Forwarding from 127.0.0.1:"))
@@ -39,7 +39,7 @@ def test_kubectl_reaches_what_listens_on_the_pods_localhost(kubectl: Program) ->
 
 
 def test_any_master_forwards_and_runs_commands(cluster: Cluster, kubectl: Program) -> None:
-    """The pod's worker is connected to one of them."""
+    """The pod's worker is connected to only one of the masters."""
     start(kubectl)
     for master in cluster.masters:
         server = f"--server=https://{master.ip}:6443"

@@ -1,6 +1,6 @@
-"""Test reaching pods through the API server: by kubectl, the Python client, and programs behind ``kubectl proxy``."""
+"""Tests of the API server's pod and Service proxy, with kubectl, the Python client and ``kubectl proxy``."""
 
-# The client's own types say less than the API promises.
+# The client's type hints are looser than what the API guarantees.
 # mypy: disable-error-code="no-untyped-call"
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.streams.forwarded import page
 from tests.support.cluster.clients.kubectl_more import PROXY
 
-# The second listens on the pod's localhost only.
+# The server on port 9090 listens only on the pod's localhost.
 SERVERS = """
 mkdir /tmp/www; cd /tmp/www; echo '<a href="/big">big</a>' >index.html
 dd if=/dev/urandom of=big bs=1M count=8 2>/dev/null; sha256sum big | cut -d' ' -f1 >sum
@@ -46,7 +46,7 @@ def test_what_a_pod_serves_is_read_through_any_master(cluster: Cluster, kubectl:
     kubectl("wait", "--for=jsonpath={.subsets[0].addresses}", "endpoints/web", "--timeout=20s")
 
     here = f"/api/v1/namespaces/{kubectl.namespace}"
-    for master in cluster.masters:  # the pod's worker is connected to one of them
+    for master in cluster.masters:  # the pod's worker is connected to only one of them
         for where in (f"{here}/pods/web/proxy", f"{here}/services/web:80/proxy"):
             html = kubectl.out(f"--server=https://{master.ip}:6443", "get", "--raw", f"{where}/")
             assert html == f'<a href="{where}/big">big</a>'

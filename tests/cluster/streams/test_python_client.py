@@ -1,6 +1,6 @@
-"""The official Python client reaches ports of pods, by channels."""
+"""Tests of the official Python client's channel-based port forwarding."""
 
-# The client's own types say less than the API promises.
+# The client's type hints are looser than what the API guarantees.
 # mypy: disable-error-code="no-untyped-call"
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def test_the_python_client_reaches_what_listens_on_the_pods_localhost(api: Any, 
     while piece := channel.recv(1024):
         answer += piece
     channel.close()
-    # The client leaves its socket open when the server has ended the stream.
+    # The client leaves its socket open after the server closes the stream.
     for thread in set(threading.enumerate()) - threads:
         thread.join(30)
     forward.websocket.shutdown()

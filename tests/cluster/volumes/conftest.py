@@ -1,4 +1,4 @@
-"""One namespace for every file here; all of them share the one real cluster."""
+"""A namespace on the shared cluster for all volume tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pods with volumes, claims, and what tests here read off them."""
+"""Helpers that build claims and pods with volumes, and read their state."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def of_claim(name: str) -> Object:
 
 
 def user(name: str, claim_name: str, script: str = FOR_EVER, **spec: Any) -> Object:
-    """A pod with a claim at /data."""
+    """Return a pod that mounts a claim at /data."""
     main = container(script, volumeMounts=[mount(claim_name, "/data")])
     return pod(name, main, volumes=[of_claim(claim_name)], **spec)
 
@@ -51,7 +51,7 @@ def has_ended(pod: Object) -> bool:
 
 
 def output(cluster: Cluster, here: Space, name: str) -> list[str]:
-    """Return what a pod that runs to its end printed, line by line."""
+    """Wait for a pod to succeed, and return its output lines."""
     done = here.pod_when(name, "has ended", has_ended)
     text = cluster.kubectl("logs", "-n", here.name, name)
     assert done["status"]["phase"] == "Succeeded", f"{done['status']}\n{text}"
@@ -72,14 +72,14 @@ def gone(here: Space, kind: str, *names: str, seconds: float = 30) -> None:
 
 
 def ended(here: Space, *names: str) -> None:
-    """Deletes pods and waits until they are gone."""
+    """Delete pods and wait until they are gone."""
     for name in names:
         here.delete("Pod", name, gracePeriodSeconds=1)
     gone(here, "Pod", *names)
 
 
 def volume_of(here: Space, claim_name: str) -> Object:
-    """The volume that the claim is bound to."""
+    """Wait until the claim is bound, and return its volume."""
     bound = here.when("PersistentVolumeClaim", claim_name, "is bound", lambda c: c["status"].get("phase") == "Bound")
     return here.api.get(f"/api/v1/persistentvolumes/{bound['spec']['volumeName']}")
 
@@ -94,7 +94,7 @@ def host(cluster: Cluster, name: str) -> Host:
 
 
 def folder_on(host_: Host, volume: Object) -> bool:
-    """Tell whether the volume's folder is on the host's disk."""
+    """Return whether the volume's directory exists on the host."""
     path = Path(volume["spec"]["local"]["path"]).parent
     return host_.run(["test", "-d", str(path)], check=False).returncode == 0
 

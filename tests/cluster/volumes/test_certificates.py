@@ -1,4 +1,4 @@
-"""Certificates in projected volumes: trust bundles, and the pod's own from a signer."""
+"""Tests of certificates in projected volumes: ClusterTrustBundles and pod certificates."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def add_bundle(here: Space, signer: str, name: str, authority: ca.Authority | No
 
 
 def projecting(name: str, script: str = FOR_EVER, **sources: list[Object]) -> Object:
-    """A pod with a projected volume at /NAME for each keyword."""
+    """Return a pod with a projected volume at /NAME for each keyword argument."""
     volumes = [{"name": volume, "projected": {"sources": listed}} for volume, listed in sources.items()]
     main = container(script, volumeMounts=[mount(volume, f"/{volume}") for volume in sources])
     return pod(name, main, volumes=volumes, restartPolicy="Never")
@@ -127,7 +127,7 @@ def own(path: str = "own", key_type: str = "ECDSAP256", **fields: Any) -> list[O
 
 
 def sign_until_live(here: Space, authority: ca.Authority, *names: str) -> None:
-    """Be the signer until the pods run."""
+    """Sign certificate requests until the pods are running."""
 
     def sign() -> list[Object]:
         for request in here.objects("PodCertificateRequest"):

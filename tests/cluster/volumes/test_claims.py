@@ -1,4 +1,4 @@
-"""Claims: bound where their first pod is, kept for the next one, and gone with their data when they are deleted."""
+"""Tests of claims: binding on the first pod's node, persistence across pods, and deletion of their data."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_data_survive_the_death_of_the_worker_and_of_its_host(cluster: Cluster, 
 
 
 def _reads_precious(cluster: Cluster, here: Space) -> None:
-    """Wait until the pod reads what it wrote, which it does as soon as the worker is connected to a master again."""
+    """Wait until the pod can be reached again through its reconnected worker and reads what it wrote."""
     until(
         "the pod reads what it wrote",
         lambda: inside(cluster, here, "lives", "cat /data/f", check=False),

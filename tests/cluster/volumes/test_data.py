@@ -1,4 +1,4 @@
-"""Backups, restores and moves of a claim's data, and a node that dies in the middle of a move."""
+"""Tests of backing up, restoring and moving a claim's data, including a node failure during a move."""
 
 from __future__ import annotations
 

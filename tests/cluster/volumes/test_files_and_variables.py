@@ -1,7 +1,7 @@
-"""Test what containers are given by files and by variables, one behaviour of the conformance list after the other.
+"""Conformance tests of the files and environment variables that containers receive.
 
-Three pods have all volumes and variables at once, and write down what they find: as root, as a user, as a user with a
-group for volumes. A fourth one lives while the objects behind its files come, change and go.
+Three pods mount all volumes and variables and print what they find: as root, as a non-root user, and as a user with an
+fsGroup. A fourth pod runs while the objects behind its files are created, updated and deleted.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ conformance, param = pytest.mark.conformance, pytest.param
 DATA = {"data-1": "value-1"}
 BINARY = base64.b64encode(bytes([0xDE, 0xCA, 0xFE, 0xBA, 0xD0, 0xFE, 0xFF])).decode()
 AT = [{"key": "data-1", "path": "path/to/data-2"}]
-# What is asked of the files of a map or secret, besides its name.
+# The options of a ConfigMap or Secret volume, apart from its name.
 FORMS: dict[str, dict[str, Any]] = {
     "whole": {},
     "mode": {"defaultMode": 0o400},
@@ -37,7 +37,7 @@ SIZES = {"cpu": "1m", "memory": "1Mi"}
 
 
 def volume(where: str, kind: str, source: str, **fields: Any) -> Object:
-    """``where``: plain or projected; ``kind``: map or key."""
+    """Return a volume source. ``where`` is plain or projected, and ``kind`` is map (ConfigMap) or key (Secret)."""
     field, name = ("configMap", "name") if kind == "map" else ("secret", "secretName" if where == "plain" else "name")
     if where == "plain":
         return {field: {name: source, **fields}}
@@ -46,7 +46,7 @@ def volume(where: str, kind: str, source: str, **fields: Any) -> Object:
 
 
 def told_of_itself(where: str, items: list[Object], **fields: Any) -> Object:
-    """A volume that tells the pod of itself."""
+    """Return a downward API volume source."""
     if where == "plain":
         return {"downwardAPI": {"items": items, **fields}}
     return {"projected": {"sources": [{"downwardAPI": {"items": items}}], **fields}}
@@ -122,7 +122,7 @@ SCRIPT = textwrap.dedent("""
 
 @pytest.fixture(scope="module")
 def said(shared_cluster: Cluster, here: Space) -> Iterator[dict[str, list[str]]]:
-    """Return what each pod wrote."""
+    """Yield the output lines of each pod."""
     elsewhere = "/api/v1/namespaces/default/secrets"
     here.api.request("POST", elsewhere, secret("given", **{"data-1": "of another namespace"}))
     here.create(config_map("given", **DATA), secret("given", **DATA))

@@ -1,4 +1,4 @@
-"""Volumes of a pod's own: folders, files that are made, paths of the host, and where they appear in containers."""
+"""Tests of inline pod volumes: emptyDir, generated files, host paths and NFS, and how they are mounted."""
 
 from __future__ import annotations
 
@@ -238,7 +238,7 @@ def test_mounts_made_later_reach_those_who_ask_and_read_only_can_cover_them(clus
 
 
 def test_a_share_is_mounted_by_the_hosts_own_helper_and_let_go_with_the_pod(cluster: Cluster, here: Space) -> None:
-    """This kernel may have no NFS client, so the helper that mount(8) calls is ours: it notes how it was called."""
+    """The kernel may have no NFS client, so mount(8) calls a fake helper that records its arguments."""
     worker = cluster.workers[0]
     helper = '#!/bin/sh\necho "$@" > /run/nfs/called\nmount --bind /run/nfs/export "$2"\n'
     worker.run(

@@ -1,7 +1,7 @@
-"""Set up nodes on two segments with a router between them, and watch the packets that pass the router.
+"""Nodes on two subnets, with a router between them that can inspect their packets.
 
-The hosts share a cable. Their addresses put them on different segments, so the host ``r`` forwards every packet between
-them and can count it. Nothing has a way out of the lab.
+The hosts share one bridge, but their addresses are in different subnets, so the host ``r`` forwards every packet
+between them. The lab has no uplink.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WIREGUARD = OverlaySpec(mode="wireguard", generation=1)
 
 
 class Node:
-    """Run one node: its KernelNetwork, one pod of both families, and its last report."""
+    """One node: its KernelNetwork, one dual-stack pod and its last report."""
 
     def __init__(self, lab: Lab, name: str, number: int) -> None:
         self.lab, self.name, self.number = lab, name, number
@@ -44,7 +44,7 @@ class Node:
         self.pod_v6 = f"fd00:70:0:{number}::5"
 
     def move(self, ips: tuple[str, str]) -> None:
-        """Give the host its own addresses and its route to the other segment."""
+        """Set the host's addresses and its route to the other subnet."""
         self.host.run(["ip", "-4", "addr", "flush", "dev", "eth0"])
         self.host.run(["ip", "-6", "addr", "flush", "dev", "eth0", "scope", "global"])
         for ip in ips:
@@ -74,7 +74,7 @@ class Node:
 
 
 class Far:
-    """Run ``a`` and ``b``, each on its own segment."""
+    """The nodes ``a`` and ``b``, each on its own subnet."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -84,7 +84,7 @@ class Far:
             router.run(["ip", "addr", "add", f"fd00:78:{number}::1/64", "dev", "eth0", "nodad"])
         for name in ("ipv4/ip_forward", "ipv6/conf/all/forwarding"):
             router.run(["sh", "-c", f"echo 1 >/proc/sys/net/{name}"])
-        # As all hosts share one cable, the router would redirect both ends to talk directly.
+        # All hosts share one bridge, so the router would otherwise redirect them to each other.
         router.run(["sh", "-c", "for f in /proc/sys/net/ipv4/conf/*/send_redirects; do echo 0 >$f; done"])
         router.run(["nft", "-f", "-"], input=NO_REDIRECTS)
         self.a, self.b = Node(lab, "w1", 1), Node(lab, "w2", 2)
@@ -156,7 +156,6 @@ def shared_far(session_lab_of: MakeLab) -> Iterator[Far]:
 
 @pytest.fixture
 def far(shared_far: Far) -> Iterator[Far]:
-    """Return the nodes in the state in which the previous test left them. At the end, make the router drop no
-    packets."""
+    """Yield the nodes as the previous test left them, and remove the router's faults afterwards."""
     yield shared_far
     shared_far.lab.heal()

@@ -1,7 +1,6 @@
-"""Count the packets on this host's eth0: ``python sniff.py NEEDLE`` runs until its standard input ends and prints one
-JSON line.
+"""Count the packets on eth0. ``python sniff.py NEEDLE`` prints one JSON line when its standard input closes.
 
-``frames`` counts all of them, and ``plain`` those in which NEEDLE can be read. This needs only the standard library.
+``frames`` counts all packets, and ``plain`` counts those that contain NEEDLE. It uses only the standard library.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Test that pods of nodes on different segments reach each other through tunnels, encrypted or not, whatever
-changes."""
+"""Tests of VXLAN and WireGuard tunnels between subnets, including mode, key and address changes."""
 
 from __future__ import annotations
 
@@ -11,12 +10,12 @@ from tests.cluster.api import until
 from tests.cluster.network.conftest import STATE_FOLDER
 from tests.cluster.network.overlay.conftest import VXLAN, WIREGUARD, Far
 
-ROTATED = msgspec.structs.replace(WIREGUARD, generation=3)  # the state after the test of rotation
-ANSWER = "w2 10.70.1.5"  # pod w2's answer to pod w1, which nobody may read on the way
+ROTATED = msgspec.structs.replace(WIREGUARD, generation=3)  # the state after the key rotation test
+ANSWER = "w2 10.70.1.5"  # pod w2's response to pod w1, which the sniffer searches for
 
 
 def move(far: Far, number: int) -> None:
-    """Let node ``b`` find out by itself that its host has another address."""
+    """Change the address of ``b``'s host, and check that the node detects it."""
     far.b.move((f"10.78.2.{number}", f"fd00:78:2::{number}"))
     assert far.b.network.own_ips("10.78.2.99", "10.78.1.1", True) == list(far.b.ips)
     far.b.open()

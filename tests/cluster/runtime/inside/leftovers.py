@@ -1,6 +1,6 @@
-"""Test inside a host that pods run again after Podman was stopped between two of its writes.
+"""Tests, run inside a host, that pods recover after Podman is interrupted between two writes.
 
-Each state is made by taking one of Podman's files back, which is what a power cut before that write leaves.
+Each test rolls back one of Podman's files, which simulates a power cut before that write.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Run the whole agent inside a host, on Podman, the kernel's network and a real disk. The masters are in memory."""
+"""Tests, run inside a host, of the full agent on Podman, kernel networking and a real disk, with fake masters."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def server(**fields: object) -> Container:
 
 
 async def fetch(ip: str, *, starting: bool = False) -> str:
-    """Return the page of a pod. With ``starting``, wait for its server, as a pod without a probe is ready before it."""
+    """Return a pod's page. With ``starting``, retry, since a pod without a probe is ready before its server."""
     retry = ["--retry", "5", "--retry-connrefused"] if starting else []
     command = ["curl", "-s", "-m", "3", *retry, f"http://{ip}:8080/"]
     done = await trio.run_process(command, capture_stdout=True, check=False)
@@ -220,7 +220,7 @@ async def test_a_real_pull_and_a_missing_image(tmp_path: Path) -> None:
 
 
 async def test_root_of_a_pod_with_users_of_its_own_is_nobody_on_the_host_and_has_its_volumes(tmp_path: Path) -> None:
-    # The kernel mounts /proc in such a pod only if the host's own /proc is complete, and the lab covers one file of it.
+    # The kernel mounts /proc in such a pod only if the host has an unmasked /proc, and the lab masks one file.
     (tmp_path / "proc").mkdir()
     subprocess.run(["mount", "-t", "proc", "whole", str(tmp_path / "proc")], check=True)
     async with node(tmp_path) as n:

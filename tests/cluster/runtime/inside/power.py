@@ -1,5 +1,7 @@
-"""Run one step of the power cut test: ``python -m tests.cluster.runtime.inside.power start|look|again SOCKET`` prints
-JSON."""
+"""Run one step of the power cut test, and print the result as JSON.
+
+Usage: ``python -m tests.cluster.runtime.inside.power start|look|again SOCKET``
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Test inside a host: limits in the control group, all kinds of deaths, containers of others, and what an exec leaves
-behind."""
+"""Tests, run inside a host, of cgroup limits, process deaths, foreign containers and cleanup after exec."""
 
 from __future__ import annotations
 
