@@ -1,7 +1,9 @@
-"""``python -m tests.demo up [--keep] | down``: a cluster of three masters and two workers on this machine.
+"""Usage: python -m tests.demo up [--keep] | down
 
-``up`` tells the story of story.py and takes everything down, or leaves it up with ``--keep``; ``down`` removes a kept
-one. Needs root and the Debian packages of the Makefile, which runs this for you: ``make demo``.
+Run a demo cluster of three masters and two workers on this machine.
+
+``up`` runs the demo and then removes the cluster. ``up --keep`` leaves the cluster running until you run ``down``. The
+demo requires root and the Debian packages listed in the Makefile. ``make demo`` installs them and runs the demo.
 """
 
 from __future__ import annotations
@@ -26,10 +28,13 @@ PATIENCE = 5
 def up(keep: bool) -> int:
     missing = [tool for tool in TOOLS if shutil.which(tool, path="/usr/sbin:/sbin:/usr/bin:/bin") is None]
     if os.geteuid() != 0 or missing:
-        print(f"the demo needs root and {', '.join(missing or TOOLS)}: `make demo` as root installs what is missing")
+        print(
+            f"The demo requires root and these tools: {', '.join(missing or TOOLS)}. Run `make demo` as root to "
+            "install any that are missing."
+        )
         return 1
     if record.kept(KEPT_AS):
-        print("a demo was left up: `make demo-down` takes it down")
+        print("A demo cluster is already running. Run `make demo-down` to remove it.")
         return 1
     began = time.perf_counter()
     api.patience = PATIENCE
@@ -40,7 +45,7 @@ def up(keep: bool) -> int:
             if keep:
                 kept.explain(cluster)
     except (AssertionError, CommandFailed, LabFailed) as error:
-        print(f"\nthis did not come true: {error}", file=sys.stderr)
+        print(f"\nThe demo failed: {error}", file=sys.stderr)
         return 1
     return 0 if keep else say_what_is_left([lab.id], began)
 
@@ -50,7 +55,7 @@ def down() -> int:
     for lab_id in lab_ids:
         record.take_down(lab_id)
     if not lab_ids:
-        print("no demo is up")
+        print("No demo cluster is running.")
         return 0
     return say_what_is_left(lab_ids, began)
 
@@ -58,14 +63,14 @@ def down() -> int:
 def say_what_is_left(lab_ids: list[str], began: float) -> int:
     left = [trace for lab_id in lab_ids for trace in traces(lab_id)]
     if left:
-        print("\nleft behind:\n  " + "\n  ".join(left), file=sys.stderr)
+        print("\nCleanup is incomplete. These resources remain:\n  " + "\n  ".join(left), file=sys.stderr)
         return 1
-    print("\neverything is taken down, nothing is left: no process, namespace, mount, nft table, container or file")
-    print(f"that took {time.perf_counter() - began:.1f} s")
+    print("\nRemoved the demo cluster. No processes, namespaces, mounts, nftables tables, containers or files remain.")
+    print(f"Total time: {time.perf_counter() - began:.1f} s")
     return 0
 
 
-# A demo that is told to end takes its hosts with it.
+# Exit through SystemExit on SIGTERM, so that the hosts are cleaned up.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
 match sys.argv[1:]:

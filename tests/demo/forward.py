@@ -1,7 +1,7 @@
-"""Lets programs of this machine talk to the kept demo: 127.0.0.1 here, a master there.
+"""TCP forwarder from 127.0.0.1 on this machine to a master of the running demo cluster.
 
-``python forward.py FD HOST PORT``: FD is a listening socket made outside; this process runs inside the lab's network,
-so what it connects to is there. Ends with the lab.
+Usage: ``python forward.py FD HOST PORT``. FD is a listening socket created outside the lab. This process runs inside
+the lab's network, so it can reach HOST. It exits with the lab.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Describe what ``--keep`` leaves for the newcomer to play with, and how to talk to it from this machine."""
+"""Access from this machine to the cluster that ``--keep`` leaves running."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ROOT = _FORWARD.parents[2]
 
 
 def explain(cluster: Cluster) -> None:
-    """Starts the way in, and prints it."""
+    """Start the port forwarder, write a kubeconfig for it, and print usage instructions."""
     master = cluster.masters[0]
     listener = socket.create_server(("127.0.0.1", 0))
     with listener:
@@ -28,18 +28,18 @@ def explain(cluster: Cluster) -> None:
     bin_folder = Path(sys.executable).parent
     enter = f"{sys.executable} -m tests.cluster.lab enter {cluster.lab.id}"
     print(
-        f"\nthe cluster stays up. From this machine:\n\n"
+        f"\nThe cluster is still running. To use it from this machine:\n\n"
         f"    export KUBECONFIG={kubeconfig}\n"
         f"    {bin_folder}/kubectl get pods -o wide\n\n"
-        f"in one of its hosts, from {ROOT}:\n\n"
+        f"To run a command on one of its hosts (from {ROOT}):\n\n"
         f"    {enter} {cluster.workers[0].name} podman ps\n"
         f"    {enter} {master.name} env KUBECONFIG={cluster.kubeconfig} {bin_folder}/orchestr8 status\n\n"
-        f"`make demo-down` takes it down."
+        f"Run `make demo-down` to remove the cluster."
     )
 
 
 def _through(text: str, port: int, master: str) -> str:
-    """The same rights through the forwarded port; the certificate is still the master's."""
+    """Point the kubeconfig at the forwarded port, keeping its credentials and verifying the master's certificate."""
     document = yaml.safe_load(text)
     for entry in document["clusters"]:
         entry["cluster"] = {

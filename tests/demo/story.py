@@ -1,7 +1,7 @@
-"""The demo's story: what a newcomer sees, step by step, each with its measured time.
+"""The steps of the demo, each printed with its duration.
 
-Every number that is printed was measured in this run; a step that does not come true ends the demo with what was seen
-instead. Waiting is always for a state, never for a time.
+Every printed number is measured in the current run. If a step fails, the demo stops and reports what it observed. Steps
+always wait for a condition, never for a fixed time.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from tests.cluster.traffic import traffic
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "docs" / "examples" / "web.yaml"
 _REPLICAS = 3
-_PATIENCE_SECONDS = 10  # for one request: the machine may have other work
+_PATIENCE_SECONDS = 10  # per request; generous because the machine may be busy
 
 
 class Narrator:
-    """Prints each step with a number and its time."""
+    """Printer of numbered steps and their durations."""
 
     def __init__(self) -> None:
         self._steps = 0
 
     @contextmanager
     def step(self, what: str) -> Iterator[None]:
-        """The block is what is measured."""
+        """Print the step's title, run the block, and print how long it took."""
         self._steps += 1
         print(f"\n{self._steps:2}. {what}", flush=True)
         start = time.perf_counter()
@@ -46,46 +46,48 @@ class Narrator:
 
 
 def tell(cluster: Cluster) -> None:
-    """Tell the story, from hosts that are on to a cluster whose pods survive what is done to them."""
+    """Run the demo: create a cluster on the running hosts, deploy a workload, and inject failures."""
     narrator = Narrator()
     build(cluster, narrator)
     run_workload(cluster, narrator)
 
 
 def build(cluster: Cluster, tell: Narrator) -> None:
-    """Registry, masters, workers."""
+    """Start the registry, the masters and the workers."""
     hosts = [*cluster.masters, *cluster.workers]
-    print("hosts, each a set of namespaces of its own: " + ", ".join(f"{host.name} {host.ip}" for host in hosts))
-    with tell.step(f"an image is built offline and pushed to a registry inside the namespaces, {REGISTRY}"):
+    print("Hosts (each in its own Linux namespaces): " + ", ".join(f"{host.name} {host.ip}" for host in hosts))
+    with tell.step(f"Build an image offline and push it to the demo's registry at {REGISTRY}"):
         registry.start(cluster.lab)
-    with tell.step("three masters: orchestr8 master init on the first, orchestr8 join on the others"):
+    with tell.step("Start three masters: `orchestr8 master init` on the first, `orchestr8 join` on the others"):
         cluster.start_masters()
-    tell.show(f"{cluster.leader()} leads")
-    with tell.step("two workers: orchestr8 join with a one-line token, each with its own Podman"):
+    tell.show(f"{cluster.leader()} is the leader")
+    with tell.step("Add two workers, each with its own Podman: `orchestr8 join` with a one-line token"):
         cluster.start_workers()
     tell.show(cluster.cli("get", "nodes"))
 
 
 def run_workload(cluster: Cluster, tell: Narrator) -> None:
-    """A Deployment and a Service, and what happens to them. The cluster is up."""
+    """Deploy a Deployment and a Service on the running cluster, then inject failures."""
     api = cluster.api
     example = EXAMPLE.relative_to(ROOT)
-    with tell.step(f"orchestr8 apply -f {example}: a Deployment of three HTTP pods and a Service, until all are ready"):
+    with tell.step(f"Deploy three HTTP pods and a Service, and wait until ready: `orchestr8 apply -f {example}`"):
         applied = cluster.cli("apply", "-f", str(EXAMPLE))
         pods = until(
-            "three pods Running and ready", lambda: api.items(PODS), holds=lambda p: sum(map(is_live, p)) == _REPLICAS
+            "three pods are running and ready",
+            lambda: api.items(PODS),
+            holds=lambda p: sum(map(is_live, p)) == _REPLICAS,
         )
     tell.show(applied + "\n".join(pulls(api)))
     tell.show(cluster.cli("get", "pods", "-o", "wide"))
 
     client, address = cluster.workers[0], service_address(api)
-    with tell.step(f"20 requests from host {client.name} to the Service's address {address}"):
+    with tell.step(f"Send 20 requests from {client.name} to the Service at {address}"):
         answers = until(
-            "20 requests answered by all three pods",
+            "20 requests are spread over all three pods",
             lambda: Counter(ask(client, address) for _ in range(20)),
             holds=lambda seen: set(seen) == {pod["metadata"]["name"] for pod in pods},
         )
-    tell.show("\n".join(f"{count:2} answered by {name}" for name, count in sorted(answers.items())))
+    tell.show("\n".join(f"{count:2} served by {name}" for name, count in sorted(answers.items())))
 
     kill_a_process(cluster, tell)
     replace_a_pod(cluster, tell, client, address)
@@ -98,14 +100,14 @@ def kill_a_process(cluster: Cluster, tell: Narrator) -> None:
     pod = next(pod for pod in api.items(PODS) if is_live(pod))
     name, host = pod["metadata"]["name"], cluster.lab[pod["spec"]["nodeName"]]
     victim = str(container_pid(host, pod["metadata"]["uid"]))
-    with tell.step(f"kill -9 of the HTTP server in pod {name} on {host.name}, until it runs again"):
+    with tell.step(f"Kill the HTTP server in pod {name} on {host.name} (kill -9) and wait for it to restart"):
         host.run(["kill", "-9", victim])
         again = until(
-            "the container runs again",
+            "the container has restarted",
             lambda: api.get(f"{PODS}/{name}"),
             holds=lambda p: p["status"]["containerStatuses"][0]["restartCount"] == 1 and "running" in state_of(p),
         )
-    tell.show(f"the same pod, still at {again['status']['podIP']}, restarts: 1")
+    tell.show(f"The container restarted once, and the pod kept its IP address {again['status']['podIP']}")
     until("the pod is ready again", lambda: api.get(f"{PODS}/{name}"), holds=is_ready)
 
 
@@ -114,25 +116,25 @@ def replace_a_pod(cluster: Cluster, tell: Narrator, client: Host, address: str) 
     old = next(pod for pod in api.items(PODS) if is_live(pod))
     name, old_ip = old["metadata"]["name"], old["status"]["podIP"]
     with traffic(client, address, patience_seconds=_PATIENCE_SECONDS) as sent:
-        with tell.step(f"orchestr8 delete pod {name} while a client asks all the time, until another stands in"):
+        with tell.step(f"Delete a pod under load and wait for its replacement: `orchestr8 delete pod {name}`"):
             cluster.cli("delete", "pod", name)
             now = until(
-                "three ready pods, the deleted one gone",
+                "three pods are ready and the deleted pod is gone",
                 lambda: api.items(PODS),
                 holds=lambda pods: sum(map(is_live, pods)) == _REPLICAS == len(pods) and name not in names(pods),
             )
     new = max(now, key=lambda pod: str(pod["metadata"]["creationTimestamp"]))
     tell.show(f"{name} ({old_ip}) was replaced by {new['metadata']['name']} ({new['status']['podIP']})")
-    require(new["status"]["podIP"] != old_ip, "the replacement has the old pod's address")
-    tell.show(f"the client sent {sent.sent} requests meanwhile; {len(sent.failed)} failed")
-    require(sent.sent and not sent.failed, f"of {sent.sent} requests failed: {sent.failed[:5]}")
+    require(new["status"]["podIP"] != old_ip, "the new pod reuses the deleted pod's IP address")
+    tell.show(f"A client sent {sent.sent} requests during the replacement; {len(sent.failed)} failed")
+    require(sent.sent and not sent.failed, f"{len(sent.failed)} of {sent.sent} requests failed: {sent.failed[:5]}")
 
 
 def kill_the_leader(cluster: Cluster, tell: Narrator) -> None:
     api, leader = cluster.api, cluster.leader()
     api.request("POST", CONFIG_MAPS, {"metadata": {"name": "note"}, "data": {"written": "before"}})
     change = {"data": {"written": "after"}}
-    with tell.step(f"kill -9 of the leader, {leader}, until the next write is acknowledged"):
+    with tell.step(f"Kill the leader, {leader} (kill -9), and wait until a write succeeds"):
         cluster.kill(leader, "master")
         until(
             "a write is acknowledged",
@@ -140,22 +142,20 @@ def kill_the_leader(cluster: Cluster, tell: Narrator) -> None:
             holds=bool,
             step=0.01,
         )
-    tell.show(f"{cluster.leader()} leads now; {leader} is started again and follows")
+    tell.show(f"{cluster.leader()} is the new leader. Restarting {leader} as a follower")
     cluster.start_master(leader)
     cluster.wait_masters()
-    require(api.get(f"{CONFIG_MAPS}/note")["data"] == change["data"], "the acknowledged write is not there")
+    require(api.get(f"{CONFIG_MAPS}/note")["data"] == change["data"], "an acknowledged write was lost")
 
 
 def kill_a_worker(cluster: Cluster, tell: Narrator, address: str) -> None:
     api = cluster.api
     on = Counter(pod["spec"]["nodeName"] for pod in api.items(PODS))
     lost, survivor = sorted(cluster.workers, key=lambda host: on[host.name], reverse=True)
-    with tell.step(
-        f"power cut of worker {lost.name}, on which {on[lost.name]} of the pods run, until all are replaced"
-    ):
+    with tell.step(f"Power off worker {lost.name}, which runs {on[lost.name]} of the pods, and wait for replacements"):
         lost.power_off()
         until(
-            f"three ready pods on {survivor.name}",
+            f"three pods are ready on {survivor.name}",
             lambda: api.items(PODS),
             holds=lambda pods: (
                 sum(is_live(p) and p["spec"].get("nodeName") == survivor.name for p in pods) == _REPLICAS
@@ -165,14 +165,14 @@ def kill_a_worker(cluster: Cluster, tell: Narrator, address: str) -> None:
     tell.show(cluster.cli("get", "nodes"))
     tell.show(cluster.cli("get", "pods", "-o", "wide"))
     until(
-        "20 requests answered by the three live pods",
+        "20 requests are spread over the three ready pods",
         lambda: Counter(ask(survivor, address) for _ in range(20)),
         holds=lambda seen: "" not in seen and len(seen) == _REPLICAS,
     )
-    tell.show(f"20 requests from {survivor.name} to {address} are answered by these three")
+    tell.show(f"These three pods served all 20 requests from {survivor.name} to {address}")
 
 
-# -- looking ------------------------------------------------------------------------------------------------
+# -- queries ------------------------------------------------------------------------------------------------
 
 
 def service_address(api: Api) -> str:
@@ -181,13 +181,13 @@ def service_address(api: Api) -> str:
 
 
 def ask(host: Host, address: str) -> str:
-    """The name of the pod that answered; "" if none did."""
+    """Send one request and return the name of the pod that served it, or "" if it failed."""
     done = host.run(["curl", "-s", "--max-time", str(_PATIENCE_SECONDS), f"http://{address}/cgi-bin/who"], check=False)
     return done.stdout.split()[0] if done.returncode == 0 and done.stdout else ""
 
 
 def pulls(api: Api) -> list[str]:
-    """Return what the nodes say about the image they fetched from the registry."""
+    """Return the messages of the nodes' image pull events."""
     events = api.items("/api/v1/namespaces/default/events")
     pulled = {(event["source"].get("host", ""), event["message"]) for event in events if event["reason"] == "Pulled"}
     return [f"{node}: {message}" for node, message in sorted(pulled) if message.startswith("Successfully pulled")]
@@ -198,7 +198,7 @@ def names(pods: list[dict[str, Any]]) -> set[str]:
 
 
 def container_pid(host: Host, pod_uid: str) -> int:
-    """The pid, in the host, of the pod's only container."""
+    """Return the PID of the pod's only container, as seen on ``host``."""
     listed = host.run(["podman", "ps", "--format", "json", "--filter", f"label=io.orchestr8.pod.uid={pod_uid}"]).stdout
     return next(int(container["Pid"]) for container in json.loads(listed) if not container.get("IsInfra"))
 

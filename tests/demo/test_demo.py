@@ -1,4 +1,4 @@
-"""Test what a newcomer types first: the demo tells its whole story, stays up if asked, and leaves nothing."""
+"""Test of the demo: it runs every step, keeps the cluster running on request, and cleans up."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def demo(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_demo_tells_its_whole_story_stays_up_for_kubectl_and_leaves_nothing_when_taken_down() -> None:
-    assert record.kept("demo") == [], "a demo was left up: `make demo-down` takes it down"
+    assert record.kept("demo") == [], "a demo cluster is already running: run `make demo-down` to remove it"
     try:
         result = demo("up", "--keep")
         assert result.returncode == 0, result.stdout + result.stderr
@@ -38,5 +38,5 @@ def test_the_demo_tells_its_whole_story_stays_up_for_kubectl_and_leaves_nothing_
     finally:
         ended = demo("down")
     assert ended.returncode == 0, ended.stderr
-    assert "nothing is left" in ended.stdout
-    assert demo("down").stdout == "no demo is up\n"
+    assert "Removed the demo cluster. No processes," in ended.stdout
+    assert demo("down").stdout == "No demo cluster is running.\n"
