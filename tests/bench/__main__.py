@@ -1,9 +1,10 @@
-"""``python -m tests.bench [--output FILE] [--quick] [--only NAME,...]``: every figure of
-docs/development/benchmarks.md.
+"""Run the main benchmarks of docs/development/benchmarks.md.
 
-Root, the Debian packages of the Makefile, about ten minutes, and a machine that does nothing else. Prints a table and
-writes JSON. Nothing is asserted: a target that is missed is told, and so is what could not be measured. Parts:
-decisions, store, bounds, etcd, idle, pods, restart, leader, worker, scale, api.
+Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...]``.
+
+Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about ten minutes.
+Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
+store, bounds, etcd, idle, pods, restart, leader, worker, scale, api.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _PARTS = ("decisions", "store", "bounds", "etcd", "idle", "pods", "restart", "le
 
 @dataclass(frozen=True)
 class Length:
-    """Say how often and how long to measure; ``full`` is what docs/development/benchmarks.md reports."""
+    """Repetition counts and durations. The defaults are used for docs/development/benchmarks.md."""
 
     pods: int = 10
     fifties: int = 5
@@ -47,7 +48,7 @@ _QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 1, 3.0)
 
 
 class Suite(Run):
-    """``length``: how often and how long; ``etcd``: what it stands beside."""
+    """A run of the main benchmarks. ``etcd`` holds the etcd measurements that they are compared with."""
 
     def __init__(self, only: Sequence[str], length: Length) -> None:
         super().__init__("tests.bench", only)
@@ -70,7 +71,7 @@ def without_a_cluster(run: Suite) -> None:
 
 
 def with_workers(run: Suite) -> list[str]:
-    """Three masters and two workers with Podman. Returns what was left behind."""
+    """Run the parts that need three masters and two Podman workers. Return any leaked resources."""
     length = run.length
     lab = Lab(hosts=["m1", "m2", "m3", "w1", "w2"], registry=True)
     with lab, Cluster(lab, ["m1", "m2", "m3"], ["w1", "w2"]) as cluster, Inside(lab.segment) as inside:
@@ -103,7 +104,7 @@ def with_workers(run: Suite) -> list[str]:
 
 
 def with_masters_only(run: Suite) -> list[str]:
-    """Three masters; nodes are hollow."""
+    """Run the parts that need only three masters and hollow nodes. Return any leaked resources."""
     lab = Lab(hosts=["m1", "m2", "m3"])
     with lab, Cluster(lab, ["m1", "m2", "m3"], []) as cluster, Inside(lab.segment) as inside:
         cluster.start_masters()

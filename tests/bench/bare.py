@@ -1,5 +1,4 @@
-"""The same containers without a cluster: bare Podman on the same host, timed inside it. What the figures of pods stand
-beside."""
+"""Baseline for the pod benchmarks: the same containers run by plain Podman on the same host."""
 
 from __future__ import annotations
 
@@ -18,7 +17,7 @@ from tests.bench.objects import IMAGE, LONG_SLEEP
 from tests.cluster.lab import Host
 
 _POLL_SECONDS = 0.004
-# Nanoseconds on the host itself, so that entering its namespaces is not part of the time.
+# Measure nanoseconds inside the host, to exclude the time spent entering its namespaces.
 _TIMED = 'a=$(date +%s%N); "$@" >/dev/null || exit 1; b=$(date +%s%N); echo $((b-a))'
 _LOOP = 'n=$1; shift; while [ $n -gt 0 ]; do "$@" >/dev/null || exit 1; n=$((n-1)); done'
 
@@ -28,14 +27,14 @@ def run(*options: str, command: Sequence[str] = LONG_SLEEP, network: str = "none
 
 
 def run_seconds(host: Host, network: str = "none") -> float:
-    """One container started and removed; only the start counts."""
+    """Start and remove one container, and return the start time in seconds."""
     printed = host.run(["sh", "-c", _TIMED, "timed", *run(network=network)]).stdout
     remove_all(host)
     return int(printed) / 1e9
 
 
 def run_many_seconds(hosts: Sequence[Host], each: int) -> float:
-    """``each`` containers on every host, one after the other there, all hosts at the same time."""
+    """Time starting ``each`` containers per host, sequentially on each host and concurrently across hosts."""
     began = time.monotonic()
     with ThreadPoolExecutor(len(hosts)) as pool:
         loops = [["sh", "-c", _LOOP, "loop", str(each), *run()] for _ in hosts]
@@ -47,7 +46,7 @@ def run_many_seconds(hosts: Sequence[Host], each: int) -> float:
 
 
 def run_at_once_seconds(host: Host, count: int, in_flight: int) -> float:
-    """``count`` containers on one host, ``in_flight`` of them being started at any time."""
+    """Time starting ``count`` containers on one host, ``in_flight`` at a time."""
     each = f"seq {count} | xargs -P {in_flight} -I{{}} {shlex.join(run())} >/dev/null"
     printed = host.run(["sh", "-c", _TIMED, "timed", "sh", "-c", each], timeout_seconds=180).stdout
     remove_all(host)
@@ -55,7 +54,7 @@ def run_at_once_seconds(host: Host, count: int, in_flight: int) -> float:
 
 
 def restart_seconds(host: Host, number: int) -> float:
-    """Podman's own ``--restart=always``: killed to running again."""
+    """Return the seconds that Podman's ``--restart=always`` takes to restart a killed container."""
     command = ("sleep", str(number))
     host.run(run("--restart=always", command=command))
     seconds = kill_and_see(command)
@@ -70,7 +69,7 @@ def remove_all(host: Host) -> None:
 
 
 def kill_and_see(command: Sequence[str], seconds: float = 30) -> float:
-    """SIGKILL for the one process with this command line, on whatever host; returns when there is another."""
+    """SIGKILL the process with this command line, on any host, and return the seconds until it is replaced."""
     (pid,) = _running(command, set())
     before = _pids()
     began = time.monotonic()

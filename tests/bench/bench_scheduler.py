@@ -1,12 +1,11 @@
-"""Measure how fast the scheduler decides, as JSON.
+"""Measure scheduler throughput and print it as JSON.
 
-Run ``python tests/bench/bench_scheduler.py [--nodes 5000] [--output FILE]``.
+Usage: ``python tests/bench/bench_scheduler.py [--nodes 5000] [--output FILE]``.
 
-Measures ``schedule`` alone (no store, no commit) on one core: pods in 1 family, in 100 (also such as want to be on
-other nodes than their like), and all unique, on 5,000 nodes; one pod on 50 nodes; and beside them, in the same run, the
-same work without families (every pod looks at every node), which the first numbers are a ratio of. The spread of the
-nodes' CPU use shows what the speed costs.
-For measured results, see docs/development/benchmarks.md.
+Runs only ``schedule`` (no store, no commit) on one core. On 5,000 nodes it schedules pods in 1 family, in 100 families
+(with and without preferred anti-affinity), and pods that are all different. It also schedules one pod on 50 nodes. The
+baseline, from the same run, uses no families and checks every node for every pod. The standard deviation of the nodes'
+CPU usage shows the effect on placement quality. For results, see docs/development/benchmarks.md.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ TARGETS = {"1 family": 10_000, "100 families": 10_000, "all unique": 900}
 
 
 def make_nodes(count: int) -> list[Node]:
-    """Three sizes; one node in ten has a taint that nobody tolerates, half carry the label that the pods want."""
+    """Return nodes of three sizes. One in ten has an untolerated taint, and half match the pods' node selector."""
     sizes = [("8", "32Gi"), ("16", "64Gi"), ("32", "64Gi")]
     return [
         Node(
@@ -66,8 +65,11 @@ def make_nodes(count: int) -> list[Node]:
 
 
 def make_pods(count: int, families: int, unique_selector: bool = False, apart: bool = False) -> list[Pod]:
-    """``unique_selector``: every family also has node requirements of its own, so that nothing static is shared.
-    ``apart``: a family's pods prefer other nodes than their like, as most charts ask for."""
+    """Return ``count`` pods in ``families`` families.
+
+    With ``unique_selector``, each family has its own node requirements, so that no static filter results are shared.
+    With ``apart``, the pods of a family have preferred anti-affinity to each other, as in most Helm charts.
+    """
     pods = []
     for i in range(count):
         family = i * families // count
@@ -100,7 +102,7 @@ def _away_from(app: str) -> Affinity:
 
 
 def run(nodes: list[Node], pods: list[Pod], *, one_by_one: bool = False) -> dict[str, Any]:
-    """``one_by_one``: a fresh search over all nodes for every pod, placed before the next is looked at."""
+    """Time scheduling ``pods``. With ``one_by_one``, search all nodes for each pod and bind it before the next."""
     cluster = SchedulerCache()
     for node in nodes:
         cluster.put_node(node)
@@ -140,7 +142,7 @@ def _on(spec: PodSpec, node_name: str) -> PodSpec:
 
 
 def one_pod_milliseconds(nodes: int, repeats: int) -> float:
-    """The median time from a waiting pod to the decision, with a family that was never seen before."""
+    """Return the median time to schedule one pod of a previously unseen family."""
     cluster = SchedulerCache()
     for node in make_nodes(nodes):
         cluster.put_node(node)

@@ -1,9 +1,10 @@
-"""The replicated store as three real processes, as JSON: ``python tests/bench/bench_store.py [--output FILE]``.
+"""Benchmark three real store processes and print JSON: ``python tests/bench/bench_store.py [--output FILE]``.
 
-Writes per second with 1, 16 and 128 writers inside the leader and inside a follower (as an API server on any master
-would); leader SIGKILL to the next acknowledged write on a survivor (10 times, median); planned hand-over: longest gap
-between two acknowledged writes; CPU of idle masters. All on the loopback of one network namespace, with TLS and fsync.
-Beside them, in the same run: bare write + fdatasync of about the same size on the same disk.
+Measures writes per second with 1, 16 and 128 writers inside the leader and inside a follower (like the API server of
+any master), the time from SIGKILL of the leader to the next acknowledged write (median of 10), the longest gap between
+acknowledged writes during a leadership transfer, and the CPU usage of idle masters. The masters use TLS and fsync, on
+the loopback interface of one network namespace. The baseline is a plain write and fdatasync of a similar size on the
+same disk.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ TARGETS = {
 
 
 def bare_fdatasync(folder: Path, seconds: float = 1.0) -> float:
-    """Writes per second of 400 bytes, each made safe."""
+    """Return the rate per second of 400-byte writes, each followed by fdatasync."""
     descriptor = os.open(folder / "bare", os.O_WRONLY | os.O_CREAT, 0o600)
     count, end = 0, time.monotonic() + seconds
     while time.monotonic() < end:
@@ -77,7 +78,7 @@ def leader_killed(cluster: Masters, rounds: int) -> list[float]:
         killed = time.monotonic()
         cluster.kill(leader.name)
         survivor.answer(40)
-        # a write may have been acknowledged just before the signal took effect: the longest wait counts
+        # Use the longest gap, because a write may be acknowledged just before the signal takes effect.
         times = [killed] + [ack["at"] for ack in survivor.acks if ack["at"] > killed]
         gap_end = max(itertools.pairwise(times), key=lambda pair: pair[1] - pair[0])[1]
         gaps.append(round(gap_end - killed, 3))

@@ -1,8 +1,9 @@
-"""Measure what a full store costs: ``python -m tests.bench.bounds [--output FILE] [--objects N]``.
+"""Measure the cost of a full store: ``python -m tests.bench.bounds [--output FILE] [--objects N]``.
 
-Real master processes with TLS and fsync on the loopback of a namespace, 100,000 objects each. Start-up, the longest
-time for which a master's loop stood still (a ticker inside asks to be woken each millisecond) while snapshots are made,
-sent and installed and while objects are overwritten, the folder's size beside the state's, and memory.
+Runs real masters with 100,000 objects each, using TLS and fsync on the loopback interface of a network namespace.
+Measures startup time, memory, disk usage relative to the size of the state, and the longest event loop stall while
+snapshots are created, sent and installed and while objects are overwritten. A task that wakes every millisecond detects
+the stalls.
 """
 
 from __future__ import annotations
@@ -35,14 +36,14 @@ PAUSE_MILLISECONDS = 200.0
 DISK_RATIO = 4.0
 DISK_FLOOR_BYTES = 64 << 20
 RSS_MB = 600.0
-_INDEX = 1_000_000  # of the planted snapshot
+_INDEX = 1_000_000  # log index of the pre-built snapshot
 _PODS = 50 * limits.PODS_PER_NODE
-_OWN = 100  # objects that a master makes itself
+_OWN = 100  # objects that a master creates itself
 _RAFT = "/var/lib/orchestr8/master/raft"
 
 
 class Folders:
-    """Looks at the size of the masters' folders while something else goes on."""
+    """Background sampler of the peak size of the masters' Raft directories."""
 
     def __init__(self, cluster: Masters) -> None:
         self._folders = [cluster.folder / name / "raft" for name in cluster.members]
@@ -65,7 +66,7 @@ class Folders:
 
 
 def size_bytes(folder: Path) -> int:
-    """Return the size on the disk: holes do not count, and a reserve does not belong to the log."""
+    """Return the disk usage of the directory, excluding holes and the reserve file."""
     total = 0
     for path in folder.iterdir():
         try:
@@ -76,7 +77,7 @@ def size_bytes(folder: Path) -> int:
 
 
 def churned(cluster: Masters, by: Master, kind: str, objects: int, seconds: float, **how: int) -> dict[str, Any]:
-    """Overwrites at the leader; the stalls of all masters, and how large a folder became."""
+    """Overwrite objects on the leader. Return every master's stalls and the peak directory size."""
     for master in cluster.running.values():
         master.ask("stalls")
     with Folders(cluster).watched() as folders:
@@ -93,11 +94,11 @@ def churned(cluster: Masters, by: Master, kind: str, objects: int, seconds: floa
 
 
 def pid_of(master: Master) -> int:
-    return master.process.pid  # `ip netns exec` becomes the program
+    return master.process.pid  # `ip netns exec` execs the program, so the PID is the same
 
 
 def installed(cluster: Masters, name: str) -> dict[str, Any]:
-    """Starts ``name`` and waits until it stands where the leader stands; the stalls of sender and receiver."""
+    """Start ``name``, wait until it has caught up, and return the stalls of the sender and the receiver."""
     for master in cluster.running.values():
         master.ask("stalls")
     leader = cluster.leader()
@@ -139,7 +140,7 @@ def of_kind(kind: str, objects: int, folder: Path) -> dict[str, Any]:
         measurements["far_behind"] = installed(cluster, names[2])
         leader = cluster.leader()
         measurements["small_writes"] = churned(cluster, leader, kind, objects, 5, puts=1)
-        # for as long as it takes until every master has made a snapshot of its own
+        # Run long enough for every master to create its own snapshot.
         measurements["own_snapshot"] = churned(cluster, leader, kind, objects, 25, writers=4, puts=8)
         leader = cluster.leader()
         away = next(name for name in names if name != leader.name)
@@ -197,7 +198,7 @@ def _of_all(run: dict[str, Any]) -> list[dict[str, float]]:
 
 
 def small_store(folder: Path, objects: int = 200) -> Figure:
-    """Measure what the log of a small store takes when the same objects are written again and again."""
+    """Measure the disk usage of a small store whose objects are overwritten repeatedly."""
     with masters(folder) as cluster:
         cluster.start()
         leader = cluster.leader()
@@ -210,8 +211,10 @@ def small_store(folder: Path, objects: int = 200) -> Figure:
 
 
 def whole_master(objects: int) -> list[Figure]:
-    """The whole program, with API: from its start until it answers a linearizable read, and its memory then. It holds
-    as many pods as 50 full nodes run; the rest are ConfigMaps."""
+    """Measure a complete master's time from start to its first linearizable read, and its memory at that point.
+
+    The store holds as many pods as 50 full nodes can run. The remaining objects are ConfigMaps.
+    """
     lab = Lab(hosts=["m1"])
     with lab, Cluster(lab, ["m1"], []) as cluster:
         cluster.start_masters()

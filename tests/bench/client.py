@@ -1,7 +1,7 @@
-"""A client of the API that costs little itself: a kept connection for requests, and a thread for a watch.
+"""Low-overhead API client, with a keep-alive connection for requests and a thread per watch.
 
-The machine is shared with what is measured, so nothing is parsed that is not needed and nothing polls. Times are
-``time.monotonic()`` of this process.
+It shares the machine with the system under test, so it parses as little as possible and never polls. Times come from
+``time.monotonic()`` in this process.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ MERGE = "application/merge-patch+json"
 
 
 class TooLate(Exception):
-    """Signal that what was waited for did not come."""
+    """An expected event did not arrive in time."""
 
 
 class Way:
-    """Reach masters as the administrator of ``kubeconfig``, with sockets made ``inside`` the lab's network."""
+    """Connection factory that uses the credentials in ``kubeconfig`` and sockets ``inside`` the lab's network."""
 
     def __init__(self, inside: Inside, kubeconfig: Path) -> None:
         self._inside = inside
@@ -51,7 +51,7 @@ class Way:
 
 
 class Requests:
-    """One kept connection to one master."""
+    """One keep-alive connection to one master."""
 
     def __init__(self, way: Way, server: str, *, timeout_seconds: float = 30) -> None:
         self._connection = way.connect(server, timeout_seconds=timeout_seconds)
@@ -63,7 +63,7 @@ class Requests:
         self._connection.close()
 
     def bytes(self, method: str, path: str, body: object = None, media_type: str = JSON) -> bytes:
-        """The answer's body. Raises Refused."""
+        """Return the response body. Raise Refused on an error status."""
         payload = None if body is None else json.dumps(body)
         self._connection.request(method, path, payload, {"Content-Type": media_type, "Accept": JSON})
         answer = self._connection.getresponse()
@@ -82,7 +82,7 @@ class Requests:
 
 
 class Watch:
-    """``wait(decide)`` reads events until ``decide(type, object)`` is true and returns when that event arrived."""
+    """A watch. ``wait(decide)`` returns the arrival time of the next event for which ``decide`` is true."""
 
     def __init__(self, connection: http.client.HTTPSConnection, path: str) -> None:
         self._events: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
@@ -116,13 +116,13 @@ class Watch:
             while line := self._answer.readline():
                 self._events.put((time.monotonic(), line))
         except (OSError, ValueError, http.client.HTTPException):
-            pass  # closed by us, or its master was lost: the reader is told below
+            pass  # we closed it or the master is gone; the marker below notifies the consumer
         self._events.put((time.monotonic(), b""))
 
 
 @contextmanager
 def watching(way: Way, server: str, path: str) -> Iterator[Watch]:
-    """Changes of a list from now on; what is there already is not told."""
+    """Watch a collection for future changes, without events for existing objects."""
     with Requests(way, server) as ask:
         revision = ask("GET", f"{path}?limit=1")["metadata"]["resourceVersion"]
     connection = way.connect(server, timeout_seconds=600)

@@ -1,7 +1,7 @@
-"""``python -m tests.bench.dashboard [--quick]``: what the dashboard costs a browser and a master.
+"""Measure the dashboard's cost to a browser and a master: ``python -m tests.bench.dashboard [--quick]``.
 
-One real master on 127.0.0.1 with 5,000 running pods on 50 hollow nodes, and Chromium on the same machine. Each visit is
-a new profile with an empty cache, which logs in by a link.
+Runs one real master on 127.0.0.1 with 5,000 running pods on 50 hollow nodes, and Chromium on the same machine. Each
+visit uses a new profile with an empty cache and logs in with a login link.
 """
 
 from __future__ import annotations
@@ -133,7 +133,7 @@ def _processor_percent(master: LoneMaster, seconds: float, changes: bool) -> flo
 
 
 def _fill(master: LoneMaster, nodes: int) -> None:
-    """Make a Deployment for each node, and report its pods as running: hollow nodes report nothing."""
+    """Create one Deployment per node, and mark its pods as running because hollow nodes report no pod status."""
     with _client(master) as api:
         for number in range(nodes):
             api.request("POST", DEPLOYMENTS, deployment(f"app-{number}", _PODS_PER_NODE))

@@ -1,4 +1,4 @@
-"""The scheduler alone on 5,000 nodes (bench_scheduler.py), in a process of its own so that its memory goes with it."""
+"""Scheduler benchmark on 5,000 nodes. It runs bench_scheduler.py in a subprocess, which frees its memory on exit."""
 
 from __future__ import annotations
 

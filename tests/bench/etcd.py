@@ -1,7 +1,7 @@
-"""Three members of Debian's etcd in a lab of their own, measured in the same run: what the masters stand beside.
+"""Baseline for the masters: a three-member cluster of Debian's etcd in its own lab, measured in the same run.
 
-Its clients speak gRPC; here the writes go through its JSON gateway in the same process, which costs it something, and
-without TLS, which saves it something. The published figures were made with its own client.
+Writes use etcd's built-in JSON gateway instead of gRPC, which adds overhead, and no TLS, which saves some. etcd's
+published figures were measured with its own client.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.cluster.lab.inside import Inside
 NAMES = ("e1", "e2", "e3")
 _CLIENT_PORT, _PEER_PORT = 2379, 2380
 _VALUE = base64.b64encode(b"x" * 256).decode()
-_CLIENT_TIMEOUT_SECONDS = 0.5  # a proposal that went to a dead leader is never answered: clients must give up
+_CLIENT_TIMEOUT_SECONDS = 0.5  # etcd never responds to a proposal sent to a dead leader, so clients need a timeout
 
 
 def measure(writers: tuple[int, ...], seconds: float, kills: int, idle_seconds: float) -> dict[str, Series]:
@@ -126,7 +126,7 @@ class _Members:
 
 
 def _put(host: Host) -> wrk.Load:
-    # "key00" and three digits are base64 as they stand.
+    # "key00" followed by three digits is already valid base64.
     body = f'{{"key": "key00@", "value": "{_VALUE}"}}'
     headers = (("Content-Type", "application/json"),)
     return wrk.Load(f"http://{host.ip}:{_CLIENT_PORT}", "POST", "/v3/kv/put", body, headers)

@@ -1,6 +1,6 @@
-"""Losing a leader, handing over on purpose, losing a worker: how long until the cluster does its work again.
+"""Benchmarks of recovery time after a leader failure, a planned leadership transfer and a worker failure.
 
-A write here is a PATCH through HTTPS at a master that survives, with one writer at each (writers.py).
+Each surviving master has one writer (writers.py) that sends PATCH requests over HTTPS.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def leader_killed(cluster: Cluster, way: Way, repetitions: int, beside: Sequence
 
 
 def leader_cut_off(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
-    """A power cut instead: nobody hears the connection end, so only silence tells."""
+    """Measure failover after a power loss, which closes no connections and is detected only by a timeout."""
     taken = []
     for _ in range(repetitions):
         leader = cluster.leader()
@@ -89,7 +89,7 @@ def handed_over(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
 
 
 def worker_lost(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
-    """Power cut of a worker to the last replacement of its pods Running elsewhere."""
+    """Measure the time from a worker's power loss until all its pods are Running elsewhere."""
     losses = [_lose_a_worker(cluster, way, f"lost-{number}") for number in range(repetitions)]
     return [
         Figure(
@@ -108,7 +108,7 @@ def worker_lost(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
 
 
 def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> tuple[float, float, int]:
-    """(Seconds to NotReady, seconds to the last replacement, pods lost). The worker is back afterwards."""
+    """Return (seconds to NotReady, seconds to the last replacement, pods lost), and restart the worker."""
     server = way.servers[0]
     with Requests(way, server) as ask, watching(way, server, PODS) as watch, watching(way, server, NODES) as nodes:
         ask("POST", DEPLOYMENTS, deployment(app, replicas))
@@ -132,7 +132,7 @@ def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> t
 
 
 class _Pods:
-    """Track the pods of one app, as a watch has reported them."""
+    """The pods of one app, as reported by a watch."""
 
     def __init__(self, app: str) -> None:
         self._app = app
@@ -157,7 +157,7 @@ def _node(name: str, *, ready: bool) -> Callable[[str, dict[str, Any]], bool]:
 
 
 def _survivors(cluster: Cluster, way: Way, leader: str) -> list[Open]:
-    """One writer at each other master, each with an object of its own."""
+    """Return one writer for each master except the leader. Each writes its own object."""
 
     @contextmanager
     def opened(name: str, ip: str) -> Iterator[Callable[[int], object]]:
@@ -170,7 +170,7 @@ def _survivors(cluster: Cluster, way: Way, leader: str) -> list[Open]:
 
 
 def _back(cluster: Cluster, name: str) -> None:
-    """The master runs again and every master is connected to every other: what happens next finds a whole cluster."""
+    """Restart the master and wait until all masters are connected, so that the next round starts healthy."""
     cluster.start_master(name)
     cluster.wait_masters()
 

@@ -1,8 +1,8 @@
-"""Define what a benchmark hands back, and how it is written as JSON and as a table. The module is pure.
+"""Benchmark results and their JSON and table formats. Pure.
 
-A figure holds every value that was measured; median, smallest and largest follow from them. What it is compared with
-was measured in the same run (``peer`` is another program that does the same, ``beside`` is anything else) or is
-somebody's published figure (``published``), never mixed up.
+A figure keeps every measured value, from which the median, minimum and maximum are derived. Comparisons measured in the
+same run (``peer`` for another program doing the same work, ``beside`` for anything else) are kept separate from
+third-party results (``published``).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any, Literal
 
 @dataclass(frozen=True)
 class Series:
-    """``values``: one per repetition, in the figure's unit."""
+    """A labelled comparison, with one value per repetition in the figure's unit."""
 
     label: str
     values: Sequence[float]
@@ -23,10 +23,14 @@ class Series:
 
 @dataclass(frozen=True)
 class Figure:
-    """``values``: one per repetition, or one per process where ``judged`` is "max": then the worst must meet the
-    target. ``at_least``: the target is a floor (a rate), else a ceiling. ``details``: what helps to read it.
-    ``peer``: where it has as many values as the figure, they were measured in turns. ``is_set_by_timers``: a faster
-    machine does not shorten it."""
+    """One benchmark result.
+
+    - ``values``: one per repetition. If ``judged`` is "max", one per process, and the worst must meet the target.
+    - ``at_least``: the target is a minimum (for rates) instead of a maximum.
+    - ``peer``: if it has as many values as the figure, the two were measured in alternating rounds.
+    - ``is_set_by_timers``: the result depends on timeouts, so a faster machine does not improve it.
+    - ``details``: additional data for interpreting the result.
+    """
 
     name: str
     unit: str
@@ -46,7 +50,7 @@ class Figure:
 
     @property
     def ratio(self) -> float | None:
-        """Ours divided by the peer's; of measurements in turns the median of their ratios."""
+        """Return our result divided by the peer's. For alternating rounds, return the median of their ratios."""
         if self.peer is None:
             return None
         theirs = self.peer.values
@@ -56,7 +60,7 @@ class Figure:
 
     @property
     def met(self) -> bool | None:
-        """None where there is no target."""
+        """Return whether the target is met, or None if there is no target."""
         if self.target is None:
             return None
         return self.judged_value >= self.target if self.at_least else self.judged_value <= self.target
@@ -81,7 +85,7 @@ def as_json(figure: Figure) -> dict[str, Any]:
 
 
 def table(figures: Sequence[Figure]) -> str:
-    """One line a figure: measured, the peer's and the ratio of both, target, met or not, beside what."""
+    """Format one line per figure: result, peer, ratio, target, whether it is met, and other comparisons."""
     rows = [("what", "measured: median (min-max), n", "peer", "ratio", "target", "met", "beside it, in the same run")]
     for figure in figures:
         sign = ">=" if figure.at_least else "<="

@@ -1,6 +1,6 @@
-"""Measure what the history costs a master, beside what applying the same writes costs it.
+"""Measure the cost of recording history on a master, compared with the cost of applying the same writes.
 
-python -m tests.bench.history [WRITES]
+Usage: ``python -m tests.bench.history [WRITES]``.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.store.command import Key, Put, Txn
 from tests.support.history.cluster import HistoryApi, deployment
 
-_ROUND = 1_000  # writes between two catch-ups; fewer than the store remembers
+_ROUND = 1_000  # writes between catch-ups; fewer than the store retains
 _OBJECTS = 500
 
 

@@ -1,8 +1,8 @@
-"""Nodes that are only their word: ``python -m tests.bench.hollow PKI_FOLDER COUNT MASTER,MASTER,... [--follow]``.
+"""Hollow nodes: ``python -m tests.bench.hollow PKI_FOLDER COUNT MASTER,MASTER,... [--follow]``.
 
-Each has its own certificate and connection, registers, sends heartbeats, and with ``--follow`` reads its assignments as
-a worker does. They run nothing and report no pod. PKI_FOLDER: the cluster's CA with its key. Prints ``ready`` when all
-are registered; ends when its standard input does.
+Each node has its own certificate and connection, registers, and sends heartbeats. With ``--follow`` it also streams its
+assignments like a real worker. The nodes run no pods and report no pod status. PKI_FOLDER contains the cluster's CA and
+its key. The program prints ``ready`` when all nodes are registered, and exits at EOF on stdin.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ async def _live(
         if follow:
             nursery.start_soon(_follow, connection)
         for sequence in range(1, sys.maxsize):
-            # A master that has just started refuses until it is in touch with the others.
+            # A master that has just started rejects heartbeats until it has reached the other masters.
             with contextlib.suppress(Unavailable):
                 await connection.call("node.heartbeat", {"boot_id": name, "sequence": sequence})
             await trio.sleep(limits.HEARTBEAT_SECONDS)

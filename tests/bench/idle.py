@@ -1,9 +1,7 @@
-"""Measure what an idle cluster costs: memory and processor time of every master and worker.
+"""Benchmark of the memory and CPU usage of every master and worker, with a few pods running and no requests.
 
-A few pods are running, and nobody sends requests.
-
-Program text that the processes share is counted once in all (PSS), as it was for the peers. The worker's Podman
-service is a child of the worker; it is told apart and together.
+Memory is measured as PSS, as it was for the compared systems, so shared pages count only once. A worker is reported
+both with and without its Podman service, which is its child process.
 """
 
 from __future__ import annotations
@@ -39,7 +37,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             ask("POST", DEPLOYMENTS, deployment("idle", _PODS))
             watch.wait(all_running, f"{_PODS} pods Running")
     leader = cluster.leader()
-    time.sleep(_SETTLE_SECONDS)  # what starting left to do is done, and nobody is connected
+    time.sleep(_SETTLE_SECONDS)  # let startup work finish, with no client connected
     roles = {name: process.inner_pid for name, process in cluster.processes.items()}
     services = {name: pid for name, role in roles.items() if (pid := podman_service(role))}
     cpu = cpu_percent({**roles, **{f"{name} podman": pid for name, pid in services.items()}}, seconds)

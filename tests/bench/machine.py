@@ -1,4 +1,4 @@
-"""The machine a run was made on, and what processes cost on it, read from /proc."""
+"""Description of the benchmark machine and resource usage of its processes, read from /proc."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
 def describe() -> dict[str, Any]:
-    """``crowding``: wall time over CPU time of a spin loop; 1.0 is a core of its own."""
+    """Describe this machine. ``crowding`` is wall time divided by CPU time for a busy loop (1.0: a free core)."""
     fields = dict(line.split(":", 1) for line in _read("/proc/meminfo").splitlines() if ":" in line)
     models = [line.partition(":")[2].strip() for line in _read("/proc/cpuinfo").splitlines() if "model name" in line]
     release = dict(line.split("=", 1) for line in _read("/etc/os-release").splitlines() if "=" in line)
@@ -47,7 +47,7 @@ def crowding(seconds: float = 0.3) -> float:
 
 
 def commit() -> str:
-    """The commit of the work tree; with ``+changes`` if files that are in it differ."""
+    """Return the checked-out commit, with ``+changes`` appended if tracked files are modified."""
     head = _output("git", "-C", str(ROOT), "rev-parse", "HEAD")
     changed = _output("git", "-C", str(ROOT), "status", "--porcelain", "--untracked-files=no")
     return f"{head}+changes" if head and changed else head
@@ -61,20 +61,20 @@ def memory_mb(pid: int) -> dict[str, float]:
 
 
 def cpu_seconds(pid: int) -> float:
-    """User and system time of the process itself and of its children that were waited for."""
+    """Return the user and system time of the process and of its reaped children."""
     return sum(int(field) for field in _stat(pid)[11:15]) / _TICKS_PER_SECOND
 
 
 def own_cpu_seconds(pid: int) -> float:
-    """Return the processor time of the process alone, to the microsecond.
+    """Return the CPU time of the process alone, with microsecond precision.
 
-    It is read from its POSIX clock, which Linux numbers after the pid.
+    The value comes from its POSIX CPU clock, whose ID Linux derives from the PID.
     """
     return time.clock_gettime(~pid << 3 | 2)
 
 
 def host_cpu_seconds(host: Host) -> float:
-    """Return the processor time of all that ran in a lab's host since it was switched on, however it ended."""
+    """Return the CPU time of all processes, including exited ones, since the lab host was powered on."""
     folder = f"{host.netns.removesuffix(f'-{host.name}')}/{host.name}"
     if cgroups.is_unified():
         stat = dict(line.split() for line in _read(f"{cgroups.ROOT}/{folder}/cpu.stat").splitlines())
@@ -85,7 +85,7 @@ def host_cpu_seconds(host: Host) -> float:
 def cpu_percent(
     pids: Mapping[str, int], seconds: float, wait: Callable[[float], None] = time.sleep
 ) -> dict[str, float]:
-    """Return each process's use in percent of one core, while ``wait`` passes the time."""
+    """Return each process's CPU usage during ``wait(seconds)``, as a percentage of one core."""
     began = time.monotonic()
     before = {name: cpu_seconds(pid) for name, pid in pids.items()}
     wait(seconds)
@@ -101,7 +101,7 @@ def children(pid: int) -> list[int]:
 
 
 def command_line(pid: int) -> list[str]:
-    """Empty for a process that is gone or dead."""
+    """Return the process's command line, or an empty list if it has exited."""
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace").split("\0")[:-1]
     except (FileNotFoundError, ProcessLookupError):

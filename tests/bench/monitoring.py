@@ -1,4 +1,4 @@
-"""``python -m tests.bench.monitoring [PODS]``: what the list of problems and /metrics cost a master, in one process."""
+"""In-process benchmark of the problem list and /metrics: ``python -m tests.bench.monitoring [PODS]``."""
 
 from __future__ import annotations
 

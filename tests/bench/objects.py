@@ -1,4 +1,4 @@
-"""The objects that benchmarks create, small on purpose: what is measured is the cluster, not the image."""
+"""Objects that the benchmarks create. They are small, so that the results reflect the cluster and not the image."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def pod(name: str, command: Sequence[str] = LONG_SLEEP) -> dict[str, Any]:
 
 
 def deployment(name: str, replicas: int, **spec: Any) -> dict[str, Any]:
-    """Its pods carry the label ``app: NAME``; ``spec`` is added to their spec."""
+    """Return a Deployment whose pods have the label ``app: NAME`` and the extra fields in ``spec``."""
     labels = {"app": name}
     template = {"metadata": {"labels": labels}, "spec": {**pod_spec(LONG_SLEEP), **spec}}
     return {
@@ -51,7 +51,7 @@ def phase(pod: dict[str, Any]) -> str:
 
 
 def is_running(pod: dict[str, Any]) -> bool:
-    """The phase is Running and every container runs."""
+    """Return whether the phase is Running and every container is running."""
     statuses = pod.get("status", {}).get("containerStatuses", [])
     return phase(pod) == "Running" and bool(statuses) and all("running" in each["state"] for each in statuses)
 

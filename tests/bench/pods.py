@@ -1,4 +1,4 @@
-"""Pods on a cluster of three masters and two workers, through its API: one, fifty, and one whose process is killed."""
+"""Benchmarks on three masters and two workers: starting one pod, starting fifty, and restarting a killed one."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ RESTART_TARGET_SECONDS = 0.5
 
 
 def pull(cluster: Cluster) -> None:
-    """The image is on every worker before anything is measured."""
+    """Pull the image on every worker before measuring."""
     for worker in cluster.workers:
         worker.run(["podman", "pull", "-q", IMAGE])
 
 
 def one(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
-    """POST of a pod to the watch that says Running."""
+    """Measure the time from the POST of a pod until a watch reports it as Running."""
     server, worker = way.servers[0], cluster.workers[0]
     taken, podman, cli = [], [], []
     with Requests(way, server) as ask:
@@ -52,7 +52,7 @@ def one(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
 
 
 def shown(cluster: Cluster, repetitions: int) -> list[Figure]:
-    """Measure what a short command costs a person's host, in turns with kubectl's."""
+    """Measure the client CPU time of `get pods`, alternating with kubectl."""
 
     def processor_seconds(command: Callable[..., str]) -> float:
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -61,12 +61,12 @@ def shown(cluster: Cluster, repetitions: int) -> list[Figure]:
         return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
     both = [(processor_seconds(cluster.cli), processor_seconds(cluster.kubectl)) for _ in range(repetitions + 1)]
-    ours, theirs = zip(*both[1:], strict=True)  # the first fill their caches
+    ours, theirs = zip(*both[1:], strict=True)  # the first round warms the caches
     return [Figure("`orchestr8 get pods`, processor time", "s", ours, peer=Series("kubectl get pods", theirs))]
 
 
 def fifty(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
-    """POST of a Deployment to the watch that says Running of the last of its pods."""
+    """Measure the time from the POST of a Deployment until a watch reports its last pod as Running."""
     replicas, server = 50, way.servers[0]
     taken, podman, used = [], [], []
     hosts = [*cluster.masters, *cluster.workers]
@@ -96,7 +96,7 @@ def fifty(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
 
 
 def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
-    """SIGKILL of a container's process for the first time, seen on the node and by a watch."""
+    """Measure a container's first restart after SIGKILL, as seen on the node and by a watch."""
     server, worker = way.servers[0], cluster.workers[0]
     on_node, by_api, podman = [], [], []
     with Requests(way, server) as ask:
@@ -134,7 +134,7 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
 
 
 def until_running(watch: Watch, count: int, seconds: float = 120) -> float:
-    """Return when (monotonic) the last of so many pods was seen Running."""
+    """Return the monotonic time at which the last of ``count`` pods was reported as Running."""
     running: set[str] = set()
 
     def all_running(kind: str, pod: dict[str, Any]) -> bool:
@@ -149,7 +149,7 @@ def until_running(watch: Watch, count: int, seconds: float = 120) -> float:
 def running_pod(
     ask: Requests, way: Way, name: str, command: tuple[str, ...] = ("sleep", "86400")
 ) -> Iterator[tuple[float, str]]:
-    """A pod that runs while the block does: (seconds from POST to Running, its name)."""
+    """Run a pod for the duration of the block. Yield (seconds from POST to Running, pod name)."""
     with watching(way, way.servers[0], PODS) as watch:
         began = time.monotonic()
         ask("POST", PODS, pod(name, command))
@@ -159,7 +159,7 @@ def running_pod(
 
 
 def remove_deployment(ask: Requests, way: Way, name: str, replicas: int, seconds: float = 120) -> None:
-    """Returns when the last of its pods is gone."""
+    """Delete the Deployment and wait until all its pods are gone."""
     with watching(way, way.servers[0], PODS) as watch:
         gone: set[str] = set()
 

@@ -1,7 +1,7 @@
-"""Name the figures that are worse than in the last committed run, whatever the speed of the machine of the day.
+"""Detection of regressions against the last committed run, corrected for the speed of the machine.
 
-A figure with a peer is judged by its ratio to that peer. Other times and rates are judged after correcting them by how
-much slower all peers have become (the median); sizes, and times that timers set, are compared as they are.
+A figure with a peer is compared by its ratio to that peer. Other times and rates are corrected by the median slowdown
+of all peers. Sizes and timer-bound durations are compared without correction.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _RATES = ("/s", "1/s", "MB/s")
 _BY_SPEED = (*_RATES, "s", "ms", "us", "µs", "%", "% of a core")
 _MORE_IS_BETTER = (*_RATES, "ratio")
 
-Medians = Mapping[str, Mapping[str, Any]]  # by a figure's name: unit, ours, peer
+Medians = Mapping[str, Mapping[str, Any]]  # figure name -> unit, ours, peer
 
 
 def record(results: Mapping[str, Any]) -> None:
-    """Make the figures of a run those that later runs are compared with; figures that it lacks stay."""
+    """Save a run as the baseline for later runs, keeping the figures that it did not measure."""
     medians = {**_committed(results["program"]), **medians_of(results)}
     lines = [f" {json.dumps(name)}: {json.dumps(each)}" for name, each in medians.items()]
     _FOLDER.mkdir(exist_ok=True)
@@ -46,7 +46,7 @@ def medians_of(results: Mapping[str, Any]) -> Medians:
 
 
 def worse_by(before: Medians, now: Medians, set_by_timers: Collection[str]) -> dict[str, float]:
-    """Return the figures that are worse by more than a tenth, each with its factor."""
+    """Return the figures that regressed by more than 10%, each with its factor."""
     ours, peers = _factors(before, now, "ours"), _factors(before, now, "peer")
     by_speed = {name for name, each in now.items() if each["unit"] in _BY_SPEED and name not in set_by_timers}
     peers = {name: factor for name, factor in peers.items() if name in by_speed}
@@ -58,7 +58,7 @@ def worse_by(before: Medians, now: Medians, set_by_timers: Collection[str]) -> d
 
 
 def _factors(before: Medians, now: Medians, whose: str) -> dict[str, float]:
-    """Return how many times worse each figure has become that both runs have."""
+    """Return the regression factor of each figure that is in both runs."""
     return {
         name: (each[whose] / before[name][whose]) ** (-1 if each["unit"] in _MORE_IS_BETTER else 1)
         for name, each in now.items()

@@ -1,7 +1,8 @@
-"""``python -m tests.bench.release [--quick]``: what a command costs from the one file, beside a virtual environment.
+"""Compare command startup of the binary and a virtual environment: ``python -m tests.bench.release [--quick]``.
 
-The environment is a user's: this Python, the wheel and constraints.txt. All ways take turns, and the processor time of
-a whole command is counted, with the shells before it. `get pods` asks a small server in this process.
+The virtual environment is created as a user would, from this Python, the wheel and constraints.txt. The variants run in
+alternating rounds. The CPU time covers the whole command, including shell wrappers. `get pods` calls a small server in
+this process.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from tests.install import dist
 from tests.support.cli import api_server
 from tests.support.cli.fixtures import write_kubeconfig
 
-_TARGET = 1.1  # times the virtual environment's
+_TARGET = 1.1  # relative to the virtual environment
 _COMMANDS = ("--version", "get pods", "master --help")
 _PEER = "virtual environment"
 
@@ -46,7 +47,7 @@ def measure(folder: Path, rounds: int) -> list[Figure]:
             turns = [
                 {way: _processor_ms([program, *command.split()], environment) for way, program in ways.items()}
                 for _ in range(1 + rounds)
-            ][1:]  # the first fills caches
+            ][1:]  # the first round warms the caches
             peer = Series(_PEER, [turn[_PEER] for turn in turns])
             for way in ("installed", "not installed"):
                 name = f"`orchestr8 {command}`, the file {way}: processor time"

@@ -1,4 +1,4 @@
-"""One run of benchmarks: collects figures, goes on when one cannot be measured, writes JSON and prints the table."""
+"""Benchmark runner that collects figures, continues after a failed part, writes JSON and prints a table."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ _FAILURES = (
 
 
 class Run:
-    """``only``: the parts that are wanted. ``program``: as it is called, for the record."""
+    """One run. ``only`` lists the selected parts, and ``program`` is the module name recorded in the results."""
 
     def __init__(self, program: str, only: Sequence[str]) -> None:
         self.only = only
         self.figures: list[Figure] = []
-        self.peers: list[str] = []  # what ours stood beside, with versions
+        self.peers: list[str] = []  # the compared systems, with their versions
         self._program = program
         self._failed: dict[str, str] = {}
         self._took: dict[str, dict[str, Any]] = {}
@@ -49,7 +49,7 @@ class Run:
         return any(part in self.only for part in parts)
 
     def part(self, name: str, measure: Callable[[], list[Figure]]) -> None:
-        """One that cannot be measured does not keep the next from being."""
+        """Measure one part if it is selected. Record a failure instead of raising it."""
         if name not in self.only:
             return
         busyness = machine.busyness()
@@ -64,14 +64,14 @@ class Run:
         print(f"{seconds:.0f} s {self._failed.get(name, '')}", file=sys.stderr, flush=True)
 
     def cluster(self, what: str, measure: Callable[[], list[str]]) -> None:
-        """``measure`` sets up what several parts share, measures them, and returns what was left behind."""
+        """Call ``measure``, which runs several parts on a shared cluster and returns any leaked resources."""
         try:
             self._left += measure()
         except _FAILURES as error:
             self._failed[what] = f"{type(error).__name__}: {error}"
 
     def finish(self, output: Path) -> int:
-        """Writes and prints everything; the exit code: 1 when something was not measured or left behind."""
+        """Write and print the results. Return exit code 1 if a part failed or leaked resources, otherwise 0."""
         document = {
             "date": self._began.isoformat(timespec="seconds"),
             "seconds": round((dt.datetime.now(dt.UTC) - self._began).total_seconds()),
@@ -102,7 +102,7 @@ class Run:
 
 
 def parts_of(text: str, known: Sequence[str]) -> list[str]:
-    """The parts that a command line names. Ends the program with a message for an unknown one, and without root."""
+    """Parse a comma-separated list of parts. Exit with an error for an unknown part or if not run as root."""
     only = text.split(",")
     if unknown := set(only) - set(known):
         raise SystemExit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(known)}")

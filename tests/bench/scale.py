@@ -1,7 +1,7 @@
-"""A thousand pods on a hundred hollow nodes, without any worker: what the masters alone can do.
+"""Control plane benchmark: 1,000 pods on 100 hollow nodes, without real workers.
 
-Three masters, so that every write is on the disks of two before it counts. The peer's figure had one etcd and Node
-objects that nobody stood behind; here 100 connections send heartbeats meanwhile.
+With three masters, every write reaches two disks before it commits. The Kubernetes figure was measured with one etcd
+member and plain Node objects, whereas here 100 connections also send heartbeats.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def bound_and_listed(cluster: Cluster, way: Way, repetitions: int) -> list[Figur
 
 
 def _bound(ask: Requests, way: Way, server: str, repetitions: int, while_there: Callable[[], object]) -> list[float]:
-    """``while_there`` runs each time before the pods are removed."""
+    """Time binding all replicas. ``while_there`` runs in each repetition, before the pods are deleted."""
     taken = []
     for number in range(repetitions):
         name = f"thousand-{number}"
@@ -90,7 +90,7 @@ def _memory(cluster: Cluster) -> Figure:
 
 
 def _listed(ask: Requests) -> Figure:
-    """Measure the time from the request's first byte to the answer's last, over a kept connection."""
+    """Measure list latency from the first request byte to the last response byte, on a keep-alive connection."""
     taken, size = [], 0
     for _ in range(30):
         began = time.monotonic()
@@ -107,7 +107,7 @@ def _listed(ask: Requests) -> Figure:
 
 
 def _remove(ask: Requests, name: str) -> None:
-    """Nobody stands behind the nodes to end the pods, so they are deleted without grace."""
+    """Delete the Deployment, and force-delete its pods because hollow nodes never terminate them."""
 
     def left() -> int:
         ask("DELETE", PODS, {"gracePeriodSeconds": 0})
@@ -119,7 +119,7 @@ def _remove(ask: Requests, name: str) -> None:
 
 @contextmanager
 def hollow_nodes(cluster: Cluster, ask: Requests, *, follow: bool) -> Iterator[None]:
-    """NODES_WANTED of them are ready while the block runs."""
+    """Keep NODES_WANTED hollow nodes ready for the duration of the block."""
     first = cluster.masters[0]
     pki = first.folder / "var/lib/upper/orchestr8/master/pki"
     masters = ",".join(f"{host.ip}:{RPC_PORT}" for host in cluster.masters)

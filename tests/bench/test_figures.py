@@ -1,4 +1,4 @@
-"""Figures say the truth about their values: what is judged, what is met, what stands beside them."""
+"""Tests of benchmark figures: targets, ratios, and the JSON and table output."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.bench.figures import Figure, Series, as_json, table
 @pytest.mark.parametrize(
     ("figure", "met"),
     [
-        (Figure("a", "s", [0.1, 0.3, 9.0], target=0.4), True),  # the median counts, not one bad repetition
+        (Figure("a", "s", [0.1, 0.3, 9.0], target=0.4), True),  # the median ignores one bad repetition
         (Figure("a", "s", [0.5, 0.3, 0.5], target=0.4), False),
         (Figure("a", "MB", [40.0, 71.0], target=70, judged="max"), False),  # each process must meet it
         (Figure("a", "/s", [2_000.0], target=2_468, at_least=True), False),
@@ -36,7 +36,7 @@ def test_the_document_holds_every_value_and_what_was_measured_beside_it() -> Non
 @pytest.mark.parametrize(
     ("ours", "theirs", "ratio"),
     [
-        ([1.0, 4.0, 1.0], [2.0, 8.0, 1.0], 0.5),  # in turns: whoever else was busy in a round slowed both
+        ([1.0, 4.0, 1.0], [2.0, 8.0, 1.0], 0.5),  # alternating rounds: background load slows both
         ([1.0, 2.0, 3.0], [4.0], 0.5),
     ],
 )

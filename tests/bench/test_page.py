@@ -1,4 +1,4 @@
-"""The benchmark page takes its figures from a run and keeps the text around them."""
+"""Tests of copying a run's figures into the benchmarks page without changing the surrounding text."""
 
 from __future__ import annotations
 

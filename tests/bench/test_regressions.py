@@ -1,4 +1,4 @@
-"""Test that a slower program is named, and a slower machine is not."""
+"""Tests that regression detection reports slower code but not a slower machine."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.bench.figures import Figure, Series, as_json
 
 
 def run(machine=1.0, **worse):
-    """Return the results of a machine that takes so many times as long, with some figures worse by a factor."""
+    """Return results for a machine that is ``machine`` times slower, with the figures in ``worse`` degraded."""
     figures = [
         Figure("get", "ms", [2 * machine * worse.get("get", 1)], peer=Series("peer", [4 * machine])),
         Figure("writes", "/s", [900 / machine / worse.get("writes", 1)], peer=Series("peer", [600 / machine])),

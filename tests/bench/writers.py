@@ -1,7 +1,7 @@
-"""Clients that never stop writing, and the longest silence between the answers they get.
+"""Continuous writers that measure the longest gap between acknowledged writes.
 
-Each writer sends the next write as soon as the last is answered, and asks again when it is refused. What counts is the
-longest silence after a loss, so that a write that was answered just before the signal took effect shortens nothing.
+Each writer sends its next write as soon as the previous one is acknowledged, and retries on errors. Failover time is
+taken from the longest gap, so that a write acknowledged just before the signal takes effect does not shorten it.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from contextlib import AbstractContextManager, contextmanager
 
 from tests.cluster.api import Refused, until
 
-# Opens a connection; what it gives writes once and returns when that is acknowledged.
+# Opens a connection and yields a function that makes one write and waits for its acknowledgement.
 Open = Callable[[], AbstractContextManager[Callable[[int], object]]]
 
 _STEADY_WRITES = 20
-_PAUSE_SECONDS = 0.1  # a longer silence is one that a loss made
-_LISTEN_SECONDS = 3.0  # so long without any such silence: there was none
+_PAUSE_SECONDS = 0.1  # a longer gap counts as an outage
+_LISTEN_SECONDS = 3.0  # if no such gap occurs within this time, there was no outage
 _RETRY_SECONDS = 0.005
 
 
 class Writers:
-    """``acked``: when each write was acknowledged to any of them (``time.monotonic()``)."""
+    """Writer threads. ``acked`` holds the ``time.monotonic()`` of every acknowledged write."""
 
     def __init__(self, opens: Sequence[Open]) -> None:
         self.acked: list[float] = []
@@ -40,7 +40,7 @@ class Writers:
             thread.join()
 
     def longest_silence(self, since: float) -> tuple[float, float]:
-        """(its begin, its end), once writes flow steadily again; ``since`` is the earliest begin."""
+        """Wait until writes are steady again, and return the (start, end) of the longest gap after ``since``."""
 
         def acked() -> list[float]:
             return [since, *sorted(at for at in self.acked if at > since)]
@@ -68,7 +68,7 @@ class Writers:
 
 @contextmanager
 def writing(opens: Sequence[Open]) -> Iterator[Writers]:
-    """They write while the block runs; it is entered when they do so steadily."""
+    """Run the writers for the duration of the block, which starts once they are writing steadily."""
     writers = Writers(opens)
     try:
         until("writes are answered", lambda: len(writers.acked), holds=lambda count: count >= _STEADY_WRITES)

@@ -1,5 +1,8 @@
-"""Writes per second on three masters: inside the store (what controllers, the scheduler and nodes do), and through the
-HTTPS API with a client in C, at the leader and at a follower. Every write is on two disks before it is answered."""
+"""Benchmarks of write throughput on three masters, at the leader and at a follower.
+
+Writes are made inside the store, as by controllers, the scheduler and nodes, and through the HTTPS API with wrk. Every
+write reaches two disks before it is acknowledged.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +73,7 @@ def through_the_api(cluster: Cluster, way: Way, seconds: float, beside: dict[str
 
 
 def _eight_clients(cluster: Cluster, url: str, headers: tuple[tuple[str, str], ...], seconds: float) -> list[Figure]:
-    """The two loads that the Kubernetes API server was measured with."""
+    """Run the two workloads for which there are kube-apiserver figures."""
     get = wrk.Load(url, "GET", f"{CONFIG_MAPS}/bench-000", "", headers)
     create = wrk.Load(url, "POST", CONFIG_MAPS, _CONFIG_MAP, headers, fresh="fresh-")
     by_verb = {"get": wrk.run(cluster.lab, get, 8, seconds), "create": wrk.run(cluster.lab, create, 8, seconds)}
@@ -106,7 +109,7 @@ def _make(ask: Requests, number: int) -> None:
 
 
 def token(cluster: Cluster) -> str:
-    """wrk has no client certificates."""
+    """Return an admin bearer token, because wrk does not support client certificates."""
     authority = files.load_authority(cluster.masters[0].folder / "var/lib/upper/orchestr8/master/pki")
     assert authority is not None
     subject = bearer_tokens.BearerToken("kubernetes-admin", ("system:masters",))

@@ -1,4 +1,4 @@
-"""Load from wrk, a client in C, so that the client costs as little as possible of the two cores it shares."""
+"""Wrapper for wrk, an HTTP load generator in C that takes little CPU away from the system under test."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from tests.cluster.lab import Lab
 
-# Every connection in turn writes one of as many objects as there are connections. The answer is one line of JSON.
+# Requests cycle through as many objects as there are connections. The result is printed as one line of JSON.
 _SCRIPT = """\
 local n = 0
 function request()
@@ -28,8 +28,11 @@ end
 
 @dataclass(frozen=True)
 class Load:
-    """``path`` and ``body``: @ stands for three digits below the number of connections, or, with ``fresh``, for a name
-    that begins so and is used once; # in ``body`` for a number that is another each time."""
+    """A request template.
+
+    In ``path`` and ``body``, @ is replaced by a three-digit number below the connection count or, if ``fresh`` is set,
+    by a unique name with that prefix. In ``body``, # is replaced by a unique number.
+    """
 
     url: str
     method: str
@@ -41,7 +44,7 @@ class Load:
 
 @dataclass(frozen=True)
 class Answered:
-    """``per_second`` counts what was answered with 2xx."""
+    """Result of a wrk run. ``per_second`` counts only successful responses."""
 
     per_second: float
     p50_ms: float

@@ -1,4 +1,4 @@
-"""A booted Debian of this machine's own release, which has the file in root's home and nothing of it installed."""
+"""Fixtures that boot a clean Debian system of this machine's release, with the binary in root's home directory."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from distribution.downloads import own_release
 from tests.install import debian, dist
 from tests.install.machine import Machine, machines
 
-ADDRESS = "10.9.0.1"  # of the machine, as its other hosts would know it
+ADDRESS = "10.9.0.1"  # the system's address as seen by other hosts
 FILE = "/root/orchestr8"
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """The roots are made while other tests run, which mostly wait."""
+    """Start building the root file systems in the background, while other tests are mostly waiting."""
     if (
         any("root_of" in getattr(item, "fixturenames", ()) for item in session.items)
         and not session.config.option.collectonly
@@ -26,13 +26,13 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.fixture(scope="session")
 def root_of() -> Callable[[str], Path]:
-    """Return a function that gives the root of a Debian release."""
+    """A function that returns the root file system of a Debian release."""
     return debian.root
 
 
 @pytest.fixture(scope="module")
 def machine(root_of: Callable[[str], Path]) -> Iterator[Machine]:
-    """Fresh for each module."""
+    """A booted system, recreated for each test module."""
     with machines(root_of(own_release()), {"h1": ADDRESS}) as booted:
         booted["h1"].put(dist.built(), FILE)
         yield booted["h1"]

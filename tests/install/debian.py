@@ -1,7 +1,7 @@
-"""Root file systems of the Debian releases: systemd, sshd and the packages that a node needs, and no Python.
+"""Debian root file systems with systemd, sshd and a node's required packages, but no Python.
 
-Only their making has the machine's network, for Debian's packages. They are kept below .tmp for the next run and never
-changed again, so several runs may use them at the same time.
+Only the build uses this machine's network, to download packages. The results are cached in .tmp and never modified, so
+concurrent test runs can share them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from distribution.downloads import debian_sources, own_release
 from tests.install import readme
 
 RELEASES = ("bookworm", "trixie")
-SPARE_PACKAGE = "conntrack"  # the only one that the roots' apt can install: from a folder, without a network
+SPARE_PACKAGE = "conntrack"  # the only package that apt can install there, from a local directory
 
 _ROOTS = readme.ROOT / ".tmp" / "roots"
 _PACKAGES = (
@@ -28,7 +28,7 @@ _PACKAGES = (
     "wireguard-tools",
 )
 _MAKE_SECONDS = 1200
-# The first two would set up the machine that the tests run on, whose kernel they share. The others only cost time.
+# The first two would reconfigure the kernel, which is shared with this machine. The others only waste time.
 _MASKED = (
     *("systemd-sysctl.service", "systemd-modules-load.service", "systemd-binfmt.service", "e2scrub_reap.service"),
     *("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer"),
@@ -49,13 +49,13 @@ chroot "$1" sh -ec 'cd /srv/packages
 
 
 def root(release: str) -> Path:
-    """Return the root of this release, as soon as it is there."""
+    """Return the root file system of this release, waiting for its build if necessary."""
     return begin()[release].result()
 
 
 @cache
 def begin() -> dict[str, Future[Path]]:
-    """Begin to make all roots at the same time, beside whatever else runs."""
+    """Start building all root file systems concurrently in the background."""
     pool = ThreadPoolExecutor(max_workers=len(RELEASES))
     begun = {release: pool.submit(_made, release) for release in sorted(RELEASES, key=own_release().__ne__)}
     pool.shutdown(wait=False)
@@ -68,7 +68,7 @@ def _made(release: str) -> Path:
 
 
 def kept(name: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path:
-    """Return the root of this recipe, which the first of several runs makes while the others wait."""
+    """Return the cached directory for ``recipe``. If it is missing, one run builds it while the others wait."""
     _ROOTS.mkdir(parents=True, exist_ok=True)
     done = _ROOTS.resolve() / f"{name}-{hashlib.sha256(chr(10).join(recipe).encode()).hexdigest()[:12]}"
     with (_ROOTS / f"{name}.lock").open("w") as lock:

@@ -1,4 +1,4 @@
-"""The one file as `make dist` builds it, once for a run of the tests, and variants of it that take a second each."""
+"""The `make dist` binary, built once per test run, and variants of it that take about a second each to build."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CACHE = Cache(_FOLDER / "downloads", _FOLDER / "results")
 KEY_FILE = _FOLDER / "key-of-tests.pem"
 FAILURE = "this version cannot start on this host"
 
-# A daemon is started as `orchestr8 master` or `orchestr8 worker`, with options at most.
+# Match the daemon commands: `orchestr8 master` or `orchestr8 worker`, followed only by options.
 _FAIL = """case "$1 $2" in "master " | "worker " | "master -"* | "worker -"*)
   case $(uname -n) in {hosts}) echo "{failure}" >&2; exit 1 ;; esac
 esac
@@ -31,7 +31,7 @@ esac
 
 @cache
 def built(architecture: str = _OWN) -> Path:
-    """Return the file of this source tree, named orchestr8."""
+    """Return the binary built from this source tree, named orchestr8."""
     return variant(_built(architecture)[1], architecture=architecture)
 
 
@@ -40,7 +40,7 @@ def version() -> str:
 
 
 def later(steps: int = 1) -> str:
-    """Return a version that sorts so many steps above the built one; below it for a negative number."""
+    """Return a version that is ``steps`` releases newer than the built one, or older if negative."""
     *series, last = version_order(version())
     return ".".join(map(str, [*series, last + steps])) + "+test"
 
@@ -57,9 +57,9 @@ def variant(
     failing_hosts: Sequence[str] = (),
     architecture: str = _OWN,
 ) -> Path:
-    """Return the same code as another release, by default of the version ``later()``.
+    """Package the same code as another release, by default with the version ``later()``.
 
-    On ``failing_hosts`` (names, or "*" for all) its daemons end with 1 instead of starting; its other verbs work.
+    On ``failing_hosts`` (host names, or "*" for all), its daemons exit with code 1. Its other commands still work.
     """
     parts, _, commit = _built(architecture)
     version = version or later()

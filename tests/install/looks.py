@@ -1,4 +1,4 @@
-"""What the tests look at on booted systems: the members of a cluster, and what orchestr8 has left on a host."""
+"""Helpers that inspect booted systems: cluster members, pods, and anything that orchestr8 left on a host."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def status(host: Machine) -> dict[str, Any]:
 
 
 def members(host: Machine) -> tuple[str, str]:
-    """Return the masters and the nodes; one that is not connected and voting, or not ready, has a question mark."""
+    """Return the masters and the nodes, with "?" after any that is disconnected, a learner or not ready."""
     answer = status(host)
     masters = (each["name"] + "?" * (not each["connected"] or each["role"] == "learner") for each in answer["masters"])
     return " ".join(masters), " ".join(sorted(each["name"] + "?" * (not each["ready"]) for each in answer["nodes"]))
@@ -34,12 +34,12 @@ def ready_pods(host: Machine) -> list[str]:
 
 
 def containers(host: Machine) -> list[str]:
-    """Return each running container with its process, so that a restart shows as a difference."""
+    """Return the ID, PID and start time of each running container, so that a restart changes the result."""
     return sorted(host.type("podman ps --format '{{.ID}} {{.Pid}} {{.StartedAt}}'").splitlines())
 
 
 def traces(host: Machine) -> set[str]:
-    """List what is in the places where orchestr8 may leave something on a host."""
+    """List the contents of every place where orchestr8 could leave something on a host."""
     looks = (
         *("nft list tables", "ip -o link show type veth", "ip -o link show type vxlan", "ip -o address show dev lo"),
         *("ip rule", "ip route show table all", "podman pod ls -q", "podman images -q", "getent passwd orchestr8"),

@@ -1,9 +1,8 @@
-"""Booted systems: commands in them, and waiting for what systemd says.
+"""Booted Debian systems for the install tests, with helpers to run commands and wait for systemd.
 
-Each is a container on a host of the lab, and that host's network is its own. It has every right within the host's
-namespaces, so that systemd, Podman and orchestr8 work in it as on a machine, with control groups of its own. The
-systems know each other by name, and root of each may log in on all with ssh. One that is told to reboot comes up again
-as a machine does: with its disk, and without its processes, mounts, links and boot id.
+Each system is a container that uses the network of one lab host. It has full privileges within that host's namespaces
+and its own cgroups, so systemd, Podman and orchestr8 behave as on a real machine. The systems resolve each other by
+name, and root can ssh between all of them. A reboot keeps the disk and resets the processes, mounts, links and boot ID.
 """
 
 from __future__ import annotations
@@ -21,17 +20,17 @@ from pathlib import Path
 
 from tests.cluster.lab import CommandFailed, Host, HostProcess, Lab, LabFailed, cgroups, traces
 
-_MOUNTED = "/run/system"  # where its host has the system's disk
+_MOUNTED = "/run/system"  # mount point of the system's disk on its lab host
 _POLL_SECONDS = 0.2
 _LONGEST_PAUSE_SECONDS = 2.0
-_REBOOTED = 129  # the kernel ends the init of a container that asks for a reboot with SIGHUP, reboot(2)
+_REBOOTED = 129  # when a container reboots, the kernel kills its init with SIGHUP; see reboot(2)
 _ENVIRONMENT = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8")
 _RIGHTS = (
     *("--cap-add=ALL", "--security-opt=seccomp=unconfined", "--security-opt=unmask=ALL"),
     *("--device=/dev/fuse", "--device-cgroup-rule=a *:* rwm"),
 )
 _BOOT_ID = "cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id\n"
-# Of cgroup v1 Podman shows a container all but systemd's own hierarchy for reading only, and that one from outside.
+# With cgroup v1, Podman mounts every hierarchy read-only except systemd's, for which it exposes the host's view.
 _INIT_V1 = """for folder in /sys/fs/cgroup/*; do ! mountpoint -q $folder || mount -o remount,rw,bind $folder; done
 umount /sys/fs/cgroup/systemd
 mount -t cgroup -o none,name=systemd cgroup /sys/fs/cgroup/systemd
@@ -41,15 +40,15 @@ exec /sbin/init systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgroup
 
 
 def addresses(*names: str) -> dict[str, str]:
-    """Give the systems the addresses of the manual: 10.0.0.1 and those after it."""
+    """Assign the addresses that the documentation uses, starting at 10.0.0.1."""
     return {name: f"10.0.0.{number}" for number, name in enumerate(names, start=1)}
 
 
 @contextmanager
 def machines(root: Path | Mapping[str, Path], addresses: Mapping[str, str]) -> Iterator[dict[str, Machine]]:
-    """Boot systems by name, each with its address in a network of /24, on disks that begin as ``root``.
+    """Boot one system for each entry of ``addresses``, in a /24 network, with ``root`` as its initial disk.
 
-    ``root`` may name another one for each system.
+    ``root`` may also map each name to its own root file system.
     """
     roots = dict.fromkeys(addresses, root) if isinstance(root, Path) else root
     with Lab(hosts=list(addresses)) as lab:
@@ -66,7 +65,7 @@ def machines(root: Path | Mapping[str, Path], addresses: Mapping[str, str]) -> I
 
 
 class Machine:
-    """One system. While it is off or reboots, a command in it fails like any other."""
+    """One booted system. While it is off or rebooting, commands return a non-zero exit code."""
 
     def __init__(self, host: Host, roots: Mapping[str, Path], addresses: Mapping[str, str]) -> None:
         self.name = host.name
@@ -92,20 +91,20 @@ class Machine:
         return done
 
     def type(self, line: str) -> str:
-        """Type the line as root in a shell and return what it prints."""
+        """Run a shell command as root and return its output."""
         return self.text("bash", "-c", f"cd; {line}")
 
     def begin(self, line: str) -> HostProcess:
-        """Start the line as ``type`` does, in a terminal of its own; its output comes through the pipe ``stdout``."""
+        """Start a shell command as root in the background, with its output piped to ``stdout``."""
         command = self._inside(["bash", "-c", f"cd; {line}"])
         return self._host.popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def type_as(self, user: str, line: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
-        """Type the line in a login shell of another user."""
+        """Run a command in another user's login shell."""
         return self.run("runuser", "--login", user, "--command", line, check=check)
 
     def type_at_terminal(self, line: str, answers: Sequence[tuple[str, str]]) -> str:
-        """Type the line at a terminal, answer each prompt when it appears, and return all that the terminal showed."""
+        """Run a command in a terminal, answer each prompt as it appears, and return the terminal's output."""
         command = self._inside(["timeout", "600", "script", "--quiet", "--return", "--command", line, "/dev/null"])
         shown = b""
         with self._host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as process:
@@ -125,7 +124,7 @@ class Machine:
         return self.run(*argv).stdout.strip()
 
     def signal(self, name: str, pid: str) -> None:
-        """Send the signal with the shell's own kill, the only one on a bare host."""
+        """Send a signal with the shell's builtin kill, because a minimal system has no kill binary."""
         self.run("sh", "-c", f"kill {name} {pid}")
 
     def write(self, path: str, text: str, mode: str = "644") -> None:
@@ -133,17 +132,17 @@ class Machine:
         self.run("sh", "-c", script, "sh", path, mode, input=text)
 
     def put(self, source: Path, path: str) -> None:
-        """Copy a file or folder of this machine onto the system's disk (not into /run or /tmp), with its modes."""
+        """Copy a local file or directory to the system's disk (not to /run or /tmp), preserving modes."""
         self._host.run(["cp", "--recursive", "--preserve=mode", "--no-target-directory", str(source), _MOUNTED + path])
 
     def _inside(self, argv: Sequence[str]) -> list[str]:
-        """Return the command line for the host. Podman's own exec would take thirty times as long as crun's."""
+        """Return the host command that runs ``argv`` in the system. crun exec is 30 times faster than Podman's."""
         return ["crun", "exec", self._container, "/usr/bin/env", "-i", *_ENVIRONMENT, *argv]
 
     # -- power --------------------------------------------------------------------------------------
 
     def boot(self) -> None:
-        """Switch the system on, and wait until it has booted."""
+        """Power the system on and wait until it has booted."""
         with self._power:
             self._start()
         self.wait_until_booted()
@@ -155,7 +154,7 @@ class Machine:
             self._host.power_off()
 
     def lose_disk(self) -> None:
-        """Cut the power, and boot with a new disk: nothing is as before but name and address."""
+        """Power off and boot with a new disk, keeping only the name and the address."""
         self.power_off()
         self._disk = self._host.folder / uuid.uuid4().hex
         self.boot()
@@ -166,10 +165,10 @@ class Machine:
             host.boot()
         if not disk.exists():
             self._make_disk()
-        # A system's sync would otherwise write out this machine's whole disk; its power cuts lose nothing either way.
-        shutil.rmtree(disk / "work/work", ignore_errors=True)  # the mark of the last volatile mount
+        # Mount as volatile, or a sync would flush this machine's whole disk. Simulated power cuts lose no data anyway.
+        shutil.rmtree(disk / "work/work", ignore_errors=True)  # remove the marker left by the previous volatile mount
         layers = f"volatile,lowerdir={self._roots[self.name]},upperdir={disk}/upper,workdir={disk}/work"
-        # With a new hardware address at each boot, its neighbours would not find it for half a minute.
+        # Keep the MAC address fixed. Otherwise stale ARP entries make it unreachable for half a minute after a boot.
         script = f"ip link set eth0 address 02:00:{ipaddress.ip_address(self.address).packed.hex(':')}\n"
         script += f"ip address flush dev eth0 scope global; ip address add {self.address}/24 dev eth0\n"
         host.run(["sh", "-ec", f"{script}mkdir {_MOUNTED}; mount -t overlay -o {layers} overlay {_MOUNTED}"])
@@ -201,7 +200,7 @@ class Machine:
     def _reboot_when_asked(self, container: str) -> None:
         try:
             waiting = self._host.popen(["podman", "wait", "--interval=1s", container], stdout=subprocess.PIPE)
-        except LabFailed:  # it was switched off at once
+        except LabFailed:  # it was already powered off
             return
         code = waiting.communicate()[0].strip()
         with self._power:
@@ -209,15 +208,15 @@ class Machine:
                 self._host.power_off()
                 self._start()
 
-    # -- what systemd says --------------------------------------------------------------------------
+    # -- systemd ------------------------------------------------------------------------------------
 
     def shown(self, unit: str, *properties: str) -> dict[str, str]:
-        """Return what ``systemctl show`` says of the unit."""
+        """Return the given properties of a unit from ``systemctl show``."""
         lines = self.text("systemctl", "show", unit, f"--property={','.join(properties)}").splitlines()
         return dict(line.split("=", 1) for line in lines)
 
     def wait_for(self, what: str, holds: Callable[[], object], seconds: float = 120) -> None:
-        """Look until it holds, and pause twice as long as a look takes: most start the program, on a busy machine."""
+        """Poll until ``holds()`` is true. Sleep twice as long as each check takes, because checks are expensive."""
         deadline = time.monotonic() + seconds
         while True:
             began = time.monotonic()
@@ -227,7 +226,7 @@ class Machine:
             time.sleep(min(max(_POLL_SECONDS, 2 * (time.monotonic() - began)), _LONGEST_PAUSE_SECONDS))
 
     def wait_until_booted(self) -> None:
-        """``degraded`` will do: what cannot start in a container is none of ours."""
+        """Wait for systemd. Accept ``degraded``, because some unrelated units cannot start in a container."""
         self.wait_for("systemd has booted", lambda: self._state() in ("running", "degraded"))
 
     def journal(self, units: Sequence[str] = ("orchestr8-master", "orchestr8-worker")) -> str:

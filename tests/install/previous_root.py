@@ -1,4 +1,4 @@
-"""A root of Debian 12 on which the previous version is installed as its README says: by pip, in /opt/orchestr8."""
+"""A Debian 12 root file system with the previous version installed by pip in /opt/orchestr8, as in its README."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _LIBRARIES = (
     *("msgspec==0.23.0", "h11==0.16.0", "wsproto==1.3.2", "click==8.5.1", "PyYAML==6.0.5", "jsonpatch==1.49"),
     *("dnspython==2.9.2", "tzdata", *previous.LIBRARIES),
 )
-# The archive has the source without its pyproject.toml, so the last lines do by hand what pip does with that.
+# The archive has no pyproject.toml, so the last lines do manually what pip would do.
 _INSTALL = f"""\
 apt-get update -qq; apt-get install -qq --no-install-recommends python3-venv
 python3 -m venv /opt/orchestr8
@@ -41,7 +41,7 @@ def root() -> Path:
 
 
 def _make(bare: Path, folder: Path) -> None:
-    """Install with the machine's network, and take away afterwards what leads to it."""
+    """Install using this machine's network settings, then restore the original settings."""
     subprocess.run(["cp", "--archive", str(bare), str(folder)], check=True)
     for path in _REACHING:
         shutil.copyfile(f"/{path}", folder / path)

@@ -1,6 +1,6 @@
-"""Use, with the Python of a release's tree, all that could depend on the host; print what was found as JSON.
+"""Script for a release's bundled Python that exercises everything host-dependent and prints the results as JSON.
 
-It runs in a root with a loopback network only, whose resolv.conf names 127.0.0.1.
+It runs in a chroot that has only a loopback interface, and whose resolv.conf points to 127.0.0.1.
 """
 
 import importlib

@@ -1,4 +1,4 @@
-"""What `make dist` builds: checked with the tools of others, built twice, and run on hosts with next to nothing."""
+"""Tests of the `make dist` artifacts: third-party verification, reproducibility, and running on minimal hosts."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.install import debian, dist
 from tests.install.machine import machines
 
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
-# $0 is the root, which is not changed; $1 a folder that is seen in it as /mnt; $2 the line. There is no network.
+# Run the command $2 without a network in the read-only root $0. The directory $1/given is mounted at /mnt.
 ENTER = """\
 ip link set lo up
 mount -t overlay overlay -o "lowerdir=$1/above:$0" "$1/root"
@@ -59,7 +59,7 @@ def test_sha256sum_and_openssl_check_every_file(built):
 
 
 def test_another_build_in_another_folder_gives_the_same_bytes(built, tmp_path):
-    """It shares only the downloads with the first."""
+    """The two builds share only the download cache."""
     copy = tmp_path / "else where"
     output("git", "clone", "-q", "--shared", "--no-checkout", SOURCE, copy)
     output("git", "reset", "-q", output("git", "rev-parse", "HEAD", cwd=SOURCE).strip(), cwd=copy)
@@ -92,7 +92,7 @@ def test_the_list_of_contents_is_cyclonedx_and_each_of_them_brings_its_licence(b
 
 
 def busybox_root(folder: Path) -> Path:
-    """Return a root without any C library, whose authorities lie where Fedora has them."""
+    """Return a root file system without a C library, with the CA bundle at Fedora's path."""
     for name in ("bin", "proc", "dev", "mnt", "var/cache", "etc/pki/tls/certs"):
         (folder / name).mkdir(parents=True)
     shutil.copy(shutil.which("busybox"), folder / "bin")
@@ -141,7 +141,7 @@ def test_apt_installs_the_deb_with_what_it_needs_and_never_disturbs_the_cluster_
         assert host.type("orchestr8 kubectl exec deploy/web -- python3 -c 'print(6 * 7)'") == "42"
         assert [host.main_pid(f"orchestr8-{role}") for role in ("master", "worker")] == pids
 
-        # Root's cache is not for others, and a home that is not the user's own is not used.
+        # Other users cannot use root's cache, or a home directory that they do not own.
         host.type("useradd -m jo && useradd -M nohome && install -d -m 777 /srv/open")
         command = "/usr/local/lib/orchestr8/current/orchestr8 --version"
         refused = host.run("runuser", "-u", "nohome", "--", "sh", "-c", f"HOME=/srv/open {command}", check=False)

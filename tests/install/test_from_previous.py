@@ -1,6 +1,7 @@
-"""`orchestr8 cluster upgrade` on hosts that run the previous version from a virtual environment, with its own units.
+"""Tests of `orchestr8 cluster upgrade` on hosts that run the previous version from a virtual environment.
 
-The upgrade tests run in order on the same hosts, of which m3 has both roles. The last test adopts a cluster of `up`.
+The upgrade tests run in order on the same hosts, where m3 is both a master and a worker. The last test adopts a cluster
+that was started with `orchestr8 up`.
 """
 
 from __future__ import annotations
@@ -144,14 +145,14 @@ def _set_up_as_its_readme_says(hosts: Hosts) -> None:
 
 
 def _objects(master: Machine) -> list[dict[str, object]]:
-    """Return what users have written, and the uid that the cluster gave it."""
+    """Return the user-written fields and the UID of each object."""
     items = json.loads(master.type(f"orchestr8 get {NAMED} -o json"))["items"]
     assert len(items) == len(NAMED.split())
     return [{**each, "metadata": each["metadata"]["uid"], "status": None} for each in items]
 
 
 def _is_within(before: object, after: object) -> bool:
-    """Return whether nothing is lost or changed; a later version may show further defaults."""
+    """Return whether ``after`` contains all of ``before``. A newer version may add default fields."""
     if isinstance(before, dict) and isinstance(after, dict):
         return all(key in after and _is_within(value, after[key]) for key, value in before.items())
     if isinstance(before, list) and isinstance(after, list):

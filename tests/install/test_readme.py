@@ -1,7 +1,6 @@
-"""README.md and docs/guide/install.md as a newcomer follows them on Debian 13: bare hosts, the file, and lines typed
-there.
+"""Tests that run the commands of README.md and docs/guide/install.md on clean Debian 13 hosts.
 
-The tests run in order on the same hosts, which become a cluster and leave it again.
+The tests run in order on the same hosts, which form a cluster and later leave it.
 """
 
 from __future__ import annotations
@@ -74,7 +73,7 @@ def hosts(root_of: Callable[[str], Path]) -> Iterator[Hosts]:
 
 @pytest.fixture(scope="module")
 def bare(hosts: Hosts) -> dict[str, set[str]]:
-    """The traces of each host before anything was typed on it."""
+    """The initial state of the hosts that are later uninstalled."""
     return {name: traces(hosts[name]) for name in ("m2", "w2")}
 
 
@@ -93,7 +92,7 @@ def _add_sudo_user(host: Machine) -> None:
 
 
 def _advice_for(host: Machine, line: str) -> str:
-    """Type a line that needs root as the sudo user, and return the command that the error suggests."""
+    """Run a command that needs root as an ordinary user, and return the command that the error suggests."""
     refused = host.type_as("jo", line, check=False)
     assert refused.returncode == 5, refused.stderr
     return refused.stderr.partition("next:")[2].strip()
@@ -187,7 +186,8 @@ def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) 
     assert on_the_page == [f"{name}# {line}" for name, line in readme.counted("cluster")]
     for name in MASTERS:
         assert cluster[name].type("find /var/lib/orchestr8/master ! -user orchestr8") == ""
-    checked = cluster["m1"].run("orchestr8", "doctor", "--all", check=False)  # within the limits of the real units
+    # must work under the real units' restrictions
+    checked = cluster["m1"].run("orchestr8", "doctor", "--all", check=False)
     assert checked.returncode in (0, 1) and not re.search("not checked|unknown", checked.stdout), checked.stdout
     cluster["m1"].type("orchestr8 example | orchestr8 apply -f - --wait")
     cluster["m1"].run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP % "before")

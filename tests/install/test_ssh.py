@@ -1,4 +1,4 @@
-"""`orchestr8 cluster` on bare hosts of Debian 12, with the real ssh. The tests run in order on the same hosts."""
+"""Tests of `orchestr8 cluster` over real ssh on clean Debian 12 hosts. They run in order on the same hosts."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The units under a running systemd: readiness, reload, restart, watchdog, and pods that outlive the worker.
+"""Tests of the units under real systemd: readiness, reload, restart, watchdog, and pods that outlive the worker.
 
-The tests of this file run in order on one machine: it is installed, used, and cleaned up.
+The tests run in order on one machine, from installation to removal.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def installed(machine: Machine) -> Machine:
 
 @pytest.fixture(scope="module")
 def master(installed: Machine) -> Machine:
-    """Set up as scripts for the first release do it, whose commands after `init` and `join` have nothing left to do."""
+    """A master set up as the first release required. The systemctl step is now redundant but must still work."""
     installed.run("orchestr8", "master", "init", "--name", "m1", "--address", ADDRESS)
     installed.run("systemctl", "enable", "--now", "orchestr8-master")
     return installed
@@ -59,7 +59,7 @@ def test_the_units_are_as_hardened_as_their_page_says() -> None:
 
 
 def test_what_the_worker_mounts_is_seen_by_podman() -> None:
-    """A mount namespace of the worker's own would hide a pod's volumes in memory from the container they are for."""
+    """A private mount namespace for the worker would hide in-memory volumes from the pod's containers."""
     lines = (UNITS / "orchestr8-worker.service").read_text().splitlines()
     assert {line.partition("=")[0] for line in lines} & set(OWN_MOUNTS) == set()
 
@@ -170,14 +170,14 @@ def test_the_worker_is_ready_and_its_node_registers(worker: Machine) -> None:
 
 
 def test_master_and_worker_get_the_processor_before_pods_do(worker: Machine) -> None:
-    """This container has no right to a better ``Nice`` than 0: the units start all the same."""
+    """The units must start even though this container may not set a negative ``Nice`` value."""
     for unit in ("orchestr8-master", "orchestr8-worker"):
         shown = worker.shown(unit, "CPUWeight", "Nice", "ActiveState")
         assert shown == {"CPUWeight": "1000", "Nice": "-5", "ActiveState": "active"}
 
 
 def test_what_runs_beside_the_worker_outlives_it(worker: Machine) -> None:
-    """Stands for a container's keeper where Podman is told to use plain cgroups: it stays in our unit's cgroup."""
+    """The process stands in for conmon, which stays in the worker's cgroup when Podman uses the cgroupfs manager."""
     script = (
         "group=$(systemctl show -P ControlGroup orchestr8-worker); sleep 100000 >/dev/null 2>&1 & "
         "for root in /sys/fs/cgroup/systemd /sys/fs/cgroup; do"
@@ -195,7 +195,7 @@ def test_what_runs_beside_the_worker_outlives_it(worker: Machine) -> None:
 
 
 def test_the_sockets_of_names_are_kept_while_the_worker_is_started_again(worker: Machine) -> None:
-    """Questions that pods ask in the meantime wait in them."""
+    """DNS queries that pods send during the restart are queued in these sockets."""
 
     def sockets() -> list[str]:
         output = worker.text(
@@ -242,7 +242,8 @@ def test_purge_leaves_nothing_of_ours(worker: Machine) -> None:
 def test_a_founding_master_runs_without_a_quorum_and_lets_its_members_join(machine: Machine) -> None:
     said = machine.text("orchestr8", "master", "init", "--name=m1", "--member=m2=10.9.0.2:7443")
     assert "the cluster will have a quorum once these start: m2" in said
-    line = machine.text("orchestr8", "token", "for-member", "m2")  # written by root, and read by the master's user
+    # root writes the token, and the master's user must be able to read it
+    line = machine.text("orchestr8", "token", "for-member", "m2")
     assert line.startswith(f"orchestr8 join {ADDRESS}:7443 ")
     joined = machine.type(f"{line} --data-dir /var/lib/m2 --config-dir /etc/m2")
     assert "start it:" in joined, "with folders of its own nothing is started"
@@ -250,9 +251,9 @@ def test_a_founding_master_runs_without_a_quorum_and_lets_its_members_join(machi
 
 
 def test_a_unit_hears_whether_it_is_stopped_alone_or_with_its_host(machine: Machine) -> None:
-    """Check how a worker knows whether its pods are to be stopped (worker/lifecycle.py).
+    """The worker uses this check to decide whether to stop its pods (worker/lifecycle.py).
 
-    The machine is off afterwards.
+    This test powers the machine off.
     """
     says = "systemctl is-system-running >/var/heard; grep -q stopping /var/heard && sleep 60"
     unit = f"[Service]\nType=exec\nExecStart=/bin/sleep infinity\nExecStop=-/bin/sh -c '{says}'\nTimeoutStopSec=90\n"

@@ -1,6 +1,6 @@
-"""`orchestr8 upgrade` on five booted hosts without a network but each other, while pods serve requests.
+"""Tests of `orchestr8 upgrade` on five booted hosts in an isolated network, while pods serve requests.
 
-The tests are the chapters of one story: each begins where the one before has left the cluster.
+The tests run in order, and each starts from the state that the previous one left.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from tests.install import debian, dist
 from tests.install.machine import Machine, machines
 
 HOSTS = {"m1": "10.9.0.1", "m2": "10.9.0.2", "m3": "10.9.0.3", "w1": "10.9.0.4", "w2": "10.9.0.5"}
-MASTERS = ("m1", "m2", "m3")  # m2 is a worker too; w2 is off until the last chapter
+MASTERS = ("m1", "m2", "m3")  # m2 is also a worker; w2 is off until the last test
 _SECONDS = 900
 _DROP_IN = "/etc/systemd/system/orchestr8-worker.service.d/test.conf"
-# In a container with cgroup v1 systemd may not hear that a unit is empty, and waits for as long as it may.
+# In a cgroup v1 container, systemd may miss that a unit is empty and then waits for the full stop timeout.
 _DETACHED = "systemd-run --collect --setenv=HOME=/root --property=TimeoutStopSec=1"
 _GET_PAGES = """while :; do for node in m2 w1; do
   if (exec 3<>/dev/tcp/$node/30080 && printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3 && read -t 30 -u 3 _ code _ &&
@@ -33,7 +33,7 @@ _WRITE_OBJECTS = """while :; do
   name=load-$((++count)); sleep 2
   said=$(orchestr8 create configmap $name 2>&1) && echo ok || echo "failed, $(date +%T): $said"
 done"""
-# The folder of versions becomes a disk of 20 MB, with what is in it now.
+# Replace the versions directory with a 20 MB file system that has the same contents.
 _SMALL_DISK = f"""set -e; mkdir -p /mnt/small; mount -t tmpfs -o size=20m,mode=755 small /mnt/small; cd {FOLDER}
 mount --make-private /mnt/small
 for each in *; do
@@ -61,7 +61,7 @@ class Cluster:
         return record
 
     def wait_until(self, name: str, condition: str) -> None:
-        """Wait for a shell's condition on that host, looking seldom: each look may start the program."""
+        """Wait until a shell condition holds on a host. Poll slowly, because each check may start orchestr8."""
         loop = f"until {{ {condition}; }} >/dev/null 2>&1; do sleep 1; done"
         done = self.hosts[name].run(
             "timeout", str(_SECONDS), "sh", "-c", loop, check=False, timeout_seconds=2 * _SECONDS
@@ -69,7 +69,7 @@ class Cluster:
         assert done.returncode == 0, f"never on {name}: {condition}\n{self._journals()}"
 
     def versions(self) -> dict[str, str]:
-        """Return what the processes of each host say that they are."""
+        """Return the version that each host's processes report."""
         status = self.get("status")
         said = {(each["name"], each["version"].removeprefix("v")) for each in (*status["masters"], *status["nodes"])}
         assert len(said) == len(HOSTS), said
@@ -108,7 +108,7 @@ class Cluster:
 def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     roots = {name: root_of(debian.RELEASES[number % 2]) for number, name in enumerate(HOSTS)}
     with machines(roots, HOSTS) as hosts:
-        # Installing is not what is tested here: the file is unpacked once instead of twice on each host.
+        # Installation is not under test, so unpack the binary once instead of twice per host.
         unpacked = Versions(tmp_path_factory.mktemp("versions") / "orchestr8")
         unpacked.place(file.load(dist.built(), [dist.key().public_key()]))
         for host in hosts.values():
@@ -192,7 +192,8 @@ def test_a_version_from_the_configured_place_costs_no_request_and_no_container(c
         assert f"every host runs {new} except w2" in cluster.upgrade(new)
     assert cluster.versions() == dict.fromkeys(HOSTS, new) | {"w2": dist.version()}
     assert m1.type(f"ls {FOLDER}").split() == [dist.version(), new, "current", "previous"]
-    m1.type("test -f /etc/systemd/system/libpod-.scope.d/orchestr8.conf")  # the new version has placed its units
+    # the new version has reinstalled its unit files
+    m1.type("test -f /etc/systemd/system/libpod-.scope.d/orchestr8.conf")
 
 
 def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster: Cluster) -> None:
@@ -211,7 +212,7 @@ def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster
     assert f"worker w2: {new} needs" in stopped()
     w2.run("umount", "--lazy", str(FOLDER))
 
-    # From now on the new program does not even start on this host, and never says so.
+    # From now on, the new version hangs on this host before it starts, without reporting an error.
     w2.write(_DROP_IN, f"[Service]\nExecStartPre=/bin/sh -c '[ $$(readlink {FOLDER}/current) = {old} ] || sleep 999'\n")
     w2.run("systemctl", "daemon-reload")
     cluster.upgrade("--resume", "--timeout=15m", "-o", "json")

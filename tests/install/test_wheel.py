@@ -1,4 +1,4 @@
-"""The wheel that `pip install .` makes: the command, its units, and a cluster with the newest libraries."""
+"""Tests of the wheel that `pip install .` builds: its command, its units, and a cluster on the newest libraries."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_what_is_installed_from_the_wheel_finds_its_units(wheel: Path, tmp_path:
 
 
 def test_with_the_newest_libraries_it_runs_the_example_and_places_no_units(wheel: Path) -> None:
-    """The host has no running systemd. Its environment lies where masters could not read it."""
+    """The host does not run systemd, and the virtual environment is in a directory that a master could not read."""
     with Lab(hosts=["h1"]) as lab:
         host, environment = lab["h1"], lab.folder / "closed" / "venv"
         environment.parent.mkdir(mode=0o700)

@@ -1,6 +1,7 @@
-"""Replay one seed, `python -m tests.simulation replica 17 [--story]`, or try many: `... --seeds 500 [--from 0]`.
+"""Replay one seed (`python -m tests.simulation replica 17 [--story]`) or run many (`... --seeds 500 [--from 0]`).
 
-Without a level many seeds are run at each: all of them as replicas, a tenth as stores, a twentieth as clusters.
+Without a level, all levels run: every seed at the replica level, a tenth as many at the store level, and a twentieth as
+many at the cluster level.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ def main() -> int:
 
 def replay(level: str, seed: int, story: bool) -> int:
     logs.configure(level="warning", format="console", journal=False)
-    life = LEVELS[level](seed)  # a failure carries the story with it
+    life = LEVELS[level](seed)  # on failure, the exception includes the event log
     if story:
         print(life.story.text())
     print(f"{level} {seed}: nothing found; trace {life.trace:08x}; {_words(life.figures())}")
@@ -47,9 +48,9 @@ def replay(level: str, seed: int, story: bool) -> int:
 
 
 def many(level: str, seeds: range, processes: int) -> int:
-    """Print failures as they are found, how to continue after an interruption, and the speed.
+    """Run the seeds and return the number of failures.
 
-    Return the number of failures.
+    Print each failure with its replay command as it is found, followed by progress and throughput.
     """
     began = said = time.monotonic()
     total = parallel.Found()

@@ -1,8 +1,8 @@
-"""Arm the named points of orchestr8/raft/faultpoints.py: by plan in a simulation, by arguments in a real process.
+"""Fault injection at the points named in orchestr8/raft/faultpoints.py, for simulations and real processes.
 
-For a real process `python -m tests.simulation.faultpoints POINT=exit [POINT=wait:SECONDS] [POINT=full] -- ARGUMENTS`
-runs `orchestr8 ARGUMENTS` with them: exit ends the process at once as SIGKILL would, full raises ENOSPC; `POINT@3=exit`
-acts when the point is reached for the third time.
+`python -m tests.simulation.faultpoints POINT=exit [POINT=wait:SECONDS] [POINT=full] -- ARGUMENTS` runs `orchestr8
+ARGUMENTS` with those faults. ``exit`` terminates the process immediately, like SIGKILL, and ``full`` raises ENOSPC.
+`POINT@3=exit` triggers the third time that the point is reached.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from orchestr8.raft.faultpoints import Point
 
 Action = Literal["crash", "wait", "full"]
 POINTS: tuple[str, ...] = get_args(Point)
-EXIT_CODE = 137  # as of SIGKILL
+EXIT_CODE = 137  # same as after SIGKILL
 
 
 @dataclass
 class Plan:
-    """Plan the faults of simulated masters.
+    """Faults planned for simulated masters.
 
-    ``crash(name)`` is started for a master that reaches a point where it must crash.
+    When a master reaches a point where it should crash, ``crash(name)`` is started as a task.
     """
 
     crash: Callable[[str], Awaitable[object]]
     nursery: trio.Nursery
     wait_seconds: Callable[[], float]
     record: Callable[..., None]
-    planned: dict[tuple[str, str], Action] = field(default_factory=dict)  # point and master -> what happens, once
+    planned: dict[tuple[str, str], Action] = field(default_factory=dict)  # (point, master) -> one-time action
     hit: Counter[str] = field(default_factory=Counter)
 
     async def reached(self, point: Point, me: str) -> None:

@@ -1,8 +1,10 @@
-"""Name the three simulations: the same code under test with ever more of it real, and ever fewer lives a second.
+"""The three simulation levels. Each level runs more production code than the previous one, and is slower.
 
-replica: Raft's core, guard, journal, snapshots and state on simulated drivers and wires. store: whole stores with
-driver, rpc and files. cluster: masters with controllers and scheduler, workers with pods. Each turns a seed into one
-life.
+- replica: the Raft core, guard, journal, snapshots and state, with a simulated driver and network.
+- store: complete stores, including the driver, RPC and files.
+- cluster: masters with controllers and the scheduler, and workers with pods.
+
+Each level turns a seed into one deterministic run.
 """
 
 from __future__ import annotations
@@ -18,9 +20,9 @@ from tests.simulation.story import Story
 
 
 class Life(Protocol):
-    """Describe one life.
+    """Result of one simulation run.
 
-    ``trace`` is a checksum over what happened when; ``figures`` can be added up over many lives.
+    ``trace`` is a checksum of the events and their times. ``figures`` are counters that can be summed across runs.
     """
 
     @property
@@ -35,4 +37,4 @@ LEVELS: dict[str, Callable[[int], Life]] = {
     "store": stores.run,
     "cluster": clusters.simulate,
 }
-SHARES = {"replica": 1, "store": 10, "cluster": 20}  # of how many seeds one is run at this level: they are slower
+SHARES = {"replica": 1, "store": 10, "cluster": 20}  # slower levels run only one in this many seeds

@@ -1,11 +1,10 @@
-"""Simulate a network in memory: byte streams with delay, resets and partitions, all drawn from one seeded random
-source.
+"""In-memory network of byte streams with delays, resets and partitions, driven by one seeded random generator.
 
-``SimNetwork`` is the wire; ``network.host(name, roles, address)`` is what one process gets: a rpc.network.Network whose
-peer identity is (name, roles). Time is trio's, so under a MockClock a second of delay costs nothing. A partition holds
-bytes back as TCP would: they arrive after ``heal``, unless the connection was reset meanwhile (``reset``, or
-``silence_seconds`` of partition, after which both ends see it broken). ``cut(a, b)`` cuts both ways, ``cut_one_way(a,
-b)`` only what a sends to b.
+``SimNetwork`` is the whole network. ``network.host(name, roles, address)`` returns one process's rpc.network.Network,
+whose peer identity is (name, roles). It uses trio's clock, so delays take no real time under a MockClock. Like TCP, a
+partition holds bytes back and delivers them after ``heal``, unless the connection was reset in the meantime. A
+connection is reset by ``reset`` or by a partition that lasts ``silence_seconds``. ``cut(a, b)`` blocks both directions,
+and ``cut_one_way(a, b)`` blocks only traffic from a to b.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from orchestr8.errors import Unavailable
 from orchestr8.rpc.network import StreamHandler
 from orchestr8.rpc.service import RpcPeer
 
-_BUFFER_BYTES = 256 * 1024  # a sender waits when so much is on its way
+_BUFFER_BYTES = 256 * 1024  # a sender blocks when this much is in flight
 
 
 class SimNetwork:
@@ -32,23 +31,23 @@ class SimNetwork:
         dial_seconds: float = 3.0,
         silence_seconds: float = 15.0,
     ) -> None:
-        """Set the bounds of one way's delay, and how long a connection attempt into a partition hangs."""
+        """``delay_seconds`` bounds the one-way delay. Connecting across a partition hangs for ``dial_seconds``."""
         self.random = random
         self.delay_seconds = delay_seconds
         self.dial_seconds = dial_seconds
         self.silence_seconds = silence_seconds
-        self._cut: dict[tuple[str, str], float] = {}  # direction -> since when
+        self._cut: dict[tuple[str, str], float] = {}  # direction -> time of the cut
         self._listeners: dict[str, tuple[SimHost, StreamHandler, trio.Nursery]] = {}
         self._streams: list[_Connection] = []
         self._ports = 40_000
-        self._slow: dict[tuple[str, str], tuple[float, float]] = {}  # direction -> until when, how much longer
-        self.trace = 0  # of what was sent when
+        self._slow: dict[tuple[str, str], tuple[float, float]] = {}  # direction -> (end time, extra delay)
+        self.trace = 0  # checksum of the time, direction and size of every send
 
     def host(self, name: str, roles: Iterable[str], address: str, identity: str = "") -> SimHost:
-        """Return what one process connects and serves with.
+        """Return the network interface of one process.
 
-        ``address`` is the ``host:port`` it may serve at; ``identity`` is the name in its certificate if that is not
-        ``name``, by which faults know it.
+        ``address`` is the ``host:port`` that it may listen on. Faults refer to it by ``name``. ``identity`` is the name
+        in its certificate, if that is different.
         """
         return SimHost(self, name, frozenset(roles), address, identity or name)
 
@@ -57,7 +56,7 @@ class SimNetwork:
         self._cut.setdefault((sender, receiver), trio.current_time())
 
     def mend_one_way(self, sender: str, receiver: str) -> None:
-        """Deliver what was held back, unless the silence was too long: then the connections are found broken."""
+        """Restore one direction and deliver the buffered bytes, or reset the connections if the cut was too long."""
         since = self._cut.pop((sender, receiver), None)
         if since is None:
             return
@@ -69,7 +68,7 @@ class SimNetwork:
                 connection.nudge()
 
     def slow(self, sender: str, receiver: str, extra_seconds: float, seconds: float) -> None:
-        """Delay everything that one sends to the other for a while."""
+        """Delay all traffic from ``sender`` to ``receiver`` by ``extra_seconds`` for the next ``seconds``."""
         self._slow[sender, receiver] = (trio.current_time() + seconds, extra_seconds)
 
     def cut(self, one: str, other: str) -> None:
@@ -82,7 +81,7 @@ class SimNetwork:
                 self.cut(name, other)
 
     def heal(self) -> None:
-        """End all cuts; connections that were silent for too long are found broken."""
+        """Restore all links, and reset the connections that were cut for too long."""
         now = trio.current_time()
         for connection in list(self._streams):
             since = [self._cut[way] for way in (connection.way, connection.way[::-1]) if way in self._cut]
@@ -94,13 +93,13 @@ class SimNetwork:
             connection.nudge()
 
     def reset(self, one: str, other: str) -> None:
-        """Break every connection between the two now."""
+        """Reset every connection between the two hosts."""
         for connection in list(self._streams):
             if set(connection.way) == {one, other}:
                 connection.reset()
 
     def kill(self, name: str) -> None:
-        """End the process of ``name``: its peers see resets, and nobody listens any more."""
+        """Simulate the exit of process ``name``: reset its connections and close its listeners."""
         for connection in list(self._streams):
             if name in connection.way:
                 connection.reset()
@@ -159,7 +158,7 @@ class SimNetwork:
 
 
 class SimHost:
-    """Implement rpc.network.Network with an identity."""
+    """Simulated rpc.network.Network with a fixed peer identity."""
 
     def __init__(self, network: SimNetwork, name: str, roles: frozenset[str], address: str, identity: str) -> None:
         self.name = name
@@ -205,12 +204,12 @@ class _Connection:
 
 
 class _Pipe:
-    """Carry one direction of a connection."""
+    """One direction of a connection."""
 
     def __init__(self, network: SimNetwork, sender: str, receiver: str) -> None:
         self._network = network
         self._way = (sender, receiver)
-        self._chunks: deque[tuple[float, bytes]] = deque()  # when it arrives, what; empty bytes end the stream
+        self._chunks: deque[tuple[float, bytes]] = deque()  # (arrival time, data); empty data means EOF
         self._bytes = 0
         self._arrival = 0.0
         self._changed = trio.lowlevel.ParkingLot()
@@ -255,7 +254,7 @@ class _Pipe:
                     await self._changed.park()
             else:
                 data = self._chunks[0][1]
-                if data:  # the end stays, so that every later call sees it, too
+                if data:  # keep the EOF marker, so that later calls see it too
                     self._chunks.popleft()
                     self._bytes -= len(data)
                     self.nudge()

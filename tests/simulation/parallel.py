@@ -1,4 +1,4 @@
-"""Run many seeds on all cores, in separate processes; the findings of each share are returned as soon as it is done."""
+"""Parallel runner that distributes batches of seeds over one process per core."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ import structlog
 
 from tests.simulation.levels import LEVELS
 
-_SHARE_SEEDS = 4  # what a process takes at a time
-_STORY_LINES = 60  # of a failing seed; the whole one comes with the replay
+_SHARE_SEEDS = 4  # seeds per batch
+_STORY_LINES = 60  # lines shown for a failing seed; a replay prints the full log
 
 
 @dataclass
 class Found:
-    """Hold the findings.
+    """Results of a set of seeds.
 
-    ``failed`` maps a seed to what to print; ``trace`` is equal for the same seeds and the same code.
+    ``failed`` maps each failing seed to its report. ``trace`` is the same for the same seeds and the same code.
     """
 
     seeds: int = 0
@@ -44,15 +44,12 @@ def cores() -> int:
 
 
 def be_quiet() -> None:
-    """Switch logging off, because simulated masters have much to complain about."""
+    """Disable logging, because injected faults make the simulated masters very noisy."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
 
 
 def run_share(level: str, seeds: range) -> Found:
-    """Run seeds in this process.
-
-    Every kind of exception counts as a failure, because no simulated life may raise any.
-    """
+    """Run seeds in this process. Any exception counts as a failure of its seed."""
     findings = Found(seeds=len(seeds))
     for seed in seeds:
         try:
@@ -66,7 +63,7 @@ def run_share(level: str, seeds: range) -> Found:
 
 
 def run_many(level: str, seeds: range, processes: int) -> Iterator[Found]:
-    """Return the findings of each share, in the order in which they are done."""
+    """Yield the results of each batch as it finishes."""
     shares = [seeds[start : start + _SHARE_SEEDS] for start in range(0, len(seeds), _SHARE_SEEDS)]
     with ProcessPoolExecutor(processes, multiprocessing.get_context("spawn"), initializer=be_quiet) as pool:
         for done in as_completed([pool.submit(run_share, level, share) for share in shares]):

@@ -1,9 +1,9 @@
-"""Run trio so that one seed gives one life, with its scheduler, its clock and the garbage collector under control.
+"""Deterministic trio runner that controls the scheduler, the clock and the garbage collector.
 
-trio shuffles the tasks that are ready together; seeded, it does so in the same way each time. It takes equal deadlines
-in the order of the scopes' addresses in memory, and the tasks of a cancelled scope in that of theirs; here the order is
-that of their creation. A garbage collector that ran at its own time would close forgotten async generators through
-trio's queue, and thereby change the shuffling.
+Three sources of nondeterminism are removed. trio shuffles runnable tasks, so its random generator is seeded. trio
+orders equal deadlines and the tasks of a cancelled scope by memory address, so creation order is used instead. The
+garbage collector would finalise abandoned async generators through trio's run queue at arbitrary times and change the
+shuffle, so it is disabled.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class _InOrder(dict[object, None]):
-    """Offer what trio needs of a set, in the order of insertion."""
+    """An insertion-ordered set, with only the methods that trio uses."""
 
     add = dict.setdefault
     remove = dict.__delitem__
@@ -49,7 +49,7 @@ def run(life: Callable[[], Awaitable[T]], seed: int) -> T:
 
 
 def _in_order_of_coming() -> Callable[[object], int]:
-    """Return a replacement for ``id`` where trio breaks ties by it."""
+    """Return a deterministic replacement for ``id``, which trio uses to break ties."""
     numbers: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
     count = itertools.count()
 

@@ -1,6 +1,6 @@
-"""A cluster that is installed on a VM as the README says, and kubectl for it.
+"""A cluster installed on a VM by following the README, with kubectl helpers.
 
-kubectl and curl run on this machine, inside the VMs' network namespace, where they do not pay for emulation.
+kubectl and curl run on this machine inside the VMs' network namespace, which avoids the cost of emulation.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def is_ready(item: Object) -> bool:
 
 @contextlib.contextmanager
 def installed(release: str, architecture: str) -> Iterator[Cluster]:
-    """Boot a VM, copy the binary to it, and type the README's first command."""
+    """Boot a VM, copy the binary to it, and run the README's first command."""
     image, binary = images.build(release, architecture), dist.built(architecture)
     with qemu.network() as network, qemu.booted(network, image) as vm:
         vm.copy(binary, "/root/orchestr8")
@@ -108,7 +108,7 @@ class Cluster:
         self.kubectl("patch", "clustersettings", "cluster", "--type=merge", "-p", json.dumps({"spec": spec}))
 
     def list(self, resource: str, namespace: str = "default", **query: str) -> list[Object]:
-        """Return nodes or pods, and wait if the API does not answer at the moment."""
+        """List nodes or pods, retrying while the API is unavailable."""
         path = resource if resource == "nodes" else f"namespaces/{namespace}/{resource}"
         request = [*_CURL, "--fail", f"http://127.0.0.1:8080/api/v1/{path}?{urlencode(query)}"]
         answer = until("the API answers", lambda: self.vm.network.run(*request, check=False).stdout)
@@ -139,13 +139,13 @@ class Cluster:
         return log
 
     def get(self, port: int, path: str = "/", host: str = "") -> tuple[int, str]:
-        """Return the status and body of one HTTP request to the VM, on a new connection. Status 0 means no answer."""
+        """Return the status and body of one HTTP request to the VM, on a new connection. Status 0 means no response."""
         options = ["--write-out", "%{http_code}", *(["--header", f"Host: {host}"] if host else [])]
         output = self.vm.network.run(*_CURL, *options, f"http://{self.vm.address}:{port}{path}", check=False).stdout
         return int(output[-3:]), output[:-3]
 
     def problems(self) -> list[str]:
-        """Return the reasons of the problems that `orchestr8 status` lists, except that an emulated disk is slow."""
+        """Return the problem reasons from `orchestr8 status`, except SlowDisk, which emulation causes."""
         listed = json.loads(self.vm.attempt("orchestr8 status -o json").stdout)["problems"]
         return [each["reason"] for each in listed if each["reason"] != "SlowDisk"]
 

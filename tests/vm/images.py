@@ -51,7 +51,7 @@ _FILES = {
     "etc/fstab": "/dev/nvme0n1 / ext4 rw,errors=remount-ro 0 0\n",
     "etc/hosts": "127.0.0.1 localhost\n",
     "etc/machine-id": "",
-    # The last byte of the MAC address selects the IP address. The gateway leads nowhere.
+    # The last byte of the MAC address selects the IP address. The gateway has no uplink.
     **{
         f"etc/systemd/network/10-vm{number}.network": (
             f"[Match]\nMACAddress=52:54:00:00:00:0{number}\n"

@@ -34,7 +34,7 @@ def ingress_enabled(cluster: Cluster) -> Iterator[None]:
 
 
 def assert_serves_only(cluster: Cluster, host: str, page: str) -> None:
-    """Wait for the first answer for ``host``. From then on, every request must get the right answer."""
+    """Wait until ``host`` is served, then check that every request gets the correct response."""
     until(f"the proxy serves {host}", lambda: cluster.get(80, host=host)[0] == 200)
     until("only the current proxy process listens", lambda: len(listening_proxies(cluster)) == 1)
     for _ in range(REQUESTS):

@@ -20,7 +20,7 @@ from tests.vm.images import Image
 T = TypeVar("T")
 
 GATEWAY = "192.0.2.1"
-# Emulation is twenty to fifty times slower than hardware, so deadlines only catch what never finishes.
+# Emulation is twenty to fifty times slower than hardware, so timeouts only catch hangs.
 TIMEOUT_SECONDS = 900
 
 _POLL_SECONDS = 2.0
@@ -156,7 +156,7 @@ class Vm:
         _kill(self._ssh_master)
 
     def reboot(self) -> None:
-        """Shut down in order, as `systemctl reboot` does, and boot again."""
+        """Shut down cleanly with `systemctl reboot`, and boot again."""
         assert self._qemu is not None
         self.attempt("systemctl reboot")  # the connection may close before the exit code arrives
         self._qemu.wait(TIMEOUT_SECONDS)
@@ -200,7 +200,7 @@ def _qemu(image: Image, *, kvm: bool, kernel_options: str) -> list[str]:
 
 @functools.cache
 def _kvm_works(image: Image) -> bool:
-    """Boot the kernel without a disk until it panics: on nested hosts /dev/kvm may exist and still run nothing."""
+    """Probe KVM by booting the kernel until it panics. On nested hosts, /dev/kvm may exist but not work."""
     if image.architecture != platform.machine() or not os.access("/dev/kvm", os.W_OK):
         return False
     command = [*_qemu(image, kvm=True, kernel_options="panic=-1"), "-serial", "stdio"]

@@ -1,4 +1,4 @@
-"""What containers may do under AppArmor and Podman 5."""
+"""Tests of container confinement under AppArmor and Podman 5."""
 
 from __future__ import annotations
 

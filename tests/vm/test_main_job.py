@@ -1,4 +1,4 @@
-"""The main job on a stock Debian 13: install, deploy the example, change its Ingress three times, and reboot."""
+"""End-to-end tests on stock Debian 13: install, deploy the example, change its Ingress three times, and reboot."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A second node over the kernel's WireGuard, and a NetworkPolicy between the nodes."""
+"""Test of pod traffic between two nodes over kernel WireGuard, with a NetworkPolicy."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.vm.qemu import Vm, until
 
 @pytest.fixture
 def second(cluster: Cluster) -> Iterator[Vm]:
-    """A worker that joins with the line that `orchestr8 token create` prints, and leaves again."""
+    """A second worker, joined with the command that `orchestr8 token create` prints and removed afterwards."""
     with qemu.booted(cluster.vm.network, images.build("trixie", platform.machine()), number=2) as vm:
         vm.copy(dist.built(), "/root/orchestr8")
         (line,) = re.findall(r"orchestr8 join .*", cluster.vm.run("orchestr8 token create"))

@@ -1,4 +1,4 @@
-"""One restricted pod behind a Service on each other platform."""
+"""Smoke test of one restricted pod behind a Service on each of the other supported platforms."""
 
 from __future__ import annotations
 

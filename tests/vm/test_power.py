@@ -1,4 +1,4 @@
-"""An orderly shutdown, and a power cut while Podman 5 starts pods."""
+"""Tests of a graceful shutdown, and of a power cut while Podman 5 is starting pods."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_pods_start_after_a_power_cut_in_the_middle_of_their_start(cluster: Clus
     count = "$(ls -d /var/lib/containers/storage/overlay-containers/*/ 2>/dev/null | wc -l)"
     until("Podman has no containers", lambda: vm.run(f"echo {count}") == "0")
     node_port = service("cut", {"port": 80, "targetPort": 8080, "nodePort": 30081}, type="NodePort")
-    # Two pods get a head start, so that the cut meets both containers and sandboxes that are being created.
+    # Start two pods early, so that the cut interrupts the creation of both containers and sandboxes.
     cluster.apply(node_port, deployment("cut", replicas=2, containers=[web_container()]))
     vm.run("until pgrep -x pause; do sleep 0.1; done")
     cluster.kubectl("scale", "deployment/cut", f"--replicas={REPLICAS}")

@@ -1,4 +1,4 @@
-"""Limits, weights, OOM kills, swap and eviction, with cgroup v2 under systemd."""
+"""Tests of limits, weights, OOM kills, swap and eviction, with cgroup v2 under systemd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A stalled Podman, and a master that needs longer to start than its unit allows."""
+"""Tests of a stalled Podman, and of a master whose startup exceeds its unit's timeout."""
 
 from __future__ import annotations
 

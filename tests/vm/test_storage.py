@@ -1,4 +1,4 @@
-"""Claims and NFS volumes."""
+"""Tests of PersistentVolumeClaims and NFS volumes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`uninstall --all` on a host with running pods. It ends the shared cluster, so this file runs last."""
+"""Test of `uninstall --all` on a host with running pods. It destroys the shared cluster, so it runs last."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""``python -m tests.bench.api [--output FILE] [--quick] [--only NAME,...]``: what the API of three masters can do.
+"""Benchmark the API of three masters: ``python -m tests.bench.api [--output FILE] [--quick] [--only NAME,...]``.
 
-Root, the Debian packages of the Makefile, and a machine that does nothing else. Parts: requests (get, list, create and
-patch as fast as they go), paced (the same at 50 requests a second, as people and their tools ask), watches (how soon a
-change reaches who watches, and what a watch costs), reconnects (500 clients at once), services (what a new one costs
-beside many), against (the processor time of requests and watch events beside Kubernetes' own API server, in turns).
+Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine. Parts: requests (maximum get,
+list, create and patch throughput), paced (latency at 50 requests per second, a typical load from users and tools),
+watches (event latency and the cost of a watch), reconnects (500 clients at once), services (the cost of a new Service
+when many exist), against (CPU time per request and watch event, interleaved with kube-apiserver).
 
-To see what a change does to one kind of request, in half a minute (``make kubernetes-server`` once before):
-``--quick --only against --rows "create pod"``; the rows are get pod, create pod, create ConfigMap, patch pod, list 500
-pods, watch event, and a part of a name will do.
+To measure one kind of request in half a minute, run ``make kubernetes-server`` once and then pass
+``--quick --only against --rows "create pod"``. The rows are: get pod, create pod, create ConfigMap, patch pod, list 500
+pods, watch event. Any substring of a name matches.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _PODS_THERE = 5_000
 
 
 def with_masters(run: Run, seconds: float, watchers: tuple[int, ...]) -> list[str]:
-    """Three masters without workers. Returns what was left behind."""
+    """Run the parts that need three masters and no workers. Return any leaked resources."""
     lab = Lab(hosts=["m1", "m2", "m3"])
     with lab, Cluster(lab, ["m1", "m2", "m3"], []) as cluster, Inside(lab.segment) as inside:
         cluster.start_masters()
@@ -47,7 +47,7 @@ def with_masters(run: Run, seconds: float, watchers: tuple[int, ...]) -> list[st
 
 
 def _fill(ask: Requests) -> None:
-    """Pods that no scheduler of ours looks at, so that nothing else goes on."""
+    """Create pods that name another scheduler, so that they cause no background work."""
     for number in range(_PODS_THERE):
         labels = {"app": f"app-{number % 50}"}
         containers = [{"name": "c", "image": "registry.example/app:1", "env": [{"name": "PORT", "value": "8080"}]}]

@@ -1,9 +1,9 @@
-"""The same requests to our leader of three masters and to Kubernetes' own API server, in turns.
+"""Comparison of the leader of three masters with kube-apiserver, using the same requests in alternating rounds.
 
-What is compared is the processor time that the serving process takes for a request: it hardly changes with what else
-runs on the machine, unlike rates. Both are asked with the token of a service account that may do everything, over TLS
-and kept connections. Beside it is what all processes took together: three masters, or kube-apiserver with etcd.
-What one client waits is also measured at a cluster of one master, which like the peer's one etcd copies nothing.
+The main metric is the serving process's CPU time per request, which unlike throughput barely depends on other load.
+Both servers are called with a cluster-admin service account token over keep-alive TLS connections. The total CPU time
+of all processes (three masters, or kube-apiserver and etcd) is also reported. Single-client latency is also measured on
+a single master, which, like kube-apiserver's single etcd member, does not replicate.
 """
 
 from __future__ import annotations
@@ -44,8 +44,11 @@ _MERGE = "application/merge-patch+json"
 
 @dataclass(frozen=True)
 class _Row:
-    """``path`` and ``body``: @ stands for the client, # for a number that is another each time. Targets are for the
-    processor time of 32 clients, and for what one client waits."""
+    """One kind of request.
+
+    In ``path`` and ``body``, @ is replaced by the client number and # by a unique number. ``target_ms`` is for CPU time
+    with 32 clients, and ``alone_target_ms`` is for latency with one client.
+    """
 
     name: str
     method: str
@@ -74,7 +77,7 @@ _EVENT, _EVENT_TARGET_US = "watch event", 40.0
 
 @dataclass
 class _Side:
-    """A server under the same load. ``pids``: of the serving process first, then of the others that help it."""
+    """One of the compared servers. ``pids`` lists the serving process first, then its supporting processes."""
 
     lab: Lab
     inside: Inside
@@ -126,14 +129,14 @@ class _Side:
         return text
 
     def cpu(self) -> tuple[float, float]:
-        """Seconds of the serving process, and of all."""
+        """Return the CPU seconds of the serving process and of all processes."""
         each = [own_cpu_seconds(pid) for pid in self.pids]
         return each[0], sum(each)
 
 
 @dataclass
 class _Costs:
-    """By round."""
+    """CPU time per request, with one value per round."""
 
     server: list[float] = field(default_factory=list)
     everybody: list[float] = field(default_factory=list)
@@ -144,7 +147,7 @@ class _Costs:
 
 
 def measure(run: Run, rows: str, seconds: float, rounds: int) -> list[str]:
-    """``rows``: those whose name has this in it. Returns what was left behind."""
+    """Measure the rows whose name contains ``rows``. Return any leaked resources."""
     lab = Lab(hosts=["m1", "m2", "m3", "k1", "s1"])
     with lab, Cluster(lab, ["m1", "m2", "m3"], []) as cluster, Inside(lab.segment) as inside, ExitStack() as stack:
         server = Server(lab.folder / "kubernetes", lab["k1"].ip)
@@ -190,7 +193,7 @@ def _requests(ours: _Side, theirs: _Side, rows: Sequence[_Row], seconds: float, 
 
 
 def _alone(sides: Sequence[_Side], row: _Row, seconds: float, rounds: int) -> Figure:
-    """``sides``: three masters, the peer, one master."""
+    """Measure single-client latency. ``sides`` are three masters, kube-apiserver and one master."""
     taken: list[list[float]] = [[] for _ in sides]
     with ExitStack() as stack:
         clients = [stack.enter_context(side.clients(1)) for side in sides]
@@ -202,7 +205,7 @@ def _alone(sides: Sequence[_Side], row: _Row, seconds: float, rounds: int) -> Fi
 
 
 def _events(ours: _Side, theirs: _Side, rounds: int) -> Figure:
-    """Each change has reached everybody before the next one, whose own cost is part of what is measured."""
+    """Measure CPU time per watch event, including the write. Each change reaches all watchers before the next."""
     costs = _Costs(), _Costs()
     with ExitStack() as stack:
         programs = []
@@ -227,7 +230,7 @@ def _figure(name: str, unit: str, costs: tuple[_Costs, _Costs], target: float) -
 
 
 def _make(ask: Requests, path: str, body: object) -> None:
-    """Unless it is there: a controller may be quicker."""
+    """Create the object unless a controller has already created it."""
     try:
         ask("POST", path, body)
     except Refused as error:

@@ -1,6 +1,6 @@
-"""Clients with a kept connection each, in one thread: each asks again as soon as it has its answer.
+"""Single-threaded closed-loop load generator with one keep-alive connection per client.
 
-It costs little itself, and whoever measures a server can look at it when all connections are there and warm.
+It has little overhead, and lets the caller start measuring after all connections are open and warm.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _PATIENCE_SECONDS = 30
 
 
 class Clients:
-    """``connected``: TLS sockets to the same server. Closes them at the end of the ``with`` block."""
+    """Clients on the TLS sockets ``connected``, which are closed at the end of the ``with`` block."""
 
     def __init__(self, connected: Sequence[ssl.SSLSocket]) -> None:
         self._sockets = connected
@@ -35,8 +35,11 @@ class Clients:
             each.close()
 
     def ask(self, request: Callable[[int, int], bytes], seconds: float) -> list[float]:
-        """Seconds that each answer took. ``request``: by client and by a number that is another each time. Raises
-        AssertionError for a refusal."""
+        """Send requests for ``seconds`` and return each latency in seconds.
+
+        ``request`` builds a request from the client number and a sequence number. Raise AssertionError on an error
+        status.
+        """
         taken: list[float] = []
         asked = [0.0] * len(self._sockets)
         answers = [bytearray() for _ in self._sockets]
@@ -69,7 +72,7 @@ class Clients:
 
 
 def _receive(connection: ssl.SSLSocket, answer: bytearray) -> None:
-    """Everything that is there."""
+    """Append all available data to ``answer``."""
     while True:
         try:
             data = connection.recv(262_144)
@@ -85,7 +88,7 @@ def _is_whole(answer: bytearray) -> bool:
         return False
     if length := _LENGTH.search(answer, 0, head + 2):
         return len(answer) >= head + 4 + int(length[1])
-    return answer.endswith(b"\r\n0\r\n\r\n")  # sent in chunks
+    return answer.endswith(b"\r\n0\r\n\r\n")  # chunked encoding
 
 
 def connect(context: ssl.SSLContext, host: str, port: int) -> ssl.SSLSocket:

@@ -1,5 +1,4 @@
-"""Fifty requests a second, each due at its time: what somebody waits who is not the only one, and asks no faster for
-being answered slowly."""
+"""Open-loop latency benchmark: 50 requests per second on a fixed schedule, regardless of response times."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ def measure(way: Way, seconds: float) -> list[Figure]:
 
 
 def _ask(way: Way, path: str, seconds: float) -> list[float]:
-    """Milliseconds from when each request was due to the last byte of its answer."""
+    """Return the milliseconds from each request's scheduled time to the last byte of its response."""
     taken: list[float] = []
     count, begin = int(seconds * _PER_SECOND), time.monotonic() + 0.5
 

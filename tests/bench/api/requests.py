@@ -1,4 +1,4 @@
-"""Requests as fast as they are answered, by a client in C, with 1 and 32 connections to the leader."""
+"""Maximum request throughput of the leader, measured by wrk with 1 and 32 connections."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from tests.cluster.cluster import API_PORT, Cluster
 
 _CLIENTS = (1, 32)
 _NEW = '{"metadata":{"name":"@"},"spec":{"schedulerName":"nobody","containers":[{"name":"c","image":"i:1"}]}}'
-_OTHER_PODS = "/api/v1/namespaces/kube-public/pods"  # so that the lists keep their length
+_OTHER_PODS = "/api/v1/namespaces/kube-public/pods"  # another namespace, so that the lists do not grow
 _LABELS = '{"metadata":{"labels":{"changed":"#"}}}'
 
 
 def measure(cluster: Cluster, seconds: float) -> list[Figure]:
-    """Each beside a request that is answered without looking at any object."""
+    """Measure each kind of request, with GET /livez as a baseline that reads no objects."""
     leader = cluster.leader()
     url = next(f"https://{host.ip}:{API_PORT}" for host in cluster.masters if host.name == leader)
     bearer = (("Authorization", f"Bearer {token(cluster)}"),)
@@ -28,7 +28,7 @@ def measure(cluster: Cluster, seconds: float) -> list[Figure]:
             "get": wrk.Load(url, "GET", f"{PODS}/there-0@", "", bearer),
             "list of 500 pods": wrk.Load(url, "GET", f"{PODS}?limit=500", "", bearer),
             "list of 5,000 pods": wrk.Load(url, "GET", f"{PODS}?resourceVersion=0", "", bearer),
-            # By names of its own: what is there already is refused, and not counted.
+            # Use unique names, because duplicates are rejected and not counted.
             "create": wrk.Load(url, "POST", _OTHER_PODS, _NEW, json, fresh=f"new-{clients}-"),
             "patch": wrk.Load(url, "PATCH", f"{PODS}/there-0@", _LABELS, merge),
         }

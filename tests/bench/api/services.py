@@ -1,4 +1,4 @@
-"""Measure what a new Service costs the leader, its controllers included, beside few others and beside many."""
+"""Benchmark of the leader's CPU time per new Service, including controllers, with few and many existing Services."""
 
 from __future__ import annotations
 

@@ -1,11 +1,16 @@
-"""Many watches in one process: ``python -m tests.bench.api.watchers KUBECONFIG SERVER,SERVER,... COUNT``.
+"""Many watchers in one process: ``python -m tests.bench.api.watchers KUBECONFIG SERVER,SERVER,... COUNT``.
 
-Each watches a ConfigMap of its own. Prints ``made`` when those are there, begins to watch at the next line of its
-standard input and prints ``ready`` when all do; then obeys further lines and answers each with a line of JSON, until
-they end: ``own RATE SECONDS`` changes objects in turn; ``together`` lets all watch the whole namespace instead, where
-``change TIMES`` then changes one object, each time after the last change has reached all; ``reconnect`` closes and
-opens everything, ``resume`` does so with the session tickets of the connections before.
-Nothing is parsed but the moment that each change carries in its text.
+Each watcher watches its own ConfigMap. The program prints ``made`` once the ConfigMaps exist, starts the watches after
+the next line on stdin, and prints ``ready`` once all are open. It then reads commands until EOF and prints one line of
+JSON for each:
+
+- ``own RATE SECONDS`` changes the objects round-robin.
+- ``together`` switches all watchers to the whole namespace.
+- ``change TIMES`` changes one object repeatedly, each time waiting until all watchers have received the change.
+- ``reconnect`` closes and reopens all connections.
+- ``resume`` does the same with TLS session tickets.
+
+Only the timestamp embedded in each change is parsed.
 """
 
 from __future__ import annotations
@@ -27,11 +32,11 @@ from tests.cluster.api import QUICK_CURVE
 
 _CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 _MOMENT = re.compile(rb'"at":"([0-9.]+)"')
-_AT_ONCE = 16  # writers of the first objects, and connections being opened, but for ``reconnect``
+_AT_ONCE = 16  # concurrent writers during setup, and concurrent connection attempts except in ``reconnect``
 
 
 class Client:
-    """One kept connection without a library around it."""
+    """Minimal HTTP client with one keep-alive connection."""
 
     def __init__(self, context: ssl.SSLContext, server: str, session: ssl.SSLSession | None = None) -> None:
         self.session = session
@@ -54,7 +59,7 @@ class Client:
         return bytes(await self._stream.receive_some(65_536))
 
     async def ask(self, method: str, path: str, body: str = "", content_type: str = "application/json") -> None:
-        """A whole exchange. Raises AssertionError for a refusal."""
+        """Send a request and read the whole response. Raise AssertionError on an error status other than 409."""
         await self.send(method, path, body, content_type)
         answer = await self.receive()
         while b"\r\n\r\n" not in answer:
@@ -77,7 +82,7 @@ class Client:
 
 
 class Heard:
-    """How many seconds after its change each of ``wanted`` messages came."""
+    """Collector of the delivery delays, in seconds, of ``wanted`` events."""
 
     def __init__(self, wanted: int) -> None:
         self._wanted = wanted
@@ -117,7 +122,7 @@ class Watchers:
                 nursery.start_soon(make, first)
 
     async def watch(self, at_once: int = _AT_ONCE, *, together: bool = False, resume: bool = False) -> float:
-        """Everybody anew. Seconds until the last one is watching."""
+        """Reopen all watches and return the seconds until the last one is open."""
         for client in self._clients:
             if resume:
                 client.take_ticket()
@@ -135,7 +140,7 @@ class Watchers:
         news = "watch=true&sendInitialEvents=false&resourceVersionMatch=NotOlderThan"
         answer = b""
         async with limiter:
-            while not answer:  # a master has only so many handshakes under way: as any client, come again
+            while not answer:  # masters limit concurrent handshakes, so retry like a real client
                 try:
                     await client.send("GET", f"{_CONFIG_MAPS}?{news}{chosen}")
                     answer = await client.receive()
@@ -146,13 +151,13 @@ class Watchers:
         self._nursery.start_soon(self._listen, client)
 
     async def _listen(self, client: Client) -> None:
-        with contextlib.suppress(trio.ClosedResourceError):  # by ``watch``, which opens another
+        with contextlib.suppress(trio.ClosedResourceError):  # closed by ``watch``, which then reconnects
             while data := await client.receive():
                 for sent in _MOMENT.findall(data):
                     self._heard.add(trio.current_time() - float(sent))
 
     async def change(self, number: int) -> float:
-        """Seconds that the write itself took."""
+        """Change one object and return the duration of the write in seconds."""
         began = trio.current_time()
         body = json.dumps({"data": {"at": f"{began:.6f}"}})
         await self._writer.ask("PATCH", f"{_CONFIG_MAPS}/watched-{number}", body, "application/merge-patch+json")

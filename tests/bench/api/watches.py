@@ -1,4 +1,4 @@
-"""How soon a change reaches those who watch, and what a watch costs a master. The watchers are watchers.py."""
+"""Benchmarks of watch event latency and the cost of a watch to a master. The clients are in watchers.py."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _RECONNECT_TARGET_SECONDS = 2.0
 
 
 def delivered(cluster: Cluster, seconds: float, counts: tuple[int, ...]) -> list[Figure]:
-    """Every watcher has an object of its own, as tools that wait for one have; then all watch the same."""
+    """Measure with one object per watcher, as `kubectl wait` does, and then with all watching the same objects."""
     figures = []
     for count in counts:
         with start_watchers(cluster.lab, cluster.kubeconfig, _servers(cluster), count) as program:
@@ -49,7 +49,7 @@ def delivered(cluster: Cluster, seconds: float, counts: tuple[int, ...]) -> list
 
 
 def reconnected(cluster: Cluster) -> list[Figure]:
-    """All connections break at once; meanwhile somebody else goes on asking."""
+    """Measure a simultaneous reconnect of all watchers while another client keeps sending requests."""
     with start_watchers(cluster.lab, cluster.kubeconfig, _servers(cluster), _RECONNECTING) as program:
         begin(program)
         found = {" with their tickets": order(program, "resume"), "": order(program, "reconnect")}
@@ -66,7 +66,7 @@ def reconnected(cluster: Cluster) -> list[Figure]:
 
 
 def _memory(cluster: Cluster) -> float:
-    """MB of all masters together: watches are spread over them."""
+    """Return the total PSS of all masters in MB, because the watches are spread over them."""
     return sum(memory_mb(process.inner_pid)["pss"] for process in cluster.processes.values())
 
 
@@ -75,7 +75,7 @@ def _servers(cluster: Cluster) -> list[str]:
 
 
 def start_watchers(lab: Lab, kubeconfig: Path, servers: Sequence[str], count: int) -> subprocess.Popen[bytes]:
-    """watchers.py, spread over the servers. Returns when the objects are there and nobody watches yet."""
+    """Start watchers.py against ``servers``. Return when the objects exist, before any watch is open."""
     command = [sys.executable, "-m", "tests.bench.api.watchers", str(kubeconfig), ",".join(servers), str(count)]
     program = lab.popen_outside(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=None, cwd=ROOT)
     _expect(program, "made")

@@ -1,11 +1,11 @@
-"""``python -m tests.bench.node [--output FILE] [--quick] [--only NAME,...]``: what one node does, and what it costs.
+"""Benchmark a single node: ``python -m tests.bench.node [--output FILE] [--quick] [--only NAME,...]``.
 
-Root, the Debian packages of the Makefile, and a machine that does nothing else. Pods are bound to one worker, so that
-neither the scheduler nor a second node helps; beside them stands bare Podman on the same worker. Parts: links (network
-set-up of a pod), starts (pods a second), memory (a worker with 0, 50 and 110 pods), rules (how soon a change of one
-Service takes packets), requests (through a Service and to the pod directly), moves (a load balancer's address), names
-(the cluster's DNS asked by a pod), policies (how soon a change of network policies is in force), records (a day
-of usage, a search in a log), proxy (requests through the ingress proxy), hosts (a change among 1,000 hosts).
+Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine. Pods are bound directly to one
+worker, to exclude the scheduler and other nodes. The baseline is plain Podman on the same worker. Parts: links (pod
+network setup), starts (pods per second), memory (a worker with 0, 50 and 110 pods), rules (time to apply a Service
+change), requests (through a Service and directly to the pod), moves (load balancer address failover), names (cluster
+DNS queries from a pod), policies (time to apply a network policy change), records (a day of usage history, and log
+search), proxy (requests through the ingress proxy), hosts (an Ingress change among 1,000 hosts).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _PARTS = ("links", "rules", "requests", "names", "policies", "records", "proxy",
 
 
 def with_one_worker(run: Run, repetitions: int) -> list[str]:
-    """One master and one worker with Podman. Returns what was left behind."""
+    """Run the parts that need one master and one Podman worker. Return any leaked resources."""
     lab = Lab(hosts=["m1", "w1"], registry=True)
     with lab, Cluster(lab, ["m1"], ["w1"]) as cluster, Inside(lab.segment) as inside:
         registry.start(lab)
@@ -42,7 +42,7 @@ def with_one_worker(run: Run, repetitions: int) -> list[str]:
 
 
 def with_addresses(run: Run, repetitions: int) -> list[str]:
-    """Three masters and two workers. Returns what was left behind."""
+    """Run the address failover part on three masters and two workers. Return any leaked resources."""
     left: list[str] = []
 
     def measure() -> list[Figure]:

@@ -1,6 +1,7 @@
-"""``python http_server.py PORT...``: the smallest HTTP server, so that the way to it is what takes time.
+"""Minimal HTTP server, so that the network path dominates the timings: ``python http_server.py PORT...``.
 
-One process, epoll, one fixed answer; closes when the client asks for it. Needs only the standard library.
+A single process uses epoll to send a fixed response, and closes the connection if the client requests it. It needs only
+the standard library.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Measure how long a pod's network set-up takes: link, address and routes into a namespace, without Podman around it.
+"""Benchmark of pod network setup (link, IP address and routes in a namespace), without Podman.
 
-Beside it what Podman's own bridge adds to the start of the same container.
+The baseline is the time that Podman's own bridge network adds to the start of a container.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def measure(repetitions: int) -> list[Figure]:
 
 
 def _attached(host: Host) -> tuple[list[float], list[float]]:
-    """Milliseconds of each ``attach`` and ``detach`` on a node's real network, asked from outside it."""
+    """Return the milliseconds of each ``attach`` and ``detach`` on a node's real network, timed from outside."""
     pids = [host.popen(["unshare", "--net", "sleep", "300"]) for _ in range(_PODS)]
     driver = host.popen(
         [sys.executable, "-m", agent.__name__, STATE_FOLDER], stdin=subprocess.PIPE, stdout=subprocess.PIPE
@@ -75,6 +75,6 @@ def _attached(host: Host) -> tuple[list[float], list[float]]:
 
 
 def _inner_pid(pid: int) -> int:
-    """Return the pid as the node itself sees it."""
+    """Return the PID as seen in the node's PID namespace."""
     with open(f"/proc/{pid}/status") as status:
         return int(next(line for line in status if line.startswith("NSpid:")).split()[-1])

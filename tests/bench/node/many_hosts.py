@@ -1,7 +1,7 @@
-"""Measure how soon a change is served among 1,000 hosts with 200 certificates, and what the proxy then holds.
+"""Benchmark of Ingress update latency and proxy memory with 1,000 hosts and 200 certificates.
 
-The certificates are as large as a public authority's: RSA with 2048 bits, and an issuer in each chain. A change is a
-new Ingress, from its POST until the worker's port 80 answers for its host.
+The certificates are as large as those of a public CA: 2048-bit RSA, with an issuer in each chain. Latency runs from the
+POST of a new Ingress until the worker serves its host on port 80.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ HOSTS, CERTIFICATES = 1_000, 200
 _IN_DEFAULT = "/api/v1/namespaces/default"
 _INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 _CONFIG = "/api/v1/namespaces/kube-system/secrets/orchestr8-ingress-haproxy"
-_QUIET_SECONDS = 2.0  # a proxy rests for a second after each change
+_QUIET_SECONDS = 2.0  # the proxy waits a second between reloads
 _PEM = serialization.Encoding.PEM
 
 
@@ -94,7 +94,7 @@ def _host(number: int) -> str:
 
 
 def _ingress(number: int) -> dict[str, Any]:
-    """Its answer on port 80 is a redirect, for which it needs no pod."""
+    """Return an Ingress that redirects on port 80, so that it needs no pod."""
     backend = {"service": {"name": f"site-{number % HOSTS}", "port": {"number": 80}}}
     rule = {"host": _host(number), "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}
     spec = {"rules": [rule], "tls": [{"hosts": [_host(number)], "secretName": f"tls-{number % CERTIFICATES}"}]}
@@ -108,7 +108,7 @@ def _certificate(hosts: list[str], key: rsa.RSAPrivateKey, issuer_key: rsa.RSAPr
     builder = x509.CertificateBuilder(
         issuer, name, key.public_key(), x509.random_serial_number(), now, now + dt.timedelta(days=90)
     ).add_extension(x509.SubjectAlternativeName([x509.DNSName(each) for each in hosts]), critical=False)
-    # As much that cannot be compressed as the two signed timestamps of a public certificate.
+    # Incompressible padding, the size of the two signed certificate timestamps in a public certificate.
     stamps = x509.UnrecognizedExtension(x509.ObjectIdentifier("2.999.1"), os.urandom(240))
     return builder.add_extension(stamps, critical=False).sign(issuer_key, hashes.SHA256()).public_bytes(_PEM)
 

@@ -1,6 +1,6 @@
-"""Memory of a worker with 0, 50 and 110 pods: its own process, its Podman service, and the keepers of its containers.
+"""Benchmark of worker memory with 0, 50 and 110 pods: the worker, its Podman service, conmon and catatonit.
 
-Program text that processes share is counted once in all (PSS). The pods' own processes are not the worker's.
+Memory is measured as PSS, so shared pages count only once. The pods' own processes are excluded.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def measure(cluster: Cluster, way: Way) -> list[Figure]:
 
 
 def _keepers_mb(worker: Host) -> float:
-    """conmon of every container, catatonit of every pod."""
+    """Return the total PSS of each container's conmon and each pod's catatonit."""
     total = 0.0
     for pid in worker.processes():
         words = command_line(pid)

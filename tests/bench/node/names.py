@@ -1,9 +1,6 @@
-"""Measure how fast a node answers names.
+"""Benchmark of a node's DNS server with 1,000 Services, queried from a pod's network namespace.
 
-Questions go from a pod's namespace to its node's DNS, which knows 1,000 Services.
-
-One after the other, each of another name than before (answers are made) and the same again (answers are ready); 16 at a
-time; and, beside them, a program that only sends each datagram back, over the same link.
+Uncached and cached queries are sent one at a time and 16 at a time. The baseline is a UDP echo server on the same link.
 """
 
 from __future__ import annotations

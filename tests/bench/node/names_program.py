@@ -1,4 +1,4 @@
-"""Run in the host for names.py: ``serve`` the cluster's DNS, ``echo`` datagrams, or be the ``client``."""
+"""Programs that names.py runs on the host: the DNS server (``serve``), a UDP ``echo`` server and the ``client``."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ async def echo() -> None:
 
 
 def one_by_one(questions: list[bytes], port: int) -> list[float]:
-    """Milliseconds of each."""
+    """Send the queries sequentially and return each latency in milliseconds."""
     taken = []
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.settimeout(5)
@@ -73,7 +73,7 @@ def one_by_one(questions: list[bytes], port: int) -> list[float]:
 
 
 def rate(questions: list[bytes], port: int) -> float:
-    """Answers a second while ``_AT_ONCE`` are under way."""
+    """Return the responses per second with ``_AT_ONCE`` queries in flight."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.settimeout(5)
         sock.connect((ADDRESS, port))
@@ -89,7 +89,7 @@ def rate(questions: list[bytes], port: int) -> float:
 def client(count: int) -> None:
     print("ready", flush=True)
     for round_, _ in enumerate(sys.stdin):
-        # Another spelling each round and use: none of these answers is ready yet.
+        # Use different capitalisation for each round and measurement, so that no response is cached.
         fresh = [_questions(count, f"{round_}-{use}") for use in ("latency", "rate")]
         again = [wire for wire in _questions(count // 10, "again") for _ in range(10)]
         one_by_one(again[::10], PORT)
@@ -106,7 +106,7 @@ def client(count: int) -> None:
 
 
 def _questions(count: int, spelling: str) -> list[bytes]:
-    """Upper and lower case are one name and different datagrams."""
+    """Return queries with random capitalisation, which changes the datagram but not the name."""
     rng = random.Random(spelling)
     questions = []
     for number in range(count):

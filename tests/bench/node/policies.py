@@ -1,6 +1,6 @@
-"""Measure how long a change of network policies takes in the kernel of one node: from Policies to ``in force``.
+"""Benchmark of the time to apply network policies in the kernel of one node.
 
-110 pods under ten policies that let in 1,000 pods: loaded whole, one peer more, one pod more, and nothing changed.
+It uses 110 pods and ten policies that allow 1,000 peers, and measures a full load, one added peer and one added pod.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""Measure requests through the proxy, in turns with HAProxy configured by hand and with Caddy, each for 100 hosts.
+"""Benchmark of the ingress proxy against manually configured HAProxy and Caddy, each serving 100 hosts.
 
-wrk keeps 32 connections to one of the hosts. The backend is another HAProxy, which answers by itself. All is on
-127.0.0.0/8 and shares the machine's cores, so the ratios say more than the figures.
+The proxies are measured in alternating rounds. wrk keeps 32 connections open to one of the hosts, and the backend is
+another HAProxy that returns a fixed response. Everything runs on 127.0.0.0/8 and shares the machine's cores, so the
+ratios are more meaningful than the absolute numbers.
 
-HAProxy by hand runs twice: with the duties of ours, which takes headers of 32 KiB and keeps each request to send it
-again if a pod closes its connection, and bare, which fails such requests and saves the copy. The first gives the
-same service and is the one to match; the second shows what that service costs.
+The manual HAProxy runs in two configurations. The first has the same features as ours: it accepts 32 KiB of headers,
+and buffers each request to retry it if a pod closes the connection. This is the one to match. The bare configuration
+fails such requests and avoids the copy, which shows the cost of these features.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
         def start(name: str, address: tuple[str, int], text: str, *command: str) -> _Running:
             (folder / name).write_text(text)
             log = stack.enter_context((folder / f"{name}.log").open("w"))
-            # Ours is a daemon with a session of its own, and the kernel may share the processor out by session.
+            # Start a new session, as our proxy does, because the kernel may share CPU time between sessions.
             process = subprocess.Popen(
                 [*command, folder / name], env={"HOME": str(folder)}, stdout=log, stderr=log, start_new_session=True
             )
@@ -108,7 +109,7 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
 
 
 def _by_hand(folder: Path, address: str, port: int, backend: int) -> str:
-    """Return what one would write for the same hosts: a map of them, and the same headers for the backends."""
+    """Return a typical manual configuration for the same hosts: a host map and the same forwarding headers."""
     frontend = f"""frontend all
   bind {address}:{port}
   option forwardfor

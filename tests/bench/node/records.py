@@ -1,4 +1,4 @@
-"""What a worker's records cost: a day of usage, and a search in a log. Neither needs a cluster."""
+"""Benchmarks of a worker's 24-hour usage history and log search. Neither needs a cluster."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def measure(repetitions: int) -> list[Figure]:
 
 
 async def pod_bytes() -> float:
-    """Return what one more pod takes with a full ring of values that do not compress."""
+    """Return the bytes per additional pod, with a full ring buffer of incompressible values."""
     return (await _bytes_of(11) - await _bytes_of(1)) / 10
 
 

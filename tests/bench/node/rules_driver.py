@@ -1,8 +1,8 @@
-"""Runs in a host of the lab: the agent's own loop over so many Services, and when a change of one takes packets.
+"""Program that runs the agent's Service loop on a lab host and times how quickly endpoint changes take effect.
 
-``python -m tests.bench.node.rules_driver SERVICES CHANGES PAUSE-SECONDS``. Prints JSON: milliseconds from the moment an
-EndpointSlice is handed to the loop until all connections that begin then go to the new endpoint, one per change.
-The first Service's endpoint alternates between two namespaces; a process beside this one asks it all the time.
+Usage: ``python -m tests.bench.node.rules_driver SERVICES CHANGES PAUSE-SECONDS``. For each change, the JSON output
+gives the milliseconds from passing an EndpointSlice to the loop until new connections reach the new endpoint. The first
+Service's endpoint alternates between two namespaces while a separate process probes it continuously.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _PODS = ("10.70.1.5", "10.70.1.6")
 
 
 class Assigned:
-    """The set accepted last; its slices change while the agent's loop reads it."""
+    """The node's current assignments, whose EndpointSlices are modified while the agent's loop runs."""
 
     def __init__(self, services: int) -> None:
         self._objects: dict[ObjectKey, Object] = {}
@@ -115,7 +115,7 @@ async def main(services: int, changes: int, pause_seconds: float) -> None:
         for number in range(1, changes + 1):
             await trio.sleep(pause_seconds * rng.uniform(0.8, 1.2))
             assigned.put("probed", _slice("probed", [_PODS[number % 2]]))
-            if services > 1:  # one of the others changes as well
+            if services > 1:  # also change one of the other Services
                 name = f"web-{rng.randrange(services - 1)}"
                 before = assigned.get(name)
                 assigned.put(name, msgspec.structs.replace(before, endpoints=before.endpoints[::-1]))
@@ -136,10 +136,9 @@ async def main(services: int, changes: int, pause_seconds: float) -> None:
 
 
 def _milliseconds(answers: list[tuple[float, str]], handed: float, end: float, name: str) -> float:
-    """Return the time until connections go to the new endpoint for good.
+    """Return the milliseconds until connections permanently switch to the new endpoint.
 
-    It runs until the first connection began of those that went to the new endpoint, and none after them to the old one
-    before ``end``; one that came even later counts as late as it was.
+    Use the last switch to that endpoint before ``end``. If there is none, use the first switch after ``end``.
     """
     times = [at for at, who in answers if at >= handed and who == name]
     return 1e3 * (max((at for at in times if at < end), default=times[0]) - handed)

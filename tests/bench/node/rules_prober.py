@@ -1,6 +1,8 @@
-"""``python -m tests.bench.node.rules_prober ADDRESS PORT``: asks over TCP again and again until it is terminated, each
-time over a new connection. Then prints, for each question that another one answered than the one before it, when it was
-asked (monotonic seconds) and who answered."""
+"""TCP prober: ``python -m tests.bench.node.rules_prober ADDRESS PORT``.
+
+It opens new connections in a loop until SIGTERM. It then prints the start time (monotonic seconds) and the backend name
+of each connection that reached a different backend than the previous one.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ def main(address: str, port: int) -> None:
     changes: list[tuple[float, str]] = []
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("".join(f"{at:.6f} {name}\n" for at, name in changes)))
     while True:
-        time.sleep(0.001)  # as many as there are ports for
+        time.sleep(0.001)  # avoid running out of ephemeral ports
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as client:
             client.settimeout(0.2)
             sent = time.monotonic()

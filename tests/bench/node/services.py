@@ -1,4 +1,4 @@
-"""Services of one node: how soon a change takes packets, what the way through one costs, how soon an address moves."""
+"""Benchmarks of Services on a node: endpoint update latency, forwarding overhead and address failover."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from tests.cluster.services.conftest import POOL, announcer, outside_address, us
 from tests.cluster.space import Space, space
 
 _WEB = "10.96.0.10"
-# The same program on both. On one port, connections made directly a moment ago, which the kernel still remembers, would
-# stand in the way of those that are translated to the same pair of addresses and ports.
+# One server listens on both ports. With a single port, conntrack entries of recent direct connections would collide
+# with connections that are translated to the same addresses and ports.
 _DIRECT_PORT, _SERVICE_PORT = 8081, 8082
 _CHANGES = 20
 _APPLIED_MS = 100.0
@@ -38,7 +38,7 @@ _DIRECT = "to the pod directly"
 
 
 def rules(repetitions: int) -> list[Figure]:
-    """Measure the time from an endpoint's change, handed to the agent's loop, until a packet goes to the new one."""
+    """Measure the time from passing an endpoint change to the agent until packets reach the new endpoint."""
     figures = []
     with Lab(hosts=["w1"]) as lab:
         for services in (100, 1_000):
@@ -75,9 +75,10 @@ class Answered:
 
 
 def requests(repetitions: int, seconds: float) -> list[Figure]:
-    """wrk in a pod, in turn to another pod and to it through its Service, among 1,000 Services.
+    """Run wrk in a pod against another pod, directly and through its Service, with 1,000 Services configured.
 
-    Many short runs in turn: what else the machine does then falls on both alike."""
+    Many short alternating runs spread any background load evenly over both paths.
+    """
     figures = []
     with Lab(hosts=["w1", "w2"]) as lab:
         nodes = Nodes(lab)
@@ -115,7 +116,7 @@ def _figures(what: str, direct: list[Answered], through: list[Answered]) -> list
 def _pairs(
     client: Pod, ip: str, header: str, repetitions: int, seconds: float
 ) -> tuple[list[Answered], list[Answered]]:
-    """Measure in pairs and alternate which comes first; a short run before all others counts for nothing."""
+    """Measure both paths in pairs with alternating order, after a warm-up run."""
     urls = [f"http://{ip}:{_DIRECT_PORT}/", f"http://{_WEB}/"]
     runs: dict[str, list[Answered]] = {url: [] for url in urls}
     _wrk(client, urls[0], header, 1)
@@ -150,7 +151,7 @@ def _serve(pod: Pod) -> None:
 
 
 def _load_services(nodes: Nodes, target: Backend) -> None:
-    """The one that is asked, among a thousand with five endpoints each."""
+    """Load the Service under test and 999 others with five endpoints each."""
     probed = ProxyPort(name="d/probed/80", cluster_ip=_WEB, protocol="tcp", port=80, backends=(target,))
     others = [
         msgspec.structs.replace(
@@ -168,7 +169,7 @@ def _load_services(nodes: Nodes, target: Backend) -> None:
 
 
 def moves(repetitions: int) -> tuple[list[Figure], list[str]]:
-    """Power off for the host that announces an address, until a client on the segment is answered again."""
+    """Measure the time from the power loss of the host that announces an address until the address responds again."""
     lab = Lab(hosts=["m1", "m2", "m3", "w1", "w2"], registry=True)
     with lab, Cluster(lab, ["m1", "m2", "m3"], ["w1", "w2"]) as cluster:
         registry.start(lab)
@@ -183,7 +184,7 @@ def moves(repetitions: int) -> tuple[list[Figure], list[str]]:
 
 
 def _moved(cluster: Cluster, here: Space) -> float:
-    """The pod that is left must be in the other node's rules already: the address alone is measured."""
+    """Time one failover. The surviving node already has a ready pod, so only the address move is measured."""
     nodes = {pod["spec"]["nodeName"]: pod for pod in here.live_pods("web", 2)}
     if set(nodes) != {"w1", "w2"}:
         cluster.kubectl("rollout", "restart", "-n", here.name, "deployment/web")

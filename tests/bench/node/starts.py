@@ -1,4 +1,4 @@
-"""Pods a second on one node: 1, 10 and 50 asked for at once, all bound to it, beside bare Podman on the same host."""
+"""Benchmark of pod starts per second on one node, in batches of 1, 10 and 50, compared with plain Podman."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from tests.bench.pods import remove_deployment, until_running
 from tests.cluster.cluster import Cluster
 
 COUNTS = (1, 10, 50)
-_IN_FLIGHT = 4  # two for each of two cores, as many as the worker starts at once
+_IN_FLIGHT = 4  # the worker's start concurrency: two per core on two cores
 
 
 def measure(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
-    """POST of a Deployment to the watch that says Running of the last of its pods; a rate, more is better."""
+    """Measure pods per second, from the POST of a Deployment until a watch reports its last pod as Running."""
     server, (worker,) = way.servers[0], cluster.workers
     figures = []
     with Requests(way, server) as ask:

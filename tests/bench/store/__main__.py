@@ -1,9 +1,9 @@
-"""``python -m tests.bench.store [--quick] [--output FILE] [--only ...]``: the replicated store beside etcd.
+"""Compare the replicated store with etcd: ``python -m tests.bench.store [--quick] [--output FILE] [--only ...]``.
 
-Root and Debian's etcd-server; about ten minutes, ``--quick`` under two. Both clusters run on the loopback of one
-namespace, on one disk, at the same time; the same mix runs in turn on both, five times. Nothing is asserted: the JSON
-and the table say what was met and what was not. Parts: writes, mixes, plain (etcd without TLS, masters whose files are
-in the clear), killed, memory.
+Requires root and Debian's etcd-server. Takes about ten minutes, or under two with ``--quick``. Both clusters run at the
+same time, on the same disk and the loopback interface of one network namespace. Each workload alternates between them
+for five rounds. Missed targets are reported in the JSON and the table, not asserted. Parts: writes, mixes, plain (etcd
+without TLS, and masters without encryption at rest), killed, memory.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ def measured(folder: Path, only: list[str], rounds: int, seconds: float, kills: 
 
 
 def print_progress(runs: list[dict[str, Any]], cell: str) -> None:
-    """A line for people who watch."""
+    """Print one line with each system's latest result for ``cell``."""
     last = {run["system"]: run for run in runs if run["cell"] == cell}
     parts = []
     for name, run in last.items():
@@ -108,7 +108,7 @@ def main() -> int:
     if not options.inside:
         if os.geteuid() != 0:
             parser.error("a network namespace needs root")
-        own = 'ip link set lo up && exec "$@"'  # a namespace without a name: it ends with its last process
+        own = 'ip link set lo up && exec "$@"'  # an anonymous namespace disappears with its last process
         command = ["unshare", "--net", "sh", "-c", own, "sh", sys.executable, "-m", "tests.bench.store", _INSIDE]
         return subprocess.run([*command, *sys.argv[1:]], cwd=machine.ROOT, check=False).returncode
     rounds, seconds, kills, churns = (1, 1.0, 2, 1) if options.quick else (5, 2.0, 10, 3)

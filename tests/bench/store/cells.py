@@ -1,4 +1,4 @@
-"""Describe the mix of loads that is run for the page, as data. The module is pure."""
+"""Definitions of the store workloads reported on the benchmarks page. Pure."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from dataclasses import dataclass
 
 WRITERS = (1, 16, 128, 1_000)
 VALUE_BYTES = (256, 1_024)
-KEYS = 1_000  # every cell works on the same keys, so that neither store grows while it is measured
+KEYS = 1_000  # all workloads use the same keys, so that neither store grows during the run
 WATCHERS = 1_000
 
 
 @dataclass(frozen=True)
 class Cell:
-    """``clients`` work at the same time, each with one request under way; ``reads`` of 10 requests are reads."""
+    """A workload of ``clients`` concurrent clients with one request in flight each and ``reads`` reads in 10."""
 
     clients: int
     value_bytes: int = 256
@@ -37,7 +37,7 @@ def writes() -> list[Cell]:
 
 
 def on_disk() -> list[Cell]:
-    """Return the cells that measure what encryption on the disk costs a write."""
+    """Return the workloads that measure the write overhead of encryption at rest."""
     return [Cell(1, 1_024, on_disk=True), Cell(128, 1_024, on_disk=True)]
 
 
@@ -46,5 +46,5 @@ def mixes() -> list[Cell]:
 
 
 def interleaved(systems: Sequence[str], rounds: int) -> list[Sequence[str]]:
-    """The order of the systems in each round: who goes first changes, so that neither always meets a warmer disk."""
+    """Return the order of the systems in each round, alternating so that neither always gets a warmer disk."""
     return [systems if number % 2 == 0 else tuple(reversed(systems)) for number in range(rounds)]

@@ -1,6 +1,6 @@
-"""etcd's v3 messages as bytes: Put, linearizable Range, and watches, as its own client would send them. Pure.
+"""Protobuf encoding of etcd's v3 Put, linearizable Range and Watch messages, as its own client sends them. Pure.
 
-Source: etcd's rpc.proto and kv.proto. Only the fields that a load needs.
+Source: etcd's rpc.proto and kv.proto. Only the fields that the benchmark needs are supported.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ def put(key: bytes, value: bytes) -> bytes:
 
 
 def range_(key: bytes) -> bytes:
-    """Linearizable, as is the default."""
+    """Encode a Range request, which is linearizable by default."""
     return _bytes(1, key)
 
 
 def read_value(answer: bytes) -> bytes | None:
-    """The value in the answer to ``range_``; None: there is no such key."""
+    """Return the value in a Range response, or None if the key does not exist."""
     for number, kv in fields(answer):
         if number == _KVS and isinstance(kv, bytes):
             return _find(kv, _KV_VALUE)
@@ -47,7 +47,7 @@ def watched_values(answer: bytes) -> list[bytes]:
 
 
 def leads(status: bytes) -> bool:
-    """The member that answered ``STATUS`` is the leader."""
+    """Return whether the member that sent this Status response is the leader."""
     status_fields = dict(fields(status))
     header = status_fields[_STATUS_HEADER]
     assert isinstance(header, bytes)
@@ -55,7 +55,7 @@ def leads(status: bytes) -> bool:
 
 
 def fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Number and value of each field; varints and lengths only, the rest does not occur in these messages."""
+    """Yield each field's number and value. These messages contain only varint and length-delimited fields."""
     at = 0
     while at < len(message):
         tag, at = _varint(message, at)

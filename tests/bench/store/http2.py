@@ -1,11 +1,9 @@
-"""Implement as much of gRPC over HTTP/2 as a load needs (RFC 9113, RFC 7541), without I/O.
+"""Minimal sans-I/O gRPC client over HTTP/2 (RFC 9113, RFC 7541), with concurrent unary calls and streams.
 
-That is unary calls and a stream, many at once.
-
-A client library for Python spends more on a call than etcd does; this one spends about as much as the client of the
-masters' own protocol, so that both servers meet the same kind of client. The headers of a method are sent once and
-then named by their place in the server's table; the server is told to keep no table of its own, so that its trailers
-are the same bytes each time and need not be decoded. A refused call ends without data, which is noticed.
+A Python gRPC library uses more CPU per call than etcd does. This client costs about as much as the client for the
+masters' own protocol, which keeps the comparison fair. Each method's headers are sent once and then referenced by their
+index in the HPACK dynamic table. The table for responses is disabled, so trailers are always the same bytes and need no
+decoding. A rejected call is detected because it ends without data.
 """
 
 from __future__ import annotations
@@ -23,29 +21,29 @@ _STATIC_NAMES, _INDEXED = 61, 0x80
 
 
 class Http2Failed(OSError):
-    """The server refused a call or broke the connection off."""
+    """The server rejected a call or closed the connection."""
 
 
 class Http2:
-    """Collect what is to be sent in ``out``; ``receive`` gives (stream, message) pairs."""
+    """Client connection state. Outgoing bytes collect in ``out``; ``receive`` returns (stream, message) pairs."""
 
     def __init__(self, authority: str, scheme: str) -> None:
         self._scheme = b"\x87" if scheme == "https" else b"\x86"
         self._common = ((b"\x41", authority), (b"\x5f", "application/grpc"), (b"\x40\x02te", "trailers"))
-        self._table: list[str] = []  # what the server's table holds, oldest first
+        self._table: list[str] = []  # contents of the server's dynamic table, oldest first
         self._next_stream = 1
         self._window = _FIRST_WINDOW_BYTES
-        self._blocked: deque[tuple[int, bytes, bool]] = deque()  # data that the server has no window for yet
+        self._blocked: deque[tuple[int, bytes, bool]] = deque()  # data waiting for flow control window
         self._unacknowledged = 0
         self._buffer = bytearray()
-        self._parts: dict[int, bytearray] = {}  # of calls that are not answered yet
-        self._open: set[int] = set()  # streams of many messages
+        self._parts: dict[int, bytearray] = {}  # partial responses of pending calls
+        self._open: set[int] = set()  # streaming calls
         self.out = bytearray(_PREFACE)
         self.out += _frame(_SETTINGS, 0, 0, b"".join(_setting(k, v) for k, v in ((1, 0), (2, 0), (4, _WINDOW_BYTES))))
         self._grant(_WINDOW_BYTES - _FIRST_WINDOW_BYTES)
 
     def call(self, method: str, message: bytes, *, last: bool = True) -> int:
-        """Begins a call with its (first) message; ``last`` False leaves our side of the stream open."""
+        """Start a call with its first message. If ``last`` is False, keep our side of the stream open."""
         stream, self._next_stream = self._next_stream, self._next_stream + 2
         self._parts[stream] = bytearray()
         if not last:
@@ -62,7 +60,7 @@ class Http2:
             self._put(stream, data, last)
 
     def receive(self, data: bytes) -> list[tuple[int, bytes]]:
-        """Raises Http2Failed."""
+        """Parse incoming data and return the complete messages. Raise Http2Failed on an error."""
         buffer = self._buffer
         buffer += data
         messages: list[tuple[int, bytes]] = []
@@ -111,7 +109,7 @@ class Http2:
             messages.append((stream, bytes(part[5 : 5 + size])))
             del part[: 5 + size]
             if stream not in self._open:
-                del self._parts[stream]  # a unary call has one answer; its end may follow unnoticed
+                del self._parts[stream]  # a unary call has one response, so its trailers can be ignored
                 return
 
     def _put(self, stream: int, data: bytes, last: bool) -> None:
@@ -126,7 +124,7 @@ class Http2:
         return b"\x83" + self._scheme + b"".join(self._field(name, value) for name, value in fields)
 
     def _field(self, name: bytes, value: str) -> bytes:
-        """One header: its place in the server's table, or as a literal that enters the table."""
+        """Encode a header as an index into the dynamic table, or as a literal that is added to the table."""
         if value in self._table:
             return bytes([_INDEXED | (_STATIC_NAMES + len(self._table) - self._table.index(value))])
         self._table.append(value)

@@ -1,8 +1,8 @@
-"""The load as a process of its own: ``python -m tests.bench.store.load``, orders as lines of JSON on stdin.
+"""Load generator process that reads JSON commands from stdin: ``python -m tests.bench.store.load``.
 
-An order: {"system", "address", "identity", "clients", "value_bytes", "reads", "watchers", "seconds"}; "fill" instead of
-"seconds" writes that many different objects. The answer tells what was answered, how long it took, what the watchers
-saw how late, and what of a core this process itself used.
+A command has the keys "system", "address", "identity", "clients", "value_bytes", "reads", "watchers" and "seconds".
+With "fill" instead of "seconds", it writes that many distinct objects. The response contains request counts, latencies,
+watch delays, and this process's own CPU usage.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _SEQUENCE_DIGITS = 12
 
 
 def value_of(name: str, sequence: int, size_bytes: int) -> bytes:
-    """A ConfigMap of ``size_bytes``; its payload begins with the number of the write."""
+    """Return a ConfigMap of ``size_bytes`` whose payload starts with the write's sequence number."""
     head = f'{{"metadata":{{"name":"{name}","namespace":"{NAMESPACE}"}},"data":{{"x":"{sequence:0{_SEQUENCE_DIGITS}}'
     return head.encode() + b"x" * max(0, size_bytes - len(head) - 3) + b'"}}'
 
@@ -36,7 +36,7 @@ def names(prefix: str, count: int) -> list[str]:
 
 
 def run(pipe: Pipe, order: dict[str, Any]) -> dict[str, Any]:
-    """Every client sends its next request when the last one is answered, until the time is over."""
+    """Run a closed-loop load: each client sends its next request as soon as the previous one completes."""
     keys = names("k", KEYS)
     reads, size = order["reads"], order["value_bytes"]
     if order["watchers"]:
@@ -48,7 +48,7 @@ def run(pipe: Pipe, order: dict[str, Any]) -> dict[str, Any]:
     ready = list(range(order["clients"]))
     start = now = time.perf_counter()
     end, issued, cpu = start + order["seconds"], 0, time.process_time()
-    first = int(start * 1000) % 10**6 * 10**6  # sequence numbers of an earlier run must not be taken for this one's
+    first = int(start * 1000) % 10**6 * 10**6  # keep sequence numbers distinct from those of earlier runs
     while ready or began:
         for client in ready:
             issued += 1
@@ -80,7 +80,7 @@ def run(pipe: Pipe, order: dict[str, Any]) -> dict[str, Any]:
 
 
 def fill(pipe: Pipe, order: dict[str, Any]) -> dict[str, Any]:
-    """``fill`` objects, ``rounds`` times over, 128 at a time."""
+    """Write ``fill`` objects ``rounds`` times, 128 at a time."""
     todo = [name for _ in range(order["rounds"]) for name in names(order["prefix"], order["fill"])]
     todo.reverse()
     ready = list(range(128))
@@ -106,7 +106,7 @@ def _summary(values: list[float]) -> dict[str, float] | None:
 
 
 def main() -> None:
-    gc.disable()  # a client's pause would be taken for the server's
+    gc.disable()  # a GC pause here would be counted as server latency
     for line in sys.stdin:
         order = json.loads(line)
         pipe = dial(order["system"], order["address"], Path(order["identity"]))

@@ -1,4 +1,4 @@
-"""One run of one cell on one system, and what it cost; the loss of a leader; memory."""
+"""Measurements of one store: workload throughput and cost, leader failover, and memory."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from tests.bench.store.pipes import MastersPipe, dial
 from tests.bench.store.servers import Etcd, Masters
 from tests.bench.writers import Open, writing
 
-_GIVE_UP_SECONDS = 0.5  # a proposal that went to a dead leader is never answered by etcd: its clients must give up
+_GIVE_UP_SECONDS = 0.5  # etcd never responds to a proposal sent to a dead leader, so clients need a timeout
 FILL = 10_000
 
 
 class Load:
-    """The process that makes the load."""
+    """Handle to the load generator process."""
 
     def __init__(self, identity: Path) -> None:
         self._identity = str(identity)
@@ -48,7 +48,7 @@ class Load:
 
 
 def prepare(load: Load, system: Masters | Etcd) -> None:
-    """The keys that the cells work on."""
+    """Create the keys that the workloads use."""
     address = system.address(system.leader())
     load.ask(system, address, fill=KEYS, rounds=1, prefix="k", value_bytes=256)
 
@@ -62,7 +62,7 @@ def over_tcp(load: Load, system: Masters | Etcd, cell: Cell, seconds: float) -> 
 
 
 def in_process(system: Masters, cell: Cell, seconds: float) -> dict[str, Any]:
-    """Writers inside the leader, as the API server, the controllers and the scheduler are."""
+    """Measure writers that run inside the leader, as the API server, controllers and scheduler do."""
     with _cost(system) as cost:
         answer = system.ask(
             system.leader(), "load", writers=cell.clients, seconds=seconds, bytes=cell.value_bytes, prefix="in"
@@ -89,7 +89,7 @@ def _cost(system: Masters | Etcd) -> Iterator[Callable[[dict[str, Any]], dict[st
 
 
 def leader_killed(system: Masters | Etcd, identity: Path) -> float:
-    """Seconds from SIGKILL to the next acknowledged write; a writer at each survivor writes without pause."""
+    """Return the seconds from SIGKILL to the next acknowledged write, with a writer on each survivor."""
     leader = system.leader()
     survivors = [system.address(member) for member in system.processes if member != leader]
     opens: list[Open] = [partial(_writer, system.name, address, identity) for address in survivors]
@@ -123,7 +123,7 @@ def _writer(name: str, address: str, identity: Path) -> Iterator[Callable[[int],
 
 
 def memory(load: Load, system: Masters | Etcd, churns: int) -> dict[str, float]:
-    """MB of the largest member: before, with 10,000 objects of 1 KiB more, and after each was written again often."""
+    """Return the largest member's memory in MB: initially, with 10,000 more 1 KiB objects, and after overwrites."""
     address = system.address(system.leader())
     megabytes = {"before": system.memory_mb()}
     load.ask(system, address, fill=FILL, rounds=1, prefix="fill", value_bytes=1_024)

@@ -1,8 +1,8 @@
-"""A master's store as a process, with what a load needs beside it: ``python -m tests.bench.store.member``.
+"""A master's store as a process, with RPC methods for the load generator: ``python -m tests.bench.store.member``.
 
-Arguments and orders are those of tests/cluster/raft/master.py. Over the wire it takes many writes in one call, as from
-a fellow master (bench.write), writes of clients of any master (bench.put), linearizable reads (bench.read) and
-watches of many objects (bench.watch).
+It accepts the same arguments and commands as tests/cluster/raft/master.py. The extra methods are bench.write (a batch
+of writes, as forwarded by another master), bench.put (client writes on any master), bench.read (linearizable reads) and
+bench.watch (watches on many objects).
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from tests.cluster.raft.master import obey, tell
 
 
 class CountingDisk(DirectoryDisk):
-    """``syncs``: how often the journal was made safe."""
+    """A disk that counts journal syncs in ``syncs``."""
 
     syncs = 0
 
@@ -55,7 +55,7 @@ class Desk:
         return msgspec.to_builtins(await self._store.proposer.commit_all(params["commands"]))
 
     async def _put(self, _peer: RpcPeer, params: Any) -> Any:
-        """Propose the commands through whichever master leads, and wait for one if none does."""
+        """Propose the commands through the current leader, waiting for an election if necessary."""
         answers = []
         for command in params["commands"]:
             (txn,) = decode_batch(b"\x91" + command)
@@ -70,10 +70,10 @@ class Desk:
         return [each.json if each is not None else None for each in objects]
 
     async def _watch(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        """One reader of the history for all watchers of a connection, as for the nodes of a master (nodes/feed.py)."""
+        """Serve all watchers of a connection from one store watch, as a master does for its nodes."""
         watchers = frozenset(params["names"])
         async with self._store.watch(self._store.revision) as changes:
-            await stream.send([b""])  # they watch from a revision on, so nothing is missed from here
+            await stream.send([b""])  # signal that the watch is open; no later change can be missed
             async for batch in changes:
                 documents = [each.after.json for each in batch if each.after is not None and each.key.name in watchers]
                 if documents:

@@ -1,8 +1,8 @@
-"""One connection with many requests under way, to a master or to a member of etcd: the same client but for the bytes.
+"""Pipelined clients for a master and for etcd, which differ only in their wire format.
 
-A blocking socket with mutual TLS and one thread. ``submit`` queues the request of a client, ``receive`` tells whose
-requests are answered. Masters are asked as masters ask each other (forward.py): what waits travels together, a few
-calls at a time. etcd's protocol has a call for each request; HTTP/2 carries them side by side.
+Each uses one thread and one blocking socket with mutual TLS. ``write`` and ``read`` queue a client's request, and
+``receive`` returns the clients whose requests have completed. Requests to a master are batched into a few concurrent
+calls, as masters do when they forward writes. etcd needs one call per request, and HTTP/2 multiplexes them.
 """
 
 from __future__ import annotations
@@ -23,31 +23,31 @@ from tests.bench.store.http2 import Http2
 
 NAMESPACE = "bench"
 _READ_BYTES = 256 * 1024
-_CALLS_IN_FLIGHT = 4  # as Forwarder
+_CALLS_IN_FLIGHT = 4  # same as LeaderForwarder
 _COMMANDS = 512
 
 
 class Pipe(Protocol):
-    """``values`` are whole objects; the first bytes of a value that a watcher saw come back in ``seen``."""
+    """A pipelined connection. Values are whole objects, and ``seen`` collects the values that watchers received."""
 
     seen: list[bytes]
 
     def write(self, client: int, name: str, value: bytes) -> None: ...
     def read(self, client: int, name: str) -> None: ...
     def watch(self, names: Sequence[str]) -> None:
-        """One watcher for each name; returns when all watch."""
+        """Start one watcher per name and wait until all are active."""
         ...
 
     def flush(self) -> None: ...
     def receive(self) -> list[int]:
-        """Waits for bytes; the clients whose requests they answer."""
+        """Wait for data and return the clients whose requests it completes."""
         ...
 
     def close(self) -> None: ...
 
 
 def dial(system: str, address: str, identity_folder: Path, timeout_seconds: float | None = None) -> Pipe:
-    """``system``: masters, etcd or etcd-plain (no TLS). Raises OSError."""
+    """Connect to ``system``: masters, etcd or etcd-plain (no TLS). Raise OSError on failure."""
     identity = files.load_identity(identity_folder)
     assert identity is not None
     host, _, port = address.rpartition(":")
@@ -89,7 +89,7 @@ class MastersPipe(_Sock):
         self._wire = RpcProtocol()
         self._writes: deque[tuple[int, bytes]] = deque()
         self._reads: deque[tuple[int, str]] = deque()
-        self._calls: dict[int, tuple[bool, list[int]]] = {}  # call -> is a write, whose
+        self._calls: dict[int, tuple[bool, list[int]]] = {}  # call number -> (is a write, clients)
         self._number = 0
         self._watch = 0
         self._run = f"{id(self):x}-{socket.gethostname()}"

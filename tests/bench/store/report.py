@@ -1,6 +1,6 @@
-"""Turn runs into ratios, tables and the page. The module is pure.
+"""Ratios and text tables for the store benchmark. Pure.
 
-A ratio is taken within a round, where both systems met the same minute of the machine; the median of the rounds counts.
+Ratios are computed per round, so that both systems ran under the same machine load. The median round is reported.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ Run = Mapping[str, Any]
 
 
 def ratios(runs: Sequence[Run]) -> dict[str, dict[str, list[float]]]:
-    """Return each cell's ratios of masters to etcd in each round, for throughput, p50 and p99 of writes, CPU, syncs."""
+    """Return the per-round ratios of masters to etcd for each workload: throughput, p50, p99, CPU and syncs."""
     by_cell: dict[str, dict[str, list[float]]] = {}
     for cell in dict.fromkeys(run["cell"] for run in runs):
         rounds = sorted({run["round"] for run in runs if run["cell"] == cell})
@@ -36,7 +36,7 @@ _VALUES = {
 
 
 def values(runs: Sequence[Run]) -> dict[str, list[float]]:
-    """Return the value of each run, keyed by what was measured."""
+    """Return the values of all runs, keyed by metric."""
     return {what: [_value(run, what) for run in runs] for what in _VALUES}
 
 

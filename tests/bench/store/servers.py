@@ -1,6 +1,6 @@
-"""Three masters' stores and three members of etcd, all on the loopback of one network namespace and on one disk.
+"""Launchers for three store members and three etcd members, on one disk and one loopback interface.
 
-Both with mutual TLS between members and towards clients, and otherwise at their shipped defaults.
+Both use mutual TLS for peers and clients, and default settings otherwise.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class System(Protocol):
 
 
 class Members:
-    """Hold what both systems have in common: processes by name, one of which leads."""
+    """Base class of both systems, which manages the member processes by name."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -43,7 +43,7 @@ class Members:
         return sum(cpu_seconds(process.pid) for process in self.processes.values())
 
     def memory_mb(self) -> float:
-        """The largest member, resident."""
+        """Return the RSS of the largest member."""
         return max(memory_mb(process.pid)["rss"] for process in self.processes.values())
 
     def kill(self, member: str) -> None:
@@ -57,7 +57,7 @@ class Members:
 
 
 class Identities:
-    """Certificates of one CA; the clients of the load have one, too."""
+    """Issuer of certificates from one CA, for the members and the load generator."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -73,7 +73,7 @@ class Identities:
 
 
 class Masters(Members):
-    """Run the masters; unless ``encrypted`` is set, what they write to the disk stays in the clear."""
+    """Three store members, which encrypt their files only if ``encrypted`` is set."""
 
     def __init__(self, folder: Path, identities: Identities, *, encrypted: bool = True) -> None:
         super().__init__(folder)

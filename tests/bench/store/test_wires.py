@@ -1,4 +1,4 @@
-"""The load's own client of etcd sends what etcd's protocol says, and a refused call does not pass for an answer."""
+"""Tests of the benchmark's etcd client: HTTP/2 framing, protobuf encoding and rejected calls."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_headers_are_sent_once_and_then_named_by_their_place_in_the_servers_tabl
     wire.out.clear()
     wire.call(etcd_wire.PUT, b"")
     wire.call(etcd_wire.RANGE, b"")
-    # newest is 62: the path of Range, te, content-type, authority, the path of Put
+    # HPACK indexes from 62 (newest): Range path, te, content-type, authority, Put path.
     assert wire.out.startswith(frame(1, 4, 5, bytes([0x83, 0x87, 0x80 | 66, 0x80 | 65, 0x80 | 64, 0x80 | 63])))
     assert frame(1, 4, 7, bytes([0x83, 0x87, 0x80 | 62, 0x80 | 65, 0x80 | 64, 0x80 | 63])) in wire.out
 

@@ -1,6 +1,4 @@
-"""Check a client that keeps a copy by watching: every change comes once and in order, and at rest the copy equals a
-list.
-"""
+"""Watch checker: every change arrives once and in order, and the watcher's final copy equals a fresh list."""
 
 from __future__ import annotations
 
@@ -11,7 +9,7 @@ from tests.simulation.story import Violation
 
 
 class Follower:
-    """Follow the ConfigMaps; the copy is up to date to ``revision``."""
+    """A watcher's copy of all ConfigMaps, current as of ``revision``."""
 
     def __init__(self, who: str = "a watcher") -> None:
         self.who = who
@@ -20,9 +18,9 @@ class Follower:
         self.seen = 0
 
     def changed(self, changes: Iterable[Change]) -> None:
-        """Apply changes of the watch.
+        """Apply changes from the watch.
 
-        Raise Violation for a gap, a repetition, or a change that does not fit the copy.
+        Raise Violation on a gap, a duplicate, or a change that is inconsistent with the copy.
         """
         for change in changes:
             if change.revision != self.revision + 1:
@@ -41,7 +39,7 @@ class Follower:
                 self.copy[name] = change.after.revision
 
     def listed(self, view: View) -> None:
-        """Replace the copy with a new list after Expired. Raise Violation when the list is older."""
+        """Replace the copy with a fresh list after Expired. Raise Violation if the list is older than the copy."""
         if view.revision < self.revision:
             raise Violation(f"{self.who} stood at {self.revision} and was given a list of {view.revision}")
         self.revision = view.revision

@@ -1,9 +1,10 @@
-"""Record what clients saw of a store, call by call, for the checkers; the store may be simulated or real.
+"""History of the calls that clients made to a real or simulated store, as input for the checkers.
 
-A call begins before its first request leaves and ends when the answer is there; all tries under one request id are one
-call. Its outcome is ``ok`` (answered, including a refusal by its own precondition), ``failed`` (surely not applied) or
-``unknown`` (no answer: it may take effect at any time after its begin, once or never). Times are seconds of one
-monotonic clock. Values must be unique per history, or a double apply could not be told from two writes.
+A call starts before its first request is sent and ends when the response arrives. All retries with one request ID count
+as one call. Its outcome is ``ok`` (a response arrived, which includes a failed precondition), ``failed`` (definitely
+not applied) or ``unknown`` (no response: it may take effect once at any time after its start, or never). Times are
+seconds on a single monotonic clock. Values must be unique within a history, because otherwise a write applied twice
+would be indistinguishable from two writes.
 """
 
 from __future__ import annotations
@@ -18,16 +19,16 @@ import msgspec
 Kind = Literal["read", "write", "cas", "delete"]
 Outcome = Literal["ok", "failed", "unknown"]
 _NEVER_SECONDS = 1e300  # JSON has no infinity
-REFUSED = 0  # Op.revision of a write that its precondition refused; of a read: the key is not there
+REFUSED = 0  # Op.revision of a write whose precondition failed, or of a read of a missing key
 
 
 class Op(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe one call.
+    """One client call.
 
-    ``value`` is what was written, or what a read found (None: no object). ``expected`` is the precondition of a cas or
-    delete as in store.command.Compare (0: must not exist, -1: must exist, n: last changed at n), None without one.
-    ``revision`` is what the answer said: of the write or of the object read; REFUSED (0) for a write that its
-    precondition refused, for a delete of a missing object, and for a read that found nothing; None without an answer.
+    ``value`` is the value written or read (None: no object). ``expected`` is the precondition of a cas or delete, as in
+    store.command.Compare (0: must not exist, -1: must exist, n: last changed at n), or None if there is none.
+    ``revision`` is the revision of the write or of the object read. It is REFUSED (0) for a failed precondition and for
+    a delete or read of a missing object, and None if there was no response.
     """
 
     client: str
@@ -54,12 +55,12 @@ class Op(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True)
 class Call:
-    """Hold a call under way. The caller reports once how it ended; one that never ended has an unknown outcome."""
+    """A call in progress. The caller reports its outcome once; until then the outcome is unknown."""
 
     op: Op
 
     def ok(self, now: float, revision: int, value: str | None = None) -> None:
-        """Report an answer; ``value`` is what a read found."""
+        """Record a response. For a read, ``value`` is the value returned."""
         seen_value = self.op.value if self.op.kind != "read" else value
         self.op = msgspec.structs.replace(self.op, ended=now, outcome="ok", revision=revision, value=seen_value)
 
@@ -72,7 +73,7 @@ class Call:
 
 @dataclass(slots=True)
 class History:
-    """Hold the calls in the order in which they began."""
+    """All calls, in the order in which they started."""
 
     calls: list[Call] = field(default_factory=list)
 
@@ -88,7 +89,7 @@ class History:
 
 
 def dump(ops: Iterable[Op]) -> bytes:
-    """Return JSON lines, for histories that are recorded in one process and checked in another."""
+    """Encode a history as JSON lines, so that another process can check it."""
     return msgspec.json.Encoder().encode_lines([_ending(op, math.inf, _NEVER_SECONDS) for op in ops])
 
 

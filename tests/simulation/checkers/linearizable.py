@@ -1,10 +1,10 @@
-"""Check whether the history of one key is that of a single register, with a search after Wing and Gong.
+"""Linearizability checker that models each key as a register, using the Wing and Gong search.
 
-The register holds a value and the revision of its last write, or nothing; writes may have a precondition. The search
-looks for an order of the calls in which each takes effect between its begin and its end and answers what it answered.
-Calls without an answer may take effect at any time after their begin, or never. Keys are checked one by one, which is
-enough because linearizability is local (Herlihy and Wing 1990, 3.1; the search: Wing and Gong 1993; remembering dead
-ends: Lowe 2017). The search is bounded: one that did not end says ``gave up``, never ``holds``.
+The register is empty or holds a value and the revision of its last write. Writes may have a precondition. The search
+looks for an order in which each call takes effect between its start and its end and produces the recorded response.
+Calls without a response may take effect at any time after their start, or never. Checking keys separately is sufficient
+because linearizability is local (Herlihy and Wing 1990, 3.1; the search: Wing and Gong 1993; memoising dead ends: Lowe
+2017). The search is bounded. If it reaches the bound it reports ``gave up``, never ``holds``.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ import msgspec
 
 from tests.simulation.checkers.history import REFUSED, Op
 
-STEPS_MAX = 200_000  # for one key; a sound history takes little more than a step for each call
+STEPS_MAX = 200_000  # per key; a valid history needs little more than one step per call
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Hold the result. For a violation ``story`` has the calls around the point that no order gets past, one a line."""
+    """Result of a check. For a violation, ``story`` lists the calls around the one that no order can explain."""
 
     outcome: Literal["holds", "violated", "gave up"]
     key: str = ""
@@ -36,9 +36,9 @@ class Verdict:
 
 
 class Register(NamedTuple):
-    """Hold the register's state.
+    """State of the register.
 
-    ``revision`` is None after a write whose answer nobody saw; later ones are above ``floor``.
+    ``revision`` is None after a write whose response was never seen. Later revisions are greater than ``floor``.
     """
 
     value: str | None = None
@@ -47,7 +47,7 @@ class Register(NamedTuple):
 
 
 def check(history: Iterable[Op], steps_max: int = STEPS_MAX) -> Verdict:
-    """Return the first violation, else ``gave up`` if some key could not be decided, else ``holds``."""
+    """Return the first violation; otherwise ``gave up`` if any key is undecided; otherwise ``holds``."""
     by_key: dict[str, list[Op]] = defaultdict(list)
     for op in history:
         by_key[op.key].append(op)
@@ -62,12 +62,12 @@ def check(history: Iterable[Op], steps_max: int = STEPS_MAX) -> Verdict:
 
 
 def check_key(history: Sequence[Op], steps_max: int = STEPS_MAX) -> Verdict:
-    """Check all calls on one key, in any order."""
+    """Check the calls on one key, which may be passed in any order."""
     return _Search(history).run(steps_max)
 
 
 def step(state: Register, op: Op) -> Register | None:
-    """Return the register after ``op`` took effect and answered what it answered, or None if that is impossible."""
+    """Return the register after ``op``, or None if ``op`` could not have produced its recorded response."""
     if op.kind == "read":
         return _read(state, op)
     expected = -1 if op.kind == "delete" and op.expected is None else op.expected
@@ -97,16 +97,17 @@ def _read(state: Register, op: Op) -> Register | None:
 
 
 class _Search:
-    """Search for an order of the calls.
+    """Search for a valid order of the calls.
 
-    A set of calls is a mask over their positions: those that took effect in the order of their begin, then the others.
-    An unanswered write that a read found took effect, at the revision that the read tells. Of the unanswered ones that
-    nobody saw, those with one kind and precondition are equivalent, so only the earliest is tried.
+    A set of calls is a bit mask over their positions. Calls known to have taken effect come first, sorted by start
+    time. An unanswered write whose value was read is known to have taken effect, at the revision that the read
+    returned. Other unanswered writes with the same kind and precondition are interchangeable, so only the earliest is
+    tried.
     """
 
     def __init__(self, history: Sequence[Op]) -> None:
         seen = {op.value: op.revision for op in history if op.kind == "read" and op.outcome == "ok"}
-        # What surely was not applied tells nothing, nor does a read without an answer.
+        # Calls that definitely failed and reads without a response carry no information.
         ops = [op for op in history if op.outcome == "ok" or (op.outcome == "unknown" and op.kind != "read")]
         ops.sort(key=lambda op: (op.started, op.ended))
         sure = [op.outcome == "ok" or (op.kind != "delete" and op.value in seen) for op in ops]
@@ -120,7 +121,7 @@ class _Search:
         self.alike: dict[tuple[str, int | None], list[int]] = defaultdict(list)
         for place, op in enumerate(self.ops[len(self.answered) :], start=len(self.answered)):
             self.alike[op.kind, op.expected].append(place)
-        # Writes take effect in the order of their revisions; nothing else needs to be tried.
+        # Writes take effect in revision order, so no other order needs to be tried.
         writes = [(op.revision or 0, place) for place, op in enumerate(self.answered) if op.kind != "read"]
         self.writes = [place for revision, place in sorted(writes) if revision != REFUSED]
 
@@ -147,7 +148,7 @@ class _Search:
             if after is None:
                 continue
             done |= 1 << place
-            # What led nowhere with fewer of the unanswered calls used up leads nowhere with more.
+            # If this state was a dead end with a subset of these unanswered calls used, it still is.
             if any(used & ~done == 0 for used in dead.get((done & self.all_answered, after), ())):
                 continue
             if (done & self.all_answered).bit_count() > best.bit_count():
@@ -159,8 +160,9 @@ class _Search:
         return Verdict("violated", key, self._story(best, best_state))
 
     def _ways(self, done: int, written: int, state: Register) -> Iterator[int]:
-        """Return the calls that may take effect next, the likeliest first: none that began after another pending one
-        had ended.
+        """Yield the calls that may take effect next, most likely first.
+
+        A call is not eligible if it started after another pending call had ended.
         """
         horizon, write, others = math.inf, -1, []
         undone = (~done & (done + 1)).bit_length() - 1
@@ -178,7 +180,7 @@ class _Search:
                 write = place
         for place in others:
             if step(state, self.ops[place]) == state:
-                yield place  # it fits, changes nothing, and may be next: no order is lost by taking it at once
+                yield place  # valid and without effect, so taking it now rules out no order
                 return
         yield from others
         if write >= 0:

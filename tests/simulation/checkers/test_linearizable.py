@@ -1,4 +1,4 @@
-"""Test that the checker finds planted faults, accepts what a register allows, and says when it does not know."""
+"""Tests of the linearizability checker with invalid, valid and undecidable histories."""
 
 from __future__ import annotations
 
@@ -109,9 +109,7 @@ def test_a_search_that_does_not_end_is_no_pass() -> None:
 
 
 def register_history(random: Random, calls: int) -> list[Op]:
-    """Return what clients of one real register see: each call takes effect at a moment between its begin and its
-    end.
-    """
+    """Generate a history of a correct register: each call takes effect between its start and its end."""
     history = History()
     value, revision, top, known = None, 0, 0, 0
     moments = sorted(random.uniform(0, calls / 2) for _ in range(calls))

@@ -1,6 +1,6 @@
-"""Check what must hold in every simulated cluster: at each look, and once everything has healed.
+"""Invariants of a simulated cluster, checked periodically and again after all faults have healed.
 
-Each check returns its complaints as sentences; none means that it holds.
+Each check returns a list of violation messages, which is empty if the invariant holds.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from orchestr8.worker.runtime.base import LABEL_POD_NAME, ContainerPhase, Sandbo
 from tests.simulation.cluster.client import Client
 from tests.simulation.cluster.world import SimWorker, World
 
-ORDERED = "db"  # the StatefulSet of every life
-GUARDED = "web"  # the Deployment of every life, with a network policy from before its first pod
+ORDERED = "db"  # the StatefulSet that every run creates
+GUARDED = "web"  # the Deployment that every run creates; its network policy exists before its first pod
 
 
 async def no_pod_on_two_nodes(world: World) -> list[str]:
@@ -36,7 +36,7 @@ async def no_pod_on_two_nodes(world: World) -> list[str]:
 
 
 async def no_name_twice(world: World) -> list[str]:
-    """Check that no number of a StatefulSet has two running pods, whatever uid they have and whoever can reach them."""
+    """Check that no StatefulSet ordinal has two running pods, regardless of their UIDs or reachability."""
     running: dict[str, set[str]] = defaultdict(set)
     for worker in world.workers.values():
         for sandbox in await live_sandboxes(worker):
@@ -62,9 +62,7 @@ async def no_address_twice(world: World) -> list[str]:
 
 
 async def no_pod_without_its_policy(world: World) -> list[str]:
-    """Check that no process of a guarded pod runs on a node whose rules do not name it, whatever was restarted or cut
-    off.
-    """
+    """Check that a pod selected by a network policy never runs on a node whose rules omit it."""
     complaints = []
     for worker in world.workers.values():
         guarded = {pod.pod_uid for pod in worker.kernel.policies.pods}
@@ -75,7 +73,7 @@ async def no_pod_without_its_policy(world: World) -> list[str]:
 
 
 def _policies_that_differ(view: View, world: World) -> list[str]:
-    """Check that the updates each node was sent add up to what it would be sent afresh."""
+    """Check that each node's incremental policy updates add up to the result of a full sync."""
     complaints = []
     for worker in world.workers.values():
         fresh = Assignments()
@@ -87,7 +85,7 @@ def _policies_that_differ(view: View, world: World) -> list[str]:
 
 
 def masters_agree(world: World) -> list[str]:
-    """Check that all masters that have applied the log up to one index have the same state."""
+    """Check that masters at the same applied index have the same state."""
     digests: dict[int, set[str]] = defaultdict(set)
     for store in world.stores():
         digests[store.status().applied_index].add(store.digest())
@@ -106,10 +104,9 @@ def nothing_acknowledged_is_lost(world: World, client: Client) -> list[str]:
 
 
 async def converged(world: World) -> list[str]:
-    """Check that all masters agree and that everything is as the user asked for.
+    """Check that all masters agree and that the cluster has reached the desired state.
 
-    What was created is there, every Deployment has its replicas ready behind its Service, and no container is left
-    over.
+    Every created object exists, every Deployment's replicas are ready behind its Service, and no container is orphaned.
     """
     masters = world.api()
     if len(masters) < len(world.masters):

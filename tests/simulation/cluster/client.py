@@ -1,4 +1,4 @@
-"""Act as a user of the simulated cluster: write what an API server would write, and remember what was acknowledged."""
+"""Simulated user, who writes to the store as the API server would and records the acknowledged writes."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ _ASK_SECONDS = 4.0
 
 @dataclass
 class Client:
-    """Hold in ``acknowledged`` the name and value of every ConfigMap whose write was answered."""
+    """A simulated user. ``acknowledged`` maps the name of each acknowledged ConfigMap to its value."""
 
     world: World
     acknowledged: dict[str, str] = field(default_factory=dict)
     uncertain: int = 0
 
     async def create(self, value: dict[str, Any]) -> None:
-        """Create the object, and retry until it is there."""
+        """Create the object, retrying until it exists."""
         obj = apply_defaults(codec.from_builtins(value["kind"], value))
         obj = with_metadata(
             obj,
@@ -49,7 +49,7 @@ class Client:
         compares = (Compare(Key("Namespace", "", "default"), PRESENT), Compare(key, ABSENT))
 
         def missing(deps: ApiDeps) -> Txn | None:
-            """Return a new request each time, because one that was refused stays refused."""
+            """Use a new request ID each time, because retrying a rejected ID returns the same rejection."""
             if deps.store.view().stored(*key) is not None:
                 return None
             return Txn(self.world.random.randbytes(8).hex(), compares, (Put(key, codec.encode(obj)),))
@@ -88,7 +88,7 @@ class Client:
         await self._until_done(change)
 
     async def delete_a_pod(self) -> str | None:
-        """Delete some pod and return its name, or None if there is none or nobody answers."""
+        """Delete a random pod and return its name, or None if there is no pod or the request fails."""
         for deps in self.world.api():
             pods = [pod for pod in deps.store.view().list(Pod) if pod.metadata.deletion_timestamp is None]
             if not pods:
@@ -108,7 +108,7 @@ class Client:
         return None
 
     async def write_for_ever(self) -> None:
-        """Write one ConfigMap after the other to whichever master answers; what is answered must never be lost."""
+        """Keep writing ConfigMaps to random masters, and record the acknowledged writes."""
         number = 0
         while True:
             number += 1
@@ -125,14 +125,14 @@ class Client:
                     self.uncertain += 1
             await trio.sleep(self.world.random.uniform(0.1, 0.4))
 
-    # -- within ------------------------------------------------------------------------------------------------
+    # -- internals ---------------------------------------------------------------------------------------------
     def _put(self, obj: Object) -> Txn:
         key = _key(obj)
         compare = Compare(key, int(obj.metadata.resource_version or 0))
         return Txn(self.world.random.randbytes(8).hex(), (compare,), (Put(key, codec.encode(obj)),))
 
     async def _until_done(self, decide: Callable[[ApiDeps], Txn | None]) -> None:
-        """Ask one master after the other until the state is as wanted, as a user's script would."""
+        """Try each master in turn until the change is made, as a user's script would."""
         while True:
             for deps in self.world.api():
                 try:
@@ -145,12 +145,12 @@ class Client:
                 except (Unavailable, trio.TooSlowError):
                     continue
                 except Orchestr8Error:
-                    continue  # another look, another try
+                    continue  # read the state again and retry
             await trio.sleep(0.5)
 
 
 def stateful_set(name: str, replicas: int) -> dict[str, Any]:
-    """Return a StatefulSet, whose numbered pods start one after the other."""
+    """Return a StatefulSet whose pods start in ordinal order."""
     value = deployment(name, replicas)
     return {**value, "kind": "StatefulSet", "spec": {**value["spec"], "serviceName": name}}
 

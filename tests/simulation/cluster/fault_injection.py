@@ -1,4 +1,4 @@
-"""Inject faults into the life of a cluster (masters, workers, links, disks, clocks), and do what its user does."""
+"""Random faults (masters, workers, links, disks, clocks) and user actions for a simulated cluster."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class ClusterFaults:
         self.world = world
         self.client = client
         self.random = world.random
-        self.losing: tuple[SimMaster, str] | None = None  # whose data is gone, and the id that it had
+        self.losing: tuple[SimMaster, str] | None = None  # the master that lost its data, and its previous member ID
         self._sorts: dict[str, Callable[[], Awaitable[None]]] = {
             "kill a master": self._kill_master,
             "kill a master at once and start it": self._restart_master,
@@ -119,10 +119,9 @@ class ClusterFaults:
             master.launch()
 
     def _may_lose(self, master: SimMaster) -> bool:
-        """Tell whether a master may lose its data now.
+        """Return whether a master may lose its data now.
 
-        Only one at a time may, and the next when the one before votes again, because no cluster survives a majority
-        that forgets.
+        No cluster survives data loss on a majority, so the previously affected master must be a voter again first.
         """
         members = next((store.members() for store in self.world.stores() if store.leads), None)
         if members is None or len(members.voters) < len(self.world.masters):
@@ -148,7 +147,7 @@ class ClusterFaults:
         self.world.network.cut_one_way(one, other)
 
     async def _swizzle(self) -> None:
-        """Cut random directions one by one, and restore them in another order."""
+        """Cut random one-way links one at a time, then restore them in a different order."""
         names = list(self.world.masters)
         ways = [(one, other) for one in names for other in names if one != other]
         ways = self.random.sample(ways, self.random.randint(2, len(ways)))
@@ -167,7 +166,7 @@ class ClusterFaults:
     async def _heal_network(self) -> None:
         self.world.heal()
 
-    # -- workers, and what the user does -----------------------------------------------------------------------
+    # -- workers and user actions ------------------------------------------------------------------------------
     async def _restart_worker(self) -> None:
         worker = self.random.choice([*self.world.workers.values()])
         self.world.record(f"  {worker.name}")

@@ -1,4 +1,4 @@
-"""Ask questions about simulated clusters, and wait for an answer in virtual time."""
+"""Helpers that query a simulated cluster and wait for conditions in virtual time."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.simulation.cluster.world import World
 
 
 async def until(world: World, seconds: float, what: str, holds: Callable[[View], bool]) -> float:
-    """Wait until ``holds(view)``, and return the virtual seconds that it took."""
+    """Wait until ``holds(view)`` is true, and return the elapsed virtual seconds."""
     began = trio.current_time()
     with trio.move_on_after(seconds):
         while not holds(view_of(world)):  # noqa: ASYNC110 - time is virtual
@@ -40,7 +40,7 @@ def live_on(view: View, app: str, node: str) -> list[Pod]:
 
 
 async def whole(world: World) -> None:
-    """Wait until everything is as it was asked for."""
+    """Wait until the cluster has converged on the desired state."""
     with trio.fail_after(60):
         while await checks.converged(world):  # noqa: ASYNC110 - time is virtual
             await trio.sleep(0.2)

@@ -1,6 +1,4 @@
-"""Simulate one life of a cluster: a user works, things break by seed, everything is repaired, and then it must be
-right.
-"""
+"""One cluster simulation: run a workload, inject seeded faults, heal them, and check that the cluster converges."""
 
 from __future__ import annotations
 
@@ -24,7 +22,7 @@ _LOOK_SECONDS = 0.25
 
 
 def simulate(seed: int) -> World:
-    """Run one seed to its end, or raise Violation. One seed gives one life, in another process too."""
+    """Run one seed, or raise Violation. The same seed gives the same run in every process."""
     return steady.run(functools.partial(_life, seed), seed)
 
 
@@ -65,7 +63,7 @@ async def _life(seed: int) -> World:
 
 
 class _Masters:
-    """Give the clients of tests/simulation/raft access to the masters' stores."""
+    """Adapter that exposes the masters' stores to the clients in tests/simulation/raft."""
 
     def __init__(self, world: World) -> None:
         self._world = world

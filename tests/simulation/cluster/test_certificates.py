@@ -1,4 +1,4 @@
-"""Test rotations of the CA and revocations in whole clusters, with hosts that die, are away, or get an old state."""
+"""Tests of CA rotation and certificate revocation with crashes, offline hosts and restored backups."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ RBAC = "/apis/rbac.authorization.k8s.io/v1"
 async def call(
     world: World, method: str, path: str, body: Any = None, *, who: ClientCertificate | str = ROOT, at: str = ""
 ) -> tuple[int, Any]:
-    """Ask the master ``at``, or any that runs, with a certificate or a token."""
+    """Send a request to the master ``at`` (default: any running master) with a certificate or a token."""
     deps = world.masters[at].deps if at else world.api()[0]
     assert deps is not None
     headers = {
@@ -88,7 +88,7 @@ def pod_files(world: World, name: str) -> list[bytes]:
 
 
 def issued(world: World, name: str, *groups: str, at: str = "m1") -> bytes:
-    """Return a certificate as `orchestr8 kubeconfig` on that master makes it."""
+    """Issue a certificate as `orchestr8 kubeconfig` would on the master ``at``."""
     master = world.masters[at]
     assert master.deps is not None
     trust = master.deps.trust
@@ -173,7 +173,7 @@ async def test_both_are_trusted_until_the_old_one_is_dropped(autojump_clock: Moc
 
 @pytest.mark.parametrize("step", [Step.TRUST, Step.SIGN, Step.SERVE])
 async def test_a_leader_that_dies_at_any_step_does_not_stop_it(autojump_clock: MockClock, step: Step) -> None:
-    """At TRUST it dies as the only one that has the new key."""
+    """At the TRUST step, the leader crashes while it holds the only copy of the new key."""
     async with world_of(2, workers=1) as world:
         await until(lambda: any(each.is_ready for each in world.stores()[0].view().list(Node)))
         leader = world.masters[next(each.node_id for each in world.stores() if each.leads)]
@@ -219,7 +219,7 @@ async def test_a_master_without_the_new_key_fetches_it_and_a_second_rotation_fol
         await done(world, "POST", f"{CERTIFICATES}/rotate")
         await rotation_when(world, lambda each: each["rests"])
         await world.masters["m3"].kill()
-        world.masters["m3"].keys.authorities = Authorities(authority())  # what a join gives it
+        world.masters["m3"].keys.authorities = Authorities(authority())  # the state after a join
         await world.masters["m3"].start()
         await until(lambda: own(world)[2].version == (1, Step.SIGN))
         for body in ({"finish": True}, {"overlapSeconds": 0}):
@@ -268,7 +268,7 @@ async def test_a_persons_access_ends_at_once_and_a_new_certificate_works(autojum
         await done(world, "POST", f"{RBAC}/clusterrolebindings", binding("shared", "jo", "ann"))
         await done(world, "POST", f"{RBAC}/clusterrolebindings", binding("orchestr8:admin:jo"))
         await done(world, "POST", f"{RBAC}/namespaces/default/rolebindings", binding("own", "jo"))
-        world.masters["m2"].clock.step_seconds = 40  # its certificates are dated ahead
+        world.masters["m2"].clock.step_seconds = 40  # so that its certificates are dated in the future
         jos, ann = [admin(world, "jo"), admin(world, "jo", at="m2")], admin(world, "ann")
         assert [await statuses(world, each) for each in jos] == [{200}, {200}]
         for body, who, refusal in (

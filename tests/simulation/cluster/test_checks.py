@@ -1,4 +1,4 @@
-"""Test that each checker finds the fault that is planted for it."""
+"""Tests that each cluster invariant check detects an injected violation."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ async def test_a_pod_without_its_policy_is_found(autojump_clock: MockClock) -> N
         for worker in world.workers.values():
             worker.kernel.policies = PodPolicies()
         assert await checks.no_pod_without_its_policy(world)
-        with trio.fail_after(1):  # a write may be under way, and then nothing else is compared
+        with trio.fail_after(1):  # converged() skips this comparison while a write is in progress
             while not any("policies in force" in line for line in await checks.converged(world)):  # noqa: ASYNC110
                 await trio.sleep(0.01)
 

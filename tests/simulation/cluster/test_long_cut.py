@@ -1,7 +1,4 @@
-"""Test row 12 of the fault matrix at its full ten minutes.
-
-A worker is cut off from everybody, its pods run on, and it comes back.
-"""
+"""Test of a worker that is partitioned from all other hosts for ten minutes, keeps its pods running, and rejoins."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Test that pods which were deleted after a backup run again when it is restored, however far their nodes had ended
-them.
-"""
+"""Test that restoring a backup restarts pods deleted since then, at any stage of their termination."""
 
 from __future__ import annotations
 
@@ -23,7 +21,7 @@ PODS = 4
 
 
 async def _whole(world: World) -> None:
-    """Tell whether every pod of the state has a running container, and no check complains."""
+    """Wait until every stored pod has a running container and the cluster has converged."""
     with trio.fail_after(120):
         while True:
             wanted = {pod.metadata.uid for pod in world.stores()[0].view().list(Pod)}
@@ -35,11 +33,11 @@ async def _whole(world: World) -> None:
 
 @pytest.mark.parametrize("seconds", [0.5, 2.5])
 async def test_deleted_pods_run_again_after_a_restore(autojump_clock: MockClock, seconds: float) -> None:
-    """``seconds`` is the time from the deletions to the restore; the pods' containers are killed after two."""
+    """``seconds`` is the delay between the deletions and the restore. The grace period is two seconds."""
     async with world_of(7) as world:
         client = Client(world)
         wanted = stateful_set(checks.ORDERED, PODS)
-        wanted["spec"]["template"]["spec"]["containers"][0]["command"] = ["sh", "-c", "serve"]  # deaf to SIGTERM
+        wanted["spec"]["template"]["spec"]["containers"][0]["command"] = ["sh", "-c", "serve"]  # ignores SIGTERM
         await client.create(wanted)
         await _whole(world)
         source = world.stores()[0].dump()
@@ -64,6 +62,6 @@ async def test_deleted_pods_run_again_after_a_restore(autojump_clock: MockClock,
         await trio.sleep(seconds)
         dump = VerifiedDump(len(chunks), kept.digest(), read)
         await put_in_place(world.stores()[0], dump, saved, NameGenerator(world.random), tell)
-        await trio.sleep(5)  # whatever was to end has ended
+        await trio.sleep(5)  # let pending terminations finish
         await _whole(world)
         assert {pod.metadata.uid for pod in world.stores()[0].view().list(Pod)} == before

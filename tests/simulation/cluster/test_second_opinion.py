@@ -1,6 +1,4 @@
-"""Test that a silent worker is not taken for dead: its pods wait while its host answers, and while a whole site
-boots.
-"""
+"""Tests that a silent worker keeps its pods while its host is reachable, or while the whole site is booting."""
 
 from __future__ import annotations
 
@@ -16,7 +14,7 @@ from tests.simulation.cluster.world import World, world_of
 
 
 async def started(world: World, worker: str) -> dict[str, object]:
-    """Return when the first container of each pod there was started."""
+    """Return the start time of the first container of each pod on ``worker``."""
     boxes = await checks.live_sandboxes(world.workers[worker])
     return {box.pod_uid: box.containers[0].started_at for box in boxes}
 

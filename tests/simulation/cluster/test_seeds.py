@@ -1,6 +1,6 @@
-"""Run lives of whole clusters by seed: after every fault and repair, everything that was promised holds.
+"""Seeded simulations of whole clusters, which check every invariant during faults and after recovery.
 
-``O8_CLUSTER_SEEDS`` says how many (6); the first ones are the same in every run.
+``O8_CLUSTER_SEEDS`` sets the number of seeds (default 6). Seeds always start at 0.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def test_clusters_come_through() -> None:
 
 
 def test_one_seed_gives_one_life_in_every_process() -> None:
-    """Check this where strings hash differently, too: nothing depends on the order of a set."""
+    """Different string hash seeds show that nothing depends on set iteration order."""
     assert _life(seed=3, hash_seed="1") == _life(seed=3, hash_seed="2")
 
 

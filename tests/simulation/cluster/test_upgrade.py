@@ -1,4 +1,4 @@
-"""Upgrade real masters and workers on a virtual clock, through the API; only root's side of each host is a fake."""
+"""Tests of upgrades through the API, with real masters and workers in virtual time. The root helper is faked."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ADMIN = Identity("admin", ("system:masters",))
 
 
 class Upgrading:
-    """Holds a world whose hosts restart their role when their version changes."""
+    """A simulated cluster whose hosts restart their master or worker when their version changes."""
 
     def __init__(self, world: World) -> None:
         self.world = world

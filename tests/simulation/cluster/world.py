@@ -1,8 +1,8 @@
-"""Run masters and workers of real code in one process, with clock, network, disks and container runtimes in memory.
+"""A cluster of real masters and workers in one process, with in-memory clock, network, disks and runtimes.
 
-Only the edges are simulated: byte streams (SimNetwork), disks (SimDisk), containers (FakeRuntime), the kernel's network
-(FakeNetwork) and a worker's files (FakeHost). Everything between them is what runs in production: serve_master and the
-agent's run_on, started, killed and started again on the same disk.
+Only the boundaries are simulated: byte streams (SimNetwork), disks (SimDisk), containers (FakeRuntime), kernel
+networking (FakeNetwork) and a worker's files (FakeHost). Everything else is production code: serve_master and the
+agent's run_on are started, killed and restarted on the same disk.
 """
 
 from __future__ import annotations
@@ -55,16 +55,16 @@ EPOCH_SECONDS = 1_800_000_000.0
 
 @functools.cache
 def authority() -> ca.Authority:
-    """Return a CA that is the same in every process, because its certificate is in every namespace.
+    """Return a fixed CA that only these tests trust.
 
-    Only these tests trust it.
+    Its certificate is stored in every namespace, so it must be the same in every process to keep runs deterministic.
     """
     here = Path(__file__).parent
     return ca.load((here / "ca.crt").read_bytes(), (here / "ca.key").read_bytes())
 
 
 class SteppedClock(Clock):
-    """Set the wall time wrong; whatever works with durations must not notice."""
+    """A clock with an adjustable wall-time offset, which must not affect code that measures durations."""
 
     step_seconds = 0.0
 
@@ -73,7 +73,7 @@ class SteppedClock(Clock):
 
 
 class SimKeyFolder:
-    """Keep what a master has in its key folder. While ``is_full`` nothing can be written."""
+    """In-memory key directory of a master. Writes fail while ``is_full`` is set."""
 
     def __init__(self) -> None:
         self.authorities = Authorities(authority())
@@ -96,7 +96,7 @@ class SimKeyFolder:
 
 
 class SimMaster:
-    """Run one master, whose disk outlives its process."""
+    """A simulated master, whose disk persists across restarts."""
 
     def __init__(self, world: World, name: str) -> None:
         self.name = name
@@ -109,7 +109,7 @@ class SimMaster:
 
     @property
     def running(self) -> bool:
-        """Tell whether its process is there; ``deps`` are there once its store is open, too."""
+        """Return whether the process is running. ``deps`` is set only after the store has opened."""
         return self._scope is not None
 
     async def start(self) -> None:
@@ -117,9 +117,7 @@ class SimMaster:
         await self._world.nursery.start(self._run, self._scope)
 
     def launch(self) -> None:
-        """Start without waiting: a master that has lost its data opens its store only when the leader has replaced
-        it.
-        """
+        """Start without waiting, because a master that lost its data cannot open its store until it has rejoined."""
         self._scope = trio.CancelScope()
         self._world.nursery.start_soon(self._run, self._scope)
 
@@ -169,7 +167,7 @@ class SimMaster:
                 await run_and_reopen(live)
             except* (OSError, Forbidden) as failed:
                 world.record(f"the process of {self.name} ends: {failed.exceptions[0]}")
-        if self._scope is scope:  # nobody killed it
+        if self._scope is scope:  # it exited without being killed
             self._scope = None
             world.network.kill(self.name)
             self.disk.crash()
@@ -177,7 +175,7 @@ class SimMaster:
             started.started()
 
     async def kill(self) -> None:
-        """Cut its power: nothing unsynced survives, and the last write may be torn."""
+        """Simulate a power loss: unsynced data is lost, and the last write may be torn."""
         assert self._scope is not None
         scope, self._scope = self._scope, None
         scope.cancel()
@@ -187,7 +185,10 @@ class SimMaster:
 
 
 class SimWorker:
-    """Run one worker. Its containers, kernel network and disk outlive its process; a power cut ends the first two."""
+    """A simulated worker.
+
+    Its containers, kernel network state and disk survive a process restart. Only the disk survives a power loss.
+    """
 
     def __init__(self, world: World, name: str, ip: str) -> None:
         self.name = name
@@ -196,7 +197,7 @@ class SimWorker:
         self.runtime = FakeRuntime(world.nursery, world.clock, world.random)
         self.kernel = FakeNetwork()
         self.has_power = True
-        self.is_starved = False  # nobody hears its processes; the kernel still answers
+        self.is_starved = False  # its processes are unresponsive, but the kernel still responds
         self.host.reaches = functools.partial(world.reaches, name)
         self._world = world
         self._boots = 1
@@ -211,7 +212,7 @@ class SimWorker:
         await self._world.nursery.start(self._run)
 
     def starve(self) -> None:
-        """Let other processes take the whole processor, until ``World.heal``."""
+        """Simulate CPU starvation until ``World.heal`` is called."""
         world = self._world
         world.network.isolate(self.name, [*world.masters, *world.workers])
         self.is_starved = True
@@ -239,7 +240,7 @@ class SimWorker:
             )
 
     async def kill(self) -> None:
-        """Kill the worker's process only; its containers run on."""
+        """Kill only the worker process. Its containers keep running."""
         assert self._scope is not None
         self._scope.cancel()
         self._scope = None
@@ -271,7 +272,7 @@ class World:
         self.workers = {
             f"w{number}": SimWorker(self, f"w{number}", f"10.0.1.{number}") for number in range(1, workers + 1)
         }
-        self.created: set[Key] = set()  # what a user made and nobody deleted: it must be there in the end
+        self.created: set[Key] = set()  # objects that the user created and did not delete; they must exist at the end
         self.story = Story()
         self.seen = Seen(self.story)
         self.happened: Counter[str] = Counter()
@@ -293,13 +294,13 @@ class World:
             await worker.start()
 
     def heal(self) -> None:
-        """Restore all links, and let every process have its turn."""
+        """Restore all links and end CPU starvation."""
         self.network.heal()
         for worker in self.workers.values():
             worker.is_starved = False
 
     def reaches(self, asker: str, ip: str) -> bool:
-        """Tell whether the kernel at ``ip`` answers the host ``asker``."""
+        """Return whether the kernel at ``ip`` responds to the host ``asker``."""
         asked = next(worker for worker in self.workers.values() if worker.ip == ip)
         there, back = self.network.passes(asker, asked.name), self.network.passes(asked.name, asker)
         return asked.has_power and (asked.is_starved or (there and back))
@@ -309,7 +310,7 @@ class World:
         return self.reaches(asker, ip)
 
     def api(self) -> list[ApiDeps]:
-        """Return what the running masters offer, in no particular order."""
+        """Return the API dependencies of the running masters, in no particular order."""
         return [master.deps for master in self.masters.values() if master.deps is not None]
 
     def stores(self) -> list[ReplicatedStore]:
@@ -324,7 +325,7 @@ async def world_of(
     instruments: Callable[[str], Instruments | None] | None = None,
     deliver: Deliver | None = None,
 ) -> AsyncIterator[World]:
-    """Run a cluster; every failure out of the block carries the story of the run and how to replay it."""
+    """Run a simulated cluster for the duration of the block."""
     async with trio.open_nursery() as nursery:
         world = World(seed, nursery, masters, workers)
         world.instruments = instruments or world.instruments

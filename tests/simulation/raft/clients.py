@@ -1,6 +1,4 @@
-"""Use a simulated store, and record what is seen: clients that compete for a few keys, watchers, and leader-only
-work.
-"""
+"""Workloads for a simulated store: clients that compete for a few keys, watchers, and leader-only writers."""
 
 from __future__ import annotations
 
@@ -38,11 +36,11 @@ _KINDS = {"read": 4, "write": 4, "cas": 4, "delete": 1}
 
 @dataclass
 class Seen:
-    """Hold what the clients of one life saw."""
+    """Observations of all clients in one run."""
 
     story: Story
     history: History = field(default_factory=History)
-    newest: int = 0  # revision acknowledged to anybody
+    newest: int = 0  # highest revision acknowledged to any client
     answered: int = 0
     reads: int = 0
     watchers: dict[str, Follower] = field(default_factory=dict)
@@ -64,7 +62,7 @@ class Seen:
         )
 
     def judge(self, view: View, now: float) -> linearizable.Verdict:
-        """Check everything at rest against the view of any master. Raise Violation."""
+        """Check the history and the watchers against a master's final view. Raise Violation on a mismatch."""
         for name in KEYS:
             stored = view.stored("ConfigMap", "default", name)
             value, revision = (None, 0) if stored is None else (stored.obj.data["value"], stored.revision)  # type: ignore[attr-defined]
@@ -82,7 +80,7 @@ class Seen:
 
 
 class Stores(Protocol):
-    """Describe where clients find the running masters' stores by name."""
+    """Access to the stores of the running masters, by name."""
 
     @property
     def random(self) -> Random: ...
@@ -93,7 +91,7 @@ class Stores(Protocol):
 
 
 class Client:
-    """Make one call after the other, each to whichever masters answer, under one request id."""
+    """A client that makes sequential calls, retrying each at random masters with the same request ID."""
 
     def __init__(
         self, cluster: Stores, number: int, seen: Seen, think_seconds: tuple[float, float] = (0.005, 0.1)
@@ -175,7 +173,7 @@ class Client:
 
 
 async def watch(cluster: Stores, name: str, seen: Seen) -> None:
-    """Keep a copy by watching one master ("" for any), and continue from the same revision after its restart."""
+    """Watch one master (any master if ``name`` is empty), resuming from the last revision after a restart."""
     follower = seen.watchers[name] = Follower(f"a watcher on {name or 'whoever lives'}")
     while True:
         store = cluster.stores.get(name or cluster.random.choice(list(cluster.members)))
@@ -193,7 +191,7 @@ async def watch(cluster: Stores, name: str, seen: Seen) -> None:
 
 
 async def lead(cluster: Stores, name: str, seen: Seen) -> None:
-    """Do leader-only work whenever that master leads."""
+    """Run leader-only writes whenever the master ``name`` is the leader."""
     random: Random = cluster.random
 
     async def work(leadership: Leadership) -> None:

@@ -1,4 +1,4 @@
-"""Run whole stores in one process: real rpc, driver and files on a network and disks in memory, on a virtual clock."""
+"""Complete stores in one process: real RPC, driver and file formats on a simulated network, disks and clock."""
 
 from __future__ import annotations
 
@@ -47,24 +47,25 @@ class Cluster:
         self.members = {f"m{number}": f"m{number}:7443" for number in range(1, size + 1)}
         self.disks = {name: SimDisk(random) for name in self.members}
         self.stores: dict[str, ReplicatedStore] = {}
-        self.encrypted: dict[str, EncryptedDisk] = {}  # as the masters that run see their disks
+        self.encrypted: dict[str, EncryptedDisk] = {}  # the disks as the running masters see them
         self._keys = keys or _one_key()
         self._nursery = nursery
-        self.cannot_start: Callable[[str, BaseException], None] = _raise  # for want of space, or as no member
+        # called if the disk is full or the master is not a member
+        self.cannot_start: Callable[[str, BaseException], None] = _raise
         self._scopes: dict[str, trio.CancelScope] = {}
 
     def decrypted(self, name: str) -> EncryptedDisk:
-        """Return the disk of ``name``, which must not run, as the master would see it."""
+        """Return the decrypted view of the disk of ``name``, which must be stopped."""
         return EncryptedDisk(self.disks[name], self._keys)
 
     async def start(self, *names: str) -> None:
-        """Start ``names``, or all, as far as they do not run."""
+        """Start the masters in ``names`` (default: all) that are not already running."""
         for name in names or [each for each in self.members if each not in self._scopes]:
             if name not in self._scopes:
                 await self._nursery.start(self._run, name, self._scope(name))
 
     def launch(self, *names: str) -> None:
-        """Start them without waiting: a master that asks for a fresh copy opens its store only when it has it."""
+        """Start masters without waiting, because a rejoining master opens its store only after it has a copy."""
         for name in names or list(self.members):
             if name not in self._scopes:
                 self._nursery.start_soon(self._run, name, self._scope(name))
@@ -102,7 +103,7 @@ class Cluster:
                 await run_and_reopen(live)
             except* (OSError, Forbidden) as failed:
                 self.cannot_start(name, failed.exceptions[0])
-        if self._scopes.get(name) is scope:  # it ended by itself
+        if self._scopes.get(name) is scope:  # it exited without being killed
             del self._scopes[name]
             self.network.kill(name)
             self.disks[name].crash()
@@ -110,7 +111,7 @@ class Cluster:
             task_status.started()
 
     async def kill(self, *names: str, tear: bool = True) -> None:
-        """Cut the power of all of ``names`` that run, at the same moment."""
+        """Simulate a simultaneous power loss on the running masters in ``names``."""
         killed = [name for name in names if name in self._scopes]
         for name in killed:
             self._scopes.pop(name).cancel()
@@ -121,7 +122,7 @@ class Cluster:
             self.disks[name].crash(tear=tear)
 
     def runs(self, name: str) -> bool:
-        """Tell whether its process is there, even if its store is not open yet."""
+        """Return whether the master's process is running, even if its store is not open yet."""
         return name in self._scopes
 
     def leader(self) -> str | None:
@@ -155,7 +156,7 @@ class Cluster:
 
 
 def _one_key() -> EncryptionKeys:
-    """Return keys that do not depend on the seed, so that its life is the same as without encryption."""
+    """Return keys that do not use the run's random generator, so that encryption does not change the run."""
     with tempfile.TemporaryDirectory() as folder:
         keys = EncryptionKeys(Path(folder), Random(0))
         keys.ensure_generation(1)

@@ -1,7 +1,7 @@
-"""Simulate a disk that forgets on a power cut what was not durable, and tears what was just being written.
+"""Simulated disk that loses unsynced data and tears writes in progress on a power loss.
 
-It can be full for a while (``full``; a part of what was to be written is there then), fail a sync (``fail_next_sync``:
-nobody knows what of that write is there), be slow, and come back without content (``lose``).
+It can also be full (``full``: an append is only partly written), fail a sync (``fail_next_sync``: an unknown part of
+the write persists), be slow, or lose all its contents (``lose``).
 """
 
 from __future__ import annotations
@@ -17,28 +17,28 @@ from orchestr8.raft.files.disk import UNFINISHED, DiskSpace, SyncFailed
 
 
 class SimDisk:
-    """Implement raft.files.disk.Disk.
+    """In-memory implementation of raft.files.disk.Disk.
 
-    ``crash`` is the power cut; then the same object is the disk of the next start.
+    ``crash`` simulates a power loss. The restarted master then uses the same object.
     """
 
-    size_bytes: int | None = None  # of the whole disk, if it shall run full by what is written
+    size_bytes: int | None = None  # capacity; set it to let writes fill the disk
 
     def __init__(self, random: Random, sync_seconds: tuple[float, float] = (0.0005, 0.004)) -> None:
         self.random = random
         self.sync_seconds = sync_seconds
         self.files: dict[str, bytes] = {}
         self.full = False
-        self.other_bytes = 0  # taken by somebody else
+        self.other_bytes = 0  # space used by other programs
         self.fail_next_sync = False
         self.slow_until = 0.0
         self.appends = 0
-        self._unsafe: dict[str, bytes] = {}  # written, not yet safe
+        self._unsafe: dict[str, bytes] = {}  # written but not yet synced
         self._appending: tuple[str, int, bytes] | None = None
-        self._replacing: dict[str, bytes] = {}  # whole files on their way: the name they are going to have
+        self._replacing: dict[str, bytes] = {}  # atomic replacements in progress, by destination name
 
     def crash(self, *, tear: bool = True) -> None:
-        """Lose what was being written, or keep a part: a beginning, or everything with a hole of zeros."""
+        """Drop writes in progress or, with ``tear``, keep a random prefix that may end in zeros."""
         self._unsafe.clear()
         replacing, self._replacing = self._replacing, {}
         if tear:
@@ -55,14 +55,14 @@ class SimDisk:
                     self.files[name] = content
 
     def crash_append(self) -> None:
-        """Keep some part of what was being appended."""
+        """Keep a random part of the append in progress."""
         if self._appending is not None:
             name, offset, data = self._appending
             self._appending = None
             self.files[name] = self.files.get(name, b"")[:offset] + self._torn(data)
 
     def write_back(self) -> None:
-        """Make everything written durable, as a kernel does by itself after a while."""
+        """Make all written data durable, like the kernel's periodic writeback."""
         self.files |= self._unsafe
         self._unsafe.clear()
 

@@ -1,4 +1,4 @@
-"""Inject faults into the life of whole stores: processes, links, disks, and crashes at named points of the code."""
+"""Fault injection for simulated stores: processes, links, disks, and crashes at named fault points."""
 
 from __future__ import annotations
 
@@ -28,11 +28,12 @@ SORTS = {
 }
 _ON_DISK = frozenset({"before_journal_sync", "before_segment_switch", "before_snapshot_write", "mid_install"})
 _PLANNED_AT_ONCE = 4
-_PLANNED_POINTS = [point for point in POINTS if point != "before_rename"]  # the real disk's; SimDisk.crash does it
+# before_rename exists only in the real disk; SimDisk.crash covers that case
+_PLANNED_POINTS = [point for point in POINTS if point != "before_rename"]
 
 
 class FaultInjector:
-    """Cause one storm of faults after the other until ``until``; most of them wait until somebody leads."""
+    """Injector of bursts of faults until ``until``. Most bursts first wait for a leader."""
 
     def __init__(self, cluster: Cluster, plan: Plan, seen: Seen) -> None:
         self.cluster = cluster
@@ -69,7 +70,7 @@ class FaultInjector:
             disk.heal()
 
     def cannot_start(self, name: str, error: BaseException) -> None:
-        """Check that a master failed to start for a good reason: no space, an early failed sync, or no membership."""
+        """Record that a master exited because of a full disk, an early failed sync, or not being a member."""
         self.record("the process of {} ends: {}", name, error)
         self.happened["process ended"] += 1
         self.roster.not_lost_after_all(name)
@@ -120,9 +121,7 @@ class FaultInjector:
                     await cluster.stores[name].transfer_leadership()
 
     def _plan(self, name: str) -> None:
-        """Plan several crashes at once, because most masters never reach most points: so a few lives meet all of
-        them.
-        """
+        """Plan faults at several points at once, so that a few runs cover all points although most are rarely hit."""
         for point in self.cluster.random.sample(_PLANNED_POINTS, _PLANNED_AT_ONCE):
             actions: tuple[Literal["crash", "wait", "full"], ...] = ("crash", "crash", "wait")
             if point in _ON_DISK:
@@ -130,7 +129,7 @@ class FaultInjector:
             self.plan.planned[point, name] = self.cluster.random.choice(actions)
 
     async def _swizzle(self, names: list[str]) -> None:
-        """Cut random directions one by one, and restore them in another order."""
+        """Cut random one-way links one at a time, then restore them in a different order."""
         network, random = self.cluster.network, self.cluster.random
         ways = [(one, other) for one in names for other in names if one != other]
         ways = random.sample(ways, random.randint(2, len(ways)))

@@ -1,9 +1,8 @@
-"""Cause faults that change who the members are: lost and damaged disks, failed syncs, masters that join, leave and
-move.
+"""Faults that change membership: lost or corrupt disks, failed syncs, and masters that join, leave or move.
 
-A life either loses disks or changes members by hand, because both together can take away a majority of what was
-promised, which nothing can survive. For the same reason one master at a time loses its data, and the next only when the
-one before votes again under a new id.
+A run either loses disks or changes membership manually. Combining both could destroy a majority of the copies of an
+acknowledged write, which no cluster can survive. For the same reason, a master loses its data only after the previously
+affected master has become a voter again under a new ID.
 """
 
 from __future__ import annotations
@@ -36,12 +35,12 @@ class Roster:
         self.cluster = cluster
         self.record = tell
         self.founders = list(cluster.members)
-        self.losing: tuple[str, str] | None = None  # who has lost its data, and the id that it had
-        self.emptied: str | None = None  # who was last replaced by hand
+        self.losing: tuple[str, str] | None = None  # the master that lost its data, and its previous member ID
+        self.emptied: str | None = None  # the master most recently replaced manually
         self.moves = 0
 
     async def happen(self, sort: str, name: str) -> bool:
-        """Cause the fault, or return False if it may not happen now."""
+        """Inject the fault, or return False if it is not allowed now."""
         match sort:
             case "failed sync" | "lost disk" | "damaged file":
                 return await self._lose(sort, name)
@@ -62,7 +61,7 @@ class Roster:
 
     # -- losses ------------------------------------------------------------------------------------------------
     def members(self) -> Members | None:
-        """Return the leader's members, if they are committed."""
+        """Return the leader's membership if it is committed, otherwise None."""
         leader = self.cluster.leader()
         if leader is None:
             return None
@@ -79,7 +78,7 @@ class Roster:
             return False
         stores = self.cluster.stores
         if any(name not in stores or stores[name]._driver.replica.journal.is_pristine for name in self.founders):
-            return False  # who was never heard since the founding holds nothing: one loss more would be the majority
+            return False  # a master that never synced has no data, so another loss would be a majority
         if self.losing is not None and members.members[self.losing[0]].id == self.losing[1]:
             return False
         self.losing = (name, members.members[name].id)
@@ -98,7 +97,7 @@ class Roster:
         return True
 
     def _damage(self, disk: SimDisk) -> None:
-        """Change a byte where it was durable: in the first half of a file."""
+        """Flip a bit in the first half of a file, where the data is known to be durable."""
         names = [name for name in sorted(disk.files) if name.startswith(("wal-", "snapshot-"))]
         name = self.cluster.random.choice(names)
         content = bytearray(disk.files[name])
@@ -107,9 +106,9 @@ class Roster:
         disk.files[name] = bytes(content)
         self.record("byte {} of {} turns over", place, name)
 
-    # -- changes by hand ---------------------------------------------------------------------------------------
+    # -- manual changes ----------------------------------------------------------------------------------------
     async def change(self, change: MemberChange) -> bool:
-        """Make the change, and tell whether it was answered as made."""
+        """Request a membership change and return whether it was acknowledged."""
         store = self.cluster.stores.get(self.cluster.random.choice(sorted(self.cluster.members)))
         if store is None:
             return False
@@ -135,7 +134,10 @@ class Roster:
             self.cluster.launch(name)
 
     def _is_still_empty(self, name: str | None) -> bool:
-        """Tell whether it has no copy yet. Two empty folders that do not reach the third found a new cluster."""
+        """Return whether the master has no data yet.
+
+        Two empty masters that cannot reach the third would bootstrap a new cluster.
+        """
         store = self.cluster.stores.get(name or "")
         return name is not None and (store is None or store._driver.replica.journal.is_pristine)
 
@@ -157,9 +159,9 @@ class Roster:
         await self.cluster.kill(_GUEST)
         del self.cluster.members[_GUEST]
 
-    # -- at the end --------------------------------------------------------------------------------------------
+    # -- recovery ----------------------------------------------------------------------------------------------
     async def settle(self) -> None:
-        """Wait until exactly the founders vote, and all of them run."""
+        """Wait until the voters are exactly the initial members, and all of them are running."""
         with trio.fail_after(_SETTLE_SECONDS):
             while not await self._settled():  # noqa: ASYNC110 - time is virtual
                 await trio.sleep(0.2)
@@ -188,5 +190,5 @@ class Roster:
         return set(members.voters) == set(self.founders) == set(members.members) == set(cluster.stores)
 
     def _may_start(self, name: str, members: Members | None) -> bool:
-        """Tell whether the master may start; one that is no member would end at once."""
+        """Return whether the master is stopped and can start. A non-member would exit immediately."""
         return not self.cluster.runs(name) and (members is None or name in members.members)

@@ -1,9 +1,9 @@
-"""Run whole stores under faults: real rpc, links, driver, files and leadership; network, disks and clock simulated.
+"""Store-level simulation: real RPC, links, driver, files and leadership on a simulated network, disks and clock.
 
-This is slower than tests/simulation/replica and therefore runs fewer seeds. It proves what is above the replica:
-requests are applied once however often they are tried, each key is one register for clients of all masters, watches
-have no gap, only one leader at a time writes, and a crash at each named point of the code leaves files that can be used
-again. `.venv/bin/python -m tests.simulation store SEED --story` replays one.
+It is slower than tests/simulation/replica and therefore runs fewer seeds. It checks the layers above the replica:
+retried requests are applied once, each key is linearizable across all masters, watches have no gaps, only one leader
+writes at a time, and the files are recoverable after a crash at any fault point. Replay a seed with `.venv/bin/python
+-m tests.simulation store SEED --story`.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from tests.simulation.story import Story, Violation
 CLIENTS = 4
 _FAULTY_SECONDS = 15.0
 _LOOK_SECONDS = 0.2
-_LIFE_SECONDS = 600.0  # virtual; whatever takes longer hangs
+_LIFE_SECONDS = 600.0  # virtual seconds; a longer run counts as a hang
 
 
 class Life:
-    """Run one seed; afterwards hold what was seen and what happened."""
+    """One seeded run, with the clients' observations and the injected faults."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -96,7 +96,7 @@ class Life:
 
 @contextmanager
 def _small_files(random: Random) -> Iterator[None]:
-    """Make snapshots, segments and pieces so small that all of them matter within seconds."""
+    """Shrink the snapshot, segment and chunk limits, so that all of them are reached within seconds."""
     small = {
         "LOG_ENTRIES_BEFORE_SNAPSHOT": random.choice((15, 60, 200)),
         "LOG_ENTRIES_KEPT_AFTER_SNAPSHOT": random.choice((0, 5, 20)),
@@ -114,7 +114,7 @@ def _small_files(random: Random) -> Iterator[None]:
 
 
 def run(seed: int) -> Life:
-    """Run one seed. Raise Violation or whatever the code under test raised, with the story and the replay command."""
+    """Run one seed. Add the event log and the replay command to any exception, including Violation."""
     life = Life(seed)
     try:
         steady.run(life.run, seed)

@@ -1,4 +1,4 @@
-"""Test that a master which has begun anew is never confused with its former self."""
+"""Tests that a master that rejoined with an empty disk is never confused with its previous incarnation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.simulation.raft.disk import SimDisk
 
 @pytest.mark.parametrize("seed", range(4))
 async def test_two_that_join_at_once_take_one_copy_each(autojump_clock: MockClock, seed: int) -> None:
-    """The one that is first knows the other as invited, which must not be taken for an order to begin anew."""
+    """The first to join still lists the other as invited. That must not make the other discard its data."""
     async with running(size=1, seed=seed) as cluster:
         leader = cluster.stores[await cluster.wait_leader()]
         for name in ("m2", "m3"):
@@ -35,7 +35,7 @@ async def test_what_a_replaced_master_acknowledges_does_not_count_for_its_succes
         leader = cluster.stores[name]
         replaced, other = (each for each in cluster.members if each != name)
         await cluster.propose(name, put("before"))
-        cluster.network.slow(name, other, 0.5, 1.0)  # the former one is let in while the change is not committed
+        cluster.network.slow(name, other, 0.5, 1.0)  # the old incarnation stays connected until the change commits
         await leader.change_members(ReplaceMember(replaced, "never-started", cluster.members[replaced]))
         await cluster.propose(name, put("after"))
         await trio.sleep(3)
@@ -51,7 +51,7 @@ async def test_one_that_lags_behind_does_not_remind_a_successor_of_its_former_lo
         leader = await cluster.wait_leader()
         lagging = next(each for each in cluster.members if each not in (lost, leader))
         cluster.network.isolate(lagging, set(cluster.members) - {lost})
-        cluster.network.slow(leader, lost, 1.0, 20.0)  # so that the successor's log stays empty for a while
+        cluster.network.slow(leader, lost, 1.0, 20.0)  # keep the new incarnation's log empty for a while
         cluster.disks[lost].lose()
         cluster.launch(lost)
         await trio.sleep(30)

@@ -1,4 +1,4 @@
-"""Test bugs that simulated lives have found, each with its level and seed, as the shortest schedule that shows it."""
+"""Minimal regression tests for bugs that the simulations found. Docstrings give the original level and seed."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ def small_logs(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("small_logs")
 async def test_a_full_disk_refuses_a_snapshot_and_does_not_end_the_master(autojump_clock: MockClock) -> None:
-    """store 49: ENOSPC while the leader's snapshot came in went up through the rpc server and ended the process."""
+    """Store seed 49: ENOSPC while receiving a snapshot propagated through the RPC server and crashed the master."""
     async with running() as cluster:
         leader = await cluster.wait_leader()
         behind = next(name for name in cluster.members if name != leader)
-        await cluster.kill(behind, tear=False)  # to cut a torn journal takes room
+        await cluster.kill(behind, tear=False)  # truncating a torn journal would need disk space
         for number in range(40):
             await cluster.propose(leader, put(f"w{number}"))
         cluster.disks[behind].full = True
@@ -62,10 +62,9 @@ async def test_a_full_disk_refuses_a_snapshot_and_does_not_end_the_master(autoju
 
 
 def test_a_master_that_has_not_come_yet_is_not_promoted() -> None:
-    """store 54: the only master left promoted an invited one, which had acknowledged nothing, as soon as it could be
-    dialed.
+    """Store seed 54: the only remaining master promoted an invited member as soon as it was reachable.
 
-    Then it lacked the majority to take that one in, for ever.
+    That member had acknowledged nothing, so the master permanently lost the quorum that it needed to admit it.
     """
     now = apply_change(
         founding_members({"m1": "m1:7443"}), AddMember("m2", "m2:7443"), ReplicationState("m1", frozenset(), {})
@@ -81,7 +80,7 @@ def test_a_master_that_has_not_come_yet_is_not_promoted() -> None:
 
 
 async def test_a_write_at_a_removed_master_says_that_it_cannot_be_done_here(autojump_clock: MockClock) -> None:
-    """store 68: the leader's Forbidden for the master went to the client as if the client were not allowed to write."""
+    """Store seed 68: the leader's Forbidden error for the removed master was passed on to the client."""
     async with running() as cluster:
         leader = await cluster.wait_leader()
         gone, other = (name for name in cluster.members if name != leader)
@@ -94,8 +93,10 @@ async def test_a_write_at_a_removed_master_says_that_it_cannot_be_done_here(auto
 async def test_the_only_voter_sleeps_while_it_cannot_write(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """store 300: with learners beside it, it wanted to be woken for a heartbeat that was due, and did nothing when it
-    was, as long as its journal was not safe: all of a processor, without end on a full disk."""
+    """Store seed 300: a sole voter with learners busy-looped while its journal was not synced.
+
+    It kept waking for an overdue heartbeat without sending it. On a full disk it used a whole CPU indefinitely.
+    """
     rounds: Counter[float] = Counter()
     work = Driver._round
 
@@ -120,10 +121,9 @@ async def test_the_only_voter_sleeps_while_it_cannot_write(
 async def test_a_message_that_comes_after_the_disk_failed_does_not_matter(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """store 432: while a master noted that its fsync had failed, a message from a peer ran one more round.
+    """Store seed 432: a peer's message triggered another round while the master was handling a failed fsync.
 
-    The round wanted to begin a snapshot, its nursery was closed, and the process ended instead of coming back with a
-    copy.
+    The round tried to start a snapshot in a closed nursery, so the process crashed instead of rejoining.
     """
     monkeypatch.setattr(limits, "LOG_ENTRIES_BEFORE_SNAPSHOT", 2)
     async with running() as cluster:
@@ -144,9 +144,9 @@ async def test_a_message_that_comes_after_the_disk_failed_does_not_matter(
 
 
 def test_who_is_removed_by_what_may_yet_be_overruled_is_listened_to() -> None:
-    """replica 1752: a leader that was cut off had removed a master in its own log only.
+    """Replica seed 1752: a partitioned leader had removed a master only in its own log.
 
-    That master was elected, and the old leader refused it for as long as it led.
+    That master was then elected, and the old leader rejected it for its entire term.
     """
     now = founding_members({"a": "a:1", "b": "b:1", "c": "c:1"})
     own = apply_change(now, RemoveMember("c"), ReplicationState("a", frozenset({"b", "c"}), {}))
@@ -158,9 +158,9 @@ def test_who_is_removed_by_what_may_yet_be_overruled_is_listened_to() -> None:
 
 
 def test_a_voter_campaigns_until_its_removal_is_sure() -> None:
-    """replica 1881: of two voters one was removed, and the other lost that entry in a crash.
+    """Replica seed 1881: one of two voters was removed, and the other lost that entry in a crash.
 
-    It needed the vote of the first, which had the longer log; but the first no longer counted itself as a voter.
+    The remaining voter needed the vote of the removed one, which had the longer log but no longer acted as a voter.
     """
     now = founding_members({"c": "c:1", "d": "d:1"})
     journal = Journal()
@@ -175,8 +175,10 @@ def test_a_voter_campaigns_until_its_removal_is_sure() -> None:
 
 @pytest.mark.parametrize(("yes", "leads"), [("d", False), ("b", False), ("bd", True)])
 def test_a_voter_on_its_way_out_does_not_count_itself(yes: str, leads: bool) -> None:
-    """replica 12292: of three voters c was demoted; b and d had committed it, then b had removed d and continued alone.
-    c did not know that its demotion was committed, so it campaigned, counted itself and d, and led beside b.
+    """Replica seed 12292: two leaders were active at the same time.
+
+    Of three voters, c was demoted. b and d committed that change, and b then removed d and continued alone. c did not
+    know that its demotion was committed, so it campaigned and won by counting its own vote and d's.
     """
     before = founding_members({"b": "b:1", "c": "c:1", "d": "d:1"})
     journal = Journal()
@@ -207,10 +209,10 @@ def test_a_voter_on_its_way_out_does_not_count_itself(yes: str, leads: bool) -> 
 
 
 def test_the_word_of_a_former_self_is_not_taken_for_that_of_who_replaced_it() -> None:
-    """A master that was replaced while the cluster was founded again was still connected.
+    """A master that was replaced while the cluster was being re-created was still connected.
 
-    Its acknowledgement counted for its successor, which was promoted with an empty log and told that its disk was an
-    old copy.
+    Its acknowledgement was credited to its successor, which was promoted with an empty log and then reported as having
+    a stale disk.
     """
     hand = ManualMasters("abc")
     hand.elect("a")
@@ -234,7 +236,7 @@ def test_the_word_of_a_former_self_is_not_taken_for_that_of_who_replaced_it() ->
 
 
 async def test_two_empty_masters_found_no_second_cluster_while_the_third_answers(autojump_clock: MockClock) -> None:
-    """Store, seed 11: each took the other's answer for a majority, and never asked the one that had the data."""
+    """Store seed 11: the two empty masters formed a majority without asking the master that had the data."""
     async with running() as cluster:
         await cluster.wait_leader()
         revision = await cluster.propose("m3", put("kept"))
@@ -242,7 +244,7 @@ async def test_two_empty_masters_found_no_second_cluster_while_the_third_answers
         await cluster.kill("m1", "m2")
         for name in ("m1", "m2"):
             cluster.disks[name].lose()
-        await trio.sleep(2 * limits.LEADER_FALLBACK_SECONDS)  # virtual time, in which m3 stops leading
+        await trio.sleep(2 * limits.LEADER_FALLBACK_SECONDS)  # virtual time for m3 to step down
         cluster.launch("m1", "m2")
         with pytest.raises(trio.TooSlowError):
             await cluster.wait_leader(30.0)

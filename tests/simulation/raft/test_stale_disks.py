@@ -1,4 +1,4 @@
-"""Test masters whose disk was put back to an earlier day, as with a snapshot of a virtual machine."""
+"""Tests of masters whose disk was rolled back, for example to a virtual machine snapshot."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ async def _write(cluster: Cluster, name: str, first: int, count: int) -> None:
 
 
 async def _disk(cluster: Cluster, *names: str) -> dict[str, dict[str, bytes]]:
-    """Return what the disks of ``names`` hold; these masters are stopped for it and continue afterwards."""
+    """Stop the masters in ``names``, copy their disks, restart them, and return the copies."""
     await cluster.kill(*names, tear=False)
     copies = {name: dict(cluster.disks[name].files) for name in names}
     await cluster.start(*names)
@@ -71,7 +71,7 @@ async def test_a_log_with_writes_that_the_others_lost_is_kept_whole(autojump_clo
         newest, *old = cluster.members
         copies = await _disk(cluster, *old)
         await _write(cluster, newest, 5, 20)
-        await trio.sleep(2)  # it notes how far the log was committed
+        await trio.sleep(2)  # let it record the commit index
         cluster.disks[newest].write_back()
         await cluster.kill(*cluster.members, tear=False)
         held = dict(cluster.disks[newest].files)

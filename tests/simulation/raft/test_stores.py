@@ -1,4 +1,4 @@
-"""Run whole stores under faults by seed; O8_STORE_SEEDS sets how many (40)."""
+"""Seeded store-level simulations. ``O8_STORE_SEEDS`` sets the number of seeds (default 40)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Remove each protection and break each promise on purpose, so that the simulation can show that it notices."""
+"""Deliberately broken variants, each without one safeguard or guarantee, that the simulation must detect."""
 
 from __future__ import annotations
 
@@ -108,13 +108,13 @@ class _ComesBackAsItself(Roster):
 
 
 class WithOldIds(World):
-    """Let a master that has lost its disk go on voting under its old id."""
+    """A variant in which a master that lost its disk keeps voting under its old ID."""
 
     roster_class = _ComesBackAsItself
 
 
 class WithTwoClaims(World):
-    """Let a master that does not lead claim leadership, too."""
+    """A variant in which a follower also claims leadership."""
 
     def run(self) -> World:
         self.at(1.0, self._claim_again)

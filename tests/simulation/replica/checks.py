@@ -1,9 +1,9 @@
-"""Check what must hold in every history of replicas: after every step, and once everything has healed.
+"""Invariants of the replica simulation, checked after every step and after all faults have healed.
 
-Election safety, log matching, leader completeness and state-machine safety are Raft's own (thesis, 3.2). The rest is
-what the store promises on top: requests are applied once, one claim is accepted in a term, clients see one register for
-each key, and watchers see every change once. Log matching is checked as each entry is appended: an entry with the index
-and term of an earlier one must have its command and the same term before it; the rest follows by induction.
+Election safety, log matching, leader completeness and state machine safety come from Raft (thesis, 3.2). The store adds
+these guarantees: requests are applied once, one leader claim is accepted per term, each key is linearizable, and
+watchers see every change once. Log matching is checked on each append: entries with the same index and term must have
+the same command and the same preceding term. The rest follows by induction.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ if TYPE_CHECKING:
     from tests.simulation.replica.node import Node
     from tests.simulation.replica.world import World
 
-_WHOLE_DIGEST_EVERY = 32  # entries; in between a short one must do, which covers objects and claims
-_ANSWERED_MIN = 20  # a history with fewer answers tested little; a few such are the price of hard mixtures
+_WHOLE_DIGEST_EVERY = 32  # entries; other indexes compare only a cheap fingerprint of objects and claims
+_ANSWERED_MIN = 20  # a run with fewer responses tests little; harsh fault mixes produce a few such runs
 
 
 class Checks:
     def __init__(self, world: World) -> None:
         self.world = world
         self.leader_of_term: dict[int, str] = {}
-        self.entries: dict[tuple[int, int], tuple[int, int]] = {}  # index, term -> checksum, term of the one before
-        self.applied: dict[int, tuple[int, int]] = {}  # index -> checksum, term of who first applied it
+        self.entries: dict[tuple[int, int], tuple[int, int]] = {}  # (index, term) -> (checksum, previous term)
+        self.applied: dict[int, tuple[int, int]] = {}  # index -> (checksum, term in which it was first applied)
         self.states: dict[int, tuple[int, int, int]] = {}  # index -> revision, claim, sum over the objects
         self.digests: dict[int, str] = {}
         self.request_at: dict[str, int] = {}  # request id -> index at which it changed the state
@@ -39,7 +39,7 @@ class Checks:
 
     # -- after every step --------------------------------------------------------------------------------------
     def watch(self, node: Node, replica: Replica) -> None:
-        """Add the checks of each entry to a replica that was just made."""
+        """Instrument a new replica to check every entry that it appends or applies."""
         add, apply = replica.journal.add, replica.core._apply_entry
 
         def checked_add(command: bytes, idx: int, term: int) -> None:
@@ -63,7 +63,7 @@ class Checks:
             self.leader_of_term[term] = node.name
             self.world.record("{} leads term {}", node.name, term)
             for index, (checksum, applied_term) in self.applied.items():
-                if applied_term <= term:  # a late leader of an old term may lack newer ones
+                if applied_term <= term:  # a delayed leader of an older term may lack newer entries
                     self._holds(node, replica, index, checksum)
         elif known != node.name:
             raise Violation(f"two leaders in term {term}: {known}, {node.name}")
@@ -90,7 +90,7 @@ class Checks:
         return result
 
     def _note_effect(self, replica: Replica, index: int, command: bytes, writes: int, claims: int) -> None:
-        for each in decode_batch(command[1:]):  # the clients here put one command into an entry
+        for each in decode_batch(command[1:]):  # these clients send one command per entry
             if not writes and not claims:
                 continue
             earlier = self.request_at.setdefault(each.request_id, index)
@@ -115,7 +115,7 @@ class Checks:
 
     # -- at the end --------------------------------------------------------------------------------------------
     def still_apart(self) -> str:
-        """Return why the masters have not converged yet, "" when they have."""
+        """Return why the masters have not converged yet, or "" if they have."""
         replicas = [node.replica for node in self.world.nodes.values() if node.replica is not None]
         if {replica.me for replica in replicas} != self.world.founders.members.keys():
             return f"only {[replica.me for replica in replicas]} are there"
@@ -151,7 +151,7 @@ class Checks:
             world.happened["thin"] += 1
 
     def _compare_logs(self, replicas: list[Replica]) -> None:
-        """Compare the logs once more, without what was recorded on the way."""
+        """Compare the final logs directly, independently of the checksums recorded during the run."""
         for one, other in itertools.pairwise(replicas):
             low = max(one.journal.base_index, other.journal.base_index)
             for index in range(low + 1, one.journal.last_index + 1):

@@ -1,8 +1,8 @@
-"""Let clients compete for a few keys with linearizable reads, writes, compare-and-set and deletes, each with retries.
+"""Clients that compete for a few keys with linearizable reads, writes, compare-and-set and deletes.
 
-A call keeps its request id over all its tries and is one call in the history; one that is given up while some try may
-still take effect stays unanswered. Clients ask the master that they take for the leader, which may be a deposed one
-that does not know it yet, and read at any master. Watchers follow the changes from master to master.
+All retries of a call share a request ID and count as one call in the history. If a client gives up while an attempt may
+still take effect, the outcome stays unknown. Clients send requests to the master that they believe is the leader, which
+may have been deposed without knowing it, and read from any master. Watchers switch between masters.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 CLIENTS = 4
 KEYS = ("k0", "k1", "k2")
 REFUSALS = ("Conflict", "AlreadyExists", "NotFound")
-_PATIENCE_SECONDS = (0.3, 3.0)  # then a call is given up
-_ANSWER_SECONDS = 0.4  # then it is tried again
+_PATIENCE_SECONDS = (0.3, 3.0)  # timeout of a whole call
+_ANSWER_SECONDS = 0.4  # timeout of one attempt
 _RETRY_SECONDS = 0.05
 _WATCH_SECONDS = (0.05, 0.5)
 _KINDS = {"read": 4, "write": 4, "cas": 4, "delete": 1}
@@ -37,7 +37,7 @@ def key(name: str) -> Key:
 
 
 def read_key(view: View, name: str) -> tuple[str | None, int]:
-    """Return value and revision of a key, (None, 0) for a missing one."""
+    """Return the value and revision of a key, or (None, 0) if it is missing."""
     stored = view.stored("ConfigMap", "n", name)
     return (None, 0) if stored is None else (stored.obj.data["x"], stored.revision)  # type: ignore[attr-defined]
 
@@ -59,11 +59,11 @@ class Clients:
             self.world.at(0.1, lambda watcher=watcher: self._follow(watcher))  # type: ignore[misc]
 
     def stop(self) -> None:
-        """Start no new calls; those under way end as they may."""
+        """Stop starting new calls. Calls in progress continue."""
         self.stopped = True
 
     def history_with_last_reads(self) -> list[Op]:
-        """Return all calls, followed by reads of everything that is there now that the cluster has healed."""
+        """Return all calls, followed by a final read of every key from the healed cluster."""
         state = next(node.replica.state for node in self.world.nodes.values() if node.replica is not None)
         for name in KEYS:
             value, revision = read_key(state.view(), name)
@@ -97,7 +97,7 @@ class _Client:
         self.known = dict.fromkeys(KEYS, 0)  # key -> revision last seen
         self.number = 0
         self.tries = 0
-        self.may_happen = False  # some try of the call under way may still take effect
+        self.may_happen = False  # an attempt of the current call may still take effect
         self.call: Call | None = None
 
     def begin(self) -> None:
@@ -157,7 +157,7 @@ class _Client:
 
         def done(outcome: ProposalOutcome) -> None:
             if self.tries != this_try or self.call is not call:
-                return  # nobody waits for this try any more
+                return  # this attempt was abandoned
             if isinstance(outcome, AppliedEntry):
                 self._settle(outcome.results[0])
                 return
@@ -172,7 +172,7 @@ class _Client:
             self._try()
 
     def _whom_to_ask(self) -> tuple[Node, Node | None]:
-        """Return a master, and which one it takes for the leader."""
+        """Return a random running master and the master that it believes is the leader."""
         world, random = self.world, self.world.random
         nodes = [node for node in world.nodes.values() if node.replica is not None]
         if not nodes:

@@ -1,9 +1,9 @@
-"""Draw what one history is made of, and cause its faults.
+"""Selection and injection of the faults of one replica simulation.
 
-Each seed draws its own mixture: some kinds of faults, not all, at some strength. Histories that leave things out reach
-states that an even mixture of everything never does (Groce and others 2012, "Swarm testing"). The transport promises:
-in order, no duplicates, nothing lost without a reconnect, nothing survives one. ``losses``, ``duplicates``,
-``reorders`` and ``ghosts`` (messages of an older connection) go beyond that, and must do no harm.
+Each seed enables a random subset of the fault types, with random intensity. Runs that omit some faults reach states
+that a uniform mix never does (Groce et al. 2012, "Swarm testing"). The real transport delivers messages in order and
+without duplicates, loses them only on a reconnect, and delivers none across a reconnect. ``losses``, ``duplicates``,
+``reorders`` and ``ghosts`` (messages from an earlier connection) violate these guarantees and must still be harmless.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ _SORTS = {
 
 @dataclass(frozen=True)
 class Faults:
-    """Hold the mixture. Seconds are virtual; losses to ghosts are shares of the messages."""
+    """The fault mix of one run. Seconds are virtual. ``losses`` to ``ghosts`` are fractions of all messages."""
 
     size: int = 3
     faulty_seconds: float = 15.0
     healing_seconds: float = 15.0
     delay_seconds: Bounds = (0.0005, 0.03)
     fault_every_seconds: Bounds = (0.1, 0.7)
-    patient_seconds: float = 4.0  # how long a fault waits at most for somebody to lead again after the one before
+    patient_seconds: float = 4.0  # maximum time that the next fault waits for a leader
     think_seconds: Bounds = (0.005, 0.05)
     sync_seconds: Bounds = (0.0005, 0.01)
     cut_seconds: Bounds = (0.1, 3.0)
@@ -54,13 +54,13 @@ class Faults:
     duplicates: float = 0.02
     reorders: float = 0.0
     ghosts: float = 0.0
-    clock_drift: float = 0.0  # each master's clock runs up to this share too fast or too slow
-    membership: str = "none"  # or "losses" or "changes": together they could take a majority of what was promised
+    clock_drift: float = 0.0  # each master's clock runs fast or slow by up to this fraction
+    membership: str = "none"  # or "losses" or "changes"; both together could destroy a majority of the copies
     weights: tuple[tuple[str, int], ...] = tuple(_SORTS.items())
 
 
 def draw(random: Random) -> Faults:
-    """Return the mixture of one seed."""
+    """Draw the fault mix for one seed."""
     sorts = [sort for sort in _SORTS if random.random() < 0.7] or ["crash", "isolate"]
     if "snapshot" not in sorts and random.random() < 0.5:
         sorts.append("snapshot")
@@ -86,7 +86,7 @@ def draw(random: Random) -> Faults:
 
 
 class Mischief:
-    """Cause what ``Faults`` say until their time is over."""
+    """Injector of the faults in ``Faults`` for the duration of the faulty phase."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -97,9 +97,9 @@ class Mischief:
         self.world.at(self.world.pick(self.world.faults.fault_every_seconds), self._next)
 
     def _next(self) -> None:
-        """Return when the next fault comes.
+        """Inject a fault if one is due, and schedule the next.
 
-        Most wait for a leader, or the masters would spend the history in elections.
+        Most faults wait for a leader, because otherwise the masters would spend the whole run in elections.
         """
         world = self.world
         if not world.faulty:
@@ -166,7 +166,7 @@ class Mischief:
         self.world.at(self.world.pick(self.world.faults.cut_seconds), mend)
 
     def _swizzle(self, ways: list[tuple[str, str]]) -> None:
-        """Cut directions one by one, and restore them in another order."""
+        """Cut one-way links one at a time, then restore them in a different order."""
         world = self.world
         seconds = 0.0
         for way in ways:

@@ -1,8 +1,8 @@
-"""Simulate one master: replica, journal, snapshots and state are real; driver, disk and clock are simulated.
+"""One simulated master, with a real replica, journal, snapshots and state, and a simulated driver, disk and clock.
 
-What the driver does in production happens here on virtual time: blocks are written one at a time and durable later, a
-full disk is tried again after a pause, a failed fsync ends the process. A crash keeps what was durable; of the block
-that was being written it keeps a part, or a part with a hole.
+It mirrors the production driver in virtual time: blocks are written one at a time and become durable later, a write to
+a full disk is retried after a pause, and a failed fsync terminates the process. A crash keeps all durable data and a
+random prefix of the block being written, which may end in zeros.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ class Node:
         self.snapshot: tuple[snapshot.SnapshotHead, bytes] | None = None
         self.life = 0
         self.id = ""  # of this incarnation
-        self.founding: Members = world.founders  # what its log begins with
-        self.enrolled = name in world.founders.members  # else it stays off
+        self.founding: Members = world.founders  # the membership at the start of its log
+        self.enrolled = name in world.founders.members  # a node that is not enrolled stays stopped
         self._members_seen = (-1, False)
         self._rate = 1.0 + world.random.uniform(-world.faults.clock_drift, world.faults.clock_drift)
         self._offset = world.random.uniform(1.0, 1e6)
@@ -48,10 +48,10 @@ class Node:
         self._waiting: list[tuple[int, Callable[[], None]]] = []
 
     def time(self) -> float:
-        """Return what this master's own clock says; no two masters agree."""
+        """Return this master's local time, which differs from that of every other master."""
         return self.world.now * self._rate + self._offset
 
-    # -- life --------------------------------------------------------------------------------------------------
+    # -- lifecycle ---------------------------------------------------------------------------------------------
     def start(self) -> None:
         world = self.world
         recovered = journals.recover(sorted(self.files.items()))
@@ -119,7 +119,7 @@ class Node:
         self.world.at(seconds, again)
 
     def begin_anew(self, id: str, members: Members) -> None:
-        """Forget everything but a place among ``members``; the rest comes from the leader."""
+        """Start with an empty disk as ``id`` in ``members``, and catch up from the leader."""
         name, data = Journal().next_segment()
         self.id, self.founding = id, members
         self.files, self.snapshot = {name: data}, None
@@ -134,7 +134,7 @@ class Node:
         self.life += 1
 
     def step(self) -> None:
-        """Do what the driver does after input."""
+        """Run one round of the driver, as after any input."""
         replica, world = self.replica, self.world
         if replica is None:
             return
@@ -158,7 +158,8 @@ class Node:
         wake = replica.next_wake()
         if wake < self._wake_at:
             self._wake_at = wake
-            seconds = (wake - self._offset) / self._rate - world.now + 1e-6  # rounded up: a wake too early would spin
+            # round up, because waking too early would busy-loop
+            seconds = (wake - self._offset) / self._rate - world.now + 1e-6
             world.at(max(0.0, seconds), lambda: self._wake(wake))
 
     def _wake(self, wake: float) -> None:
@@ -166,20 +167,20 @@ class Node:
             self._wake_at = float("inf")
             self.step()
 
-    # -- what clients ask --------------------------------------------------------------------------------------
+    # -- client requests ---------------------------------------------------------------------------------------
     def submit(self, entry: bytes, done: OutcomeCallback) -> None:
         if self.replica is not None:
             self.replica.propose(REGULAR_ENTRY + entry, done)
             self.step()
 
     def read(self, reader: ReadCallback) -> None:
-        """Ask the leader for the index to apply before reading."""
+        """Request the index that must be applied before a linearizable read."""
         if self.replica is not None:
             self.replica.read(reader)
             self.step()
 
     def when_applied(self, index: int, answer: Callable[[], None]) -> None:
-        """Call back when the index is applied, or never if this life ends before."""
+        """Call ``answer`` once ``index`` is applied, unless this process crashes first."""
         if self.replica is not None and self.replica.applied_index >= index:
             answer()
         else:
@@ -211,7 +212,7 @@ class Node:
             self._next_segment(replica.journal)
         block = replica.journal.take_block()
         if full:
-            if not segment_is_full:  # else the next segment could not even be begun
+            if not segment_is_full:  # otherwise creating the next segment would already have failed
                 self._put(block, block.data[: world.random.randint(0, len(block.data) - 1)])
             self._write_after = world.now + _FULL_PAUSE_SECONDS
             world.at(_FULL_PAUSE_SECONDS, self.step)
@@ -241,9 +242,9 @@ class Node:
         self.files[name] = data
         journal.segment_created(len(data))
 
-    # -- snapshots and hand-over -------------------------------------------------------------------------------
+    # -- snapshots and leadership transfer ---------------------------------------------------------------------
     def take_snapshot(self, keep_entries: int) -> None:
-        """Take a snapshot and cut the log short, also on followers, so that some need the leader's snapshot."""
+        """Take a snapshot and compact the log, so that lagging followers need a snapshot from the leader."""
         replica = self.replica
         if replica is None or (self.snapshot is not None and self.snapshot[0].index >= replica.applied_index):
             return
@@ -278,16 +279,16 @@ class Node:
         world.at(world.pick((0.02, 0.3)), arrive)
 
     def _install(self, leader: str, sent: tuple[snapshot.SnapshotHead, bytes], term: int) -> int | None:
-        """Return the index at which this master stands afterwards, or None if it did not take the snapshot."""
+        """Install a snapshot and return its index, or None if it was not installed."""
         replica = self.replica
         if replica is None or term < replica.term or replica.leader != leader or self.world.now < self._full_until:
             return None
         if sent[0].index <= replica.applied_index:
             return None
         head, chunks = snapshot.decode(sent[0].name, sent[1])
-        self.snapshot = sent  # safe first
+        self.snapshot = sent  # persist the snapshot first
         if self.world.random.random() < 0.05 and self.world.faulty:
-            self.crash_for(self.world.pick((0.05, 1.5)))  # between the snapshot and the journal that goes on from it
+            self.crash_for(self.world.pick((0.05, 1.5)))  # crash between saving the snapshot and updating the journal
             return None
         installed = replica.install(State.load(chunks), head, self.time())
         self.world.happened["install"] += 1

@@ -1,8 +1,8 @@
-"""Change who the members are: disks are lost, masters are removed, added, demoted and promoted.
+"""Membership faults: masters lose their disks or are removed, added, demoted and promoted.
 
-This simulates what membership/changes.py and membership/rejoin.py do around the replica. The leader decides on one
-change at a time, promotes a master that has caught up, and replaces one that comes back without its data. One master at
-a time loses its disk, and the next only when the one before votes again: no cluster survives a majority that forgets.
+This module simulates what membership/changes.py and membership/rejoin.py do around the replica. The leader makes one
+change at a time, promotes a master that has caught up, and replaces one that returns without its data. No cluster
+survives data loss on a majority, so a disk is lost only after the previously affected master is a voter again.
 """
 
 from __future__ import annotations
@@ -42,21 +42,22 @@ def address(name: str) -> str:
 class Roster:
     def __init__(self, world: World) -> None:
         self.world = world
-        self.losing: tuple[str, str] | None = None  # who has lost its disk and does not vote again yet; its old id
-        self._changing: set[tuple[str, int]] = set()  # masters, and their life, that lead a change at the moment
+        # the master that lost its disk and is not a voter again yet, and its old ID
+        self.losing: tuple[str, str] | None = None
+        self._changing: set[tuple[str, int]] = set()  # (master, life) of leaders with a change in progress
         self._ids = 0
 
     def start(self) -> None:
         self.world.at(_LOOK_SECONDS, self._look)
 
     def settled(self, leader: Replica) -> bool:
-        """Tell whether exactly the founders are members, and all of them vote."""
+        """Return whether the members are exactly the initial members, and all of them are voters."""
         names = set(self.world.founders.members)
         return set(leader.members.voters) == names == set(leader.members.members) and self._is_committed(leader)
 
     # -- faults ------------------------------------------------------------------------------------------------
     def happen(self, sort: str, node: Node) -> bool:
-        """Cause the fault, or return False if it may not happen now."""
+        """Inject the fault, or return False if it is not allowed now."""
         world = self.world
         match sort:
             case "lost disk":
@@ -90,7 +91,7 @@ class Roster:
             self.change(AddMember(node.name, address(node.name)), lambda: self._come_back(node))
 
     def _come_back(self, node: Node, id: str = "") -> None:
-        """Come back with an empty disk, and ask under one id until the leader has replaced the old one."""
+        """Rejoin with an empty disk, retrying with the same new ID until the leader has replaced the old one."""
         if node.enrolled:
             return
         if not id:
@@ -108,9 +109,9 @@ class Roster:
 
     # -- the leader --------------------------------------------------------------------------------------------
     def change(self, change: MemberChange, made: Callable[[], None]) -> None:
-        """Make a change at the leader, if it may.
+        """Propose a membership change on the leader, if one is allowed now.
 
-        ``made`` is called when it is committed, and never if that is unknown.
+        ``made`` is called when the change commits. It is never called if the outcome is unknown.
         """
         world, replica = self.world, self._leader()
         if replica is None or not self._is_committed(replica):
@@ -158,7 +159,7 @@ class Roster:
             self._mend(leader)
 
     def _mend(self, leader: Replica) -> None:
-        """Return to the founders after all faults."""
+        """Restore the initial membership after the faulty phase."""
         for name, node in self.world.nodes.items():
             member = leader.members.members.get(name)
             if name not in self.world.founders.members:

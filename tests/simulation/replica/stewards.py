@@ -1,7 +1,7 @@
-"""Do leader-only work as leadership.py does: one claim for each leadership, then writes with its number.
+"""Leader-only writers modelled on leadership.py: each claims leadership once per term, then writes with that claim.
 
-A worker whose leadership has ended does not notice for a while and sends its writes to the new leader, as forwarding
-would. The state must refuse them once another claim was answered.
+A deposed writer does not notice for a while and keeps sending writes to the new leader, as forwarding would. The state
+machine must reject them once a newer claim has been acknowledged.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _UNAWARE_SECONDS = 1.0
 class Stewards:
     def __init__(self, world: World) -> None:
         self.world = world
-        self.newest_claim = 0  # answered to anybody
+        self.newest_claim = 0  # highest claim acknowledged to any writer
         self.accepted = self.refused = 0
         self._stewards = [_Steward(self, name) for name in world.nodes]
 

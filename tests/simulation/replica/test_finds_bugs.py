@@ -1,7 +1,7 @@
-"""Test that the simulation notices a missing protection or a broken promise within some seeds.
+"""Tests that the replica simulation detects each deliberately injected bug within a bounded number of seeds.
 
-G2 and G3 need schedules made by hand (tests/unit/raft/core/test_pysyncobj_defects.py), because random ones do not find
-them in thousands of histories.
+Guards G2 and G3 need scripted schedules (tests/unit/raft/core/test_pysyncobj_defects.py), because thousands of random
+runs do not trigger them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from tests.simulation.replica.faults import Faults
 from tests.simulation.replica.roster import LOSSES
 from tests.simulation.replica.world import World, run
 
-# Contested elections among five, with answers that come twice.
+# Contested elections among five masters, with duplicated responses.
 _VOTES = Faults(
     size=5,
     faulty_seconds=25,
@@ -24,7 +24,7 @@ _VOTES = Faults(
     weights=(("crash", 1), ("crash all", 3), ("partition", 2), ("isolate", 1), ("transfer", 3)),
 )
 
-# Power cuts while much is written but not yet safe.
+# Power losses while a lot of written data is not yet synced.
 _POWER_CUTS = Faults(
     sync_seconds=(0.005, 0.08),
     delay_seconds=(0.0005, 0.01),
@@ -32,13 +32,13 @@ _POWER_CUTS = Faults(
     weights=(("crash", 6), ("crash all", 6), ("isolate", 2), ("slow disk", 5)),
 )
 
-# Disks that are lost one after the other, while others crash.
+# Disks are lost one at a time while other masters crash.
 _LOSSES = Faults(
     membership="losses",
     weights=(("crash", 3), ("isolate", 3), ("partition", 3), ("slow link", 3), *LOSSES.items()),
 )
 
-# The first seed of a search is the first that fails today; the rest is room for changes of the simulation.
+# Each search starts at the first seed that currently fails. The remaining seeds allow for changes to the simulation.
 CASES = [
     (broken.WithOldIds, _LOSSES, 21, "without the committed entry"),
     (broken.WithoutG1, None, 4, "without the committed entry"),
@@ -55,7 +55,7 @@ _SEEDS = 100
 
 
 def search(world: type[World], faults: Faults | None, first: int, what: str) -> tuple[int, str] | None:
-    """Return the first seed that fails with the words of ``what``."""
+    """Return the first seed whose error contains ``what``, together with that error."""
     for seed in range(first, first + _SEEDS):
         try:
             run(seed, world, faults)

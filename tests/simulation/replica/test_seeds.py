@@ -1,6 +1,6 @@
-"""Run Raft under faults by seed: nothing acknowledged is lost and every invariant holds.
+"""Seeded replica-level simulations: no acknowledged write is lost and every invariant holds.
 
-O8_SEEDS sets how many (200).
+``O8_SEEDS`` sets the number of seeds (default 200).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def test_no_history_breaks_an_invariant() -> None:
 
 
 def test_a_seed_gives_the_same_history_in_every_process() -> None:
-    """Check this where strings hash differently, too: nothing depends on the order of a set."""
+    """Different string hash seeds show that nothing depends on set iteration order."""
     script = "from tests.simulation.replica.world import run; print([run(seed).trace for seed in (3, 7)])"
     traces = {
         subprocess.run(

@@ -1,8 +1,7 @@
-"""Carry messages between simulated masters: one link for each direction, with delays and everything that breaks.
+"""Simulated message transport between masters, with one link per direction, delays and faults.
 
-A link keeps order, holds back what is sent while it is cut (as TCP would), and forgets everything with a reset, which
-its sender notices. Beyond what the transport promises it may lose, repeat or reorder messages, or deliver them after a
-reset.
+A link preserves order and, like TCP, buffers messages while it is cut. A reset drops all its messages and notifies the
+sender. Unlike the real transport, a link may also lose, duplicate or reorder messages, or deliver them after a reset.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ class Wire:
 
     # -- connections -------------------------------------------------------------------------------------------
     def connect_all(self, name: str) -> None:
-        """Connect ``name``, which has started, with everybody in both directions."""
+        """Connect the newly started master ``name`` to all others, in both directions."""
         for way in self.links:
             if name in way:
                 self.world.at(self.world.pick((0.01, 0.1)), lambda way=way: self.connect(way))  # type: ignore[misc]
@@ -54,7 +53,7 @@ class Wire:
         if link.up or sender.replica is None or receiver.replica is None:
             return
         if way[1] not in members_to_contact(sender.replica.members, sender.replica.committed_members).members:
-            return  # it dials when it hears of it
+            return  # it connects once it learns of this member
         if link.cut or self.links[way[::-1]].cut or not _is_welcome(sender.replica, receiver.replica):
             self.world.at(0.3, lambda: self.connect(way))
             return
@@ -149,7 +148,7 @@ class Wire:
         world.at(link.arrival - world.now, lambda: self._arrive(sender, receiver, message, session))
 
     def _arrive(self, sender: str, receiver: str, message: Message, session: int | None) -> None:
-        """Deliver a message; ``session`` None means whatever has become of the connection."""
+        """Deliver a message. If ``session`` is None, deliver it even if the connection has been reset since."""
         link, node = self.links[sender, receiver], self.world.nodes[receiver]
         if node.replica is None or (session is not None and (not link.up or link.session != session)):
             return

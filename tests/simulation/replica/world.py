@@ -1,8 +1,8 @@
-"""Run Raft under faults, deterministic and fast: real replicas, journals, snapshots and states on simulated time and
-disks.
+"""Fast, deterministic Raft simulation: real replicas, journals, snapshots and state on simulated time and disks.
 
-One seed is one history of 3 or 5 masters and a few clients that compete for a few keys. The checks run all along; at
-the end everything heals and must converge. `.venv/bin/python -m tests.simulation replica SEED --story` replays one.
+Each seed is one run with 3 or 5 masters and a few clients that compete for a few keys. Invariants are checked
+throughout. At the end all faults heal and the masters must converge. Replay a seed with `.venv/bin/python -m
+tests.simulation replica SEED --story`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.simulation.replica.wire import Wire
 from tests.simulation.story import Story
 
 NAMES = ("a", "b", "c", "d", "e", "f")
-_LOOK_SECONDS = 0.25  # at the end: how often it is asked whether all have converged
+_LOOK_SECONDS = 0.25  # interval of the final convergence checks
 
 
 class World:
@@ -37,7 +37,7 @@ class World:
     roster_class: type[Roster] = Roster
 
     def __init__(self, seed: int, faults: Faults | None = None) -> None:
-        """Prepare one history; ``faults`` None takes what the seed draws."""
+        """Set up one run. If ``faults`` is None, draw the fault mix from the seed."""
         self.seed = seed
         self.random = Random(seed)
         self.faults = faults if faults is not None else draw(self.random)
@@ -50,7 +50,7 @@ class World:
         self._order = itertools.count()
         self.founders = founding_members({name: address(name) for name in NAMES[: self.faults.size]})
         self.nodes: dict[str, Node] = {}
-        for name in NAMES[: self.faults.size + (self.faults.membership == "changes")]:  # a guest may come
+        for name in NAMES[: self.faults.size + (self.faults.membership == "changes")]:  # plus one master that may join
             self.nodes[name] = Node(self, name)
         self.wire = Wire(self)
         self.checks = Checks(self)
@@ -58,9 +58,9 @@ class World:
         self.stewards = Stewards(self)
         self.roster = self.roster_class(self)
 
-    # -- time, chance, memory ----------------------------------------------------------------------------------
+    # -- time, randomness and logging --------------------------------------------------------------------------
     def at(self, seconds: float, action: Callable[[], None]) -> None:
-        """Call back ``seconds`` from now."""
+        """Schedule ``action`` to run ``seconds`` from now."""
         heapq.heappush(self._events, (self.now + seconds, next(self._order), action))
 
     def pick(self, bounds: Bounds) -> float:
@@ -105,7 +105,7 @@ class World:
         for node in self.nodes.values():
             node.heal()
         end = self.now + faults.healing_seconds
-        self._run_until(self.now + 1.0)  # the clients go on for a while
+        self._run_until(self.now + 1.0)  # let the clients continue briefly
         self.clients.stop()
         while self.checks.still_apart() and self.now < end:
             self._run_until(self.now + _LOOK_SECONDS)
@@ -121,10 +121,7 @@ class World:
 
 
 def run(seed: int, world: type[World] = World, faults: Faults | None = None) -> World:
-    """Run one seed.
-
-    Raise Violation, CorruptState or whatever the code under test raised, with story and replay command.
-    """
+    """Run one seed. Add the event log and the replay command to any exception, including Violation."""
     made = world(seed, faults)
     try:
         return made.run()

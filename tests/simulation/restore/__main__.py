@@ -1,4 +1,4 @@
-"""Run one life, or many in turn: `.venv/bin/python -m tests.simulation.restore SEED [TO]`."""
+"""Run one restore simulation or a range of seeds: `.venv/bin/python -m tests.simulation.restore SEED [TO]`."""
 
 from __future__ import annotations
 

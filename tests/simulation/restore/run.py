@@ -1,10 +1,9 @@
-"""Restore a backup on three masters that are killed and cut off at random moments.
+"""Simulation of a backup restore on three masters that are killed and partitioned at random times.
 
-Clients write all the time. At the end, whatever happened in between, either the restore is complete (every object is
-the backup's or was written after the swap) or it has left no trace (every acknowledged write is there). An acknowledged
-restore is complete, and a refused one has changed nothing. What was acknowledged before the swap is in the backup that
-is made of the state until then. Masters agree, and every watch sees consecutive revisions until it is told to list
-again.
+Clients write throughout. The restore must be atomic: either it completed (every object comes from the backup or was
+written after the swap) or it had no effect (every acknowledged write is present). An acknowledged restore must have
+completed, and a rejected one must have had no effect. Writes acknowledged before the swap must be in the pre-restore
+backup. The masters must agree, and every watch must see consecutive revisions until it expires.
 """
 
 from __future__ import annotations
@@ -32,14 +31,14 @@ _OBJECTS = 30
 
 @dataclass(slots=True)
 class Seen:
-    """Hold what was seen. ``outcome`` is what the user who asked for the restore was told: done, refused or unknown."""
+    """Observations of one run. ``outcome`` is the result reported to the user: done, refused or unknown."""
 
     outcome: str = ""
     complete: bool = False
     kills: int = 0
     expired: int = 0
     acknowledged: dict[str, int] = field(default_factory=dict)  # object -> revision
-    saved: list[dict[str, int]] = field(default_factory=list)  # the same, in each backup of the state until then
+    saved: list[dict[str, int]] = field(default_factory=list)  # the same, for each pre-restore backup
     tried: set[str] = field(default_factory=set)
 
 
@@ -81,7 +80,7 @@ async def _watch(cluster: Cluster, name: str, seen: Seen) -> None:
 
 
 async def _disturb(cluster: Cluster, seen: Seen, restoring: str) -> None:
-    """Cause faults. The master ``restoring``, which carries out the restore, dies only in some lives."""
+    """Inject faults. The master ``restoring``, which runs the restore, is killed only in some runs."""
     random = cluster.random
     spared = restoring if random.random() < 0.7 else ""
     while True:
@@ -120,7 +119,7 @@ async def _life(seed: int) -> Seen:
             await cluster.propose(leader, put(f"old-{number}", "x" * random.randint(0, 200), f"old-{number}"))
         source = cluster.stores[leader].dump()
         kept, chunk_bytes = State.load(source.chunks), limits.SNAPSHOT_CHUNK_BYTES
-        limits.SNAPSHOT_CHUNK_BYTES = _CHUNK_BYTES  # many steps to be interrupted between
+        limits.SNAPSHOT_CHUNK_BYTES = _CHUNK_BYTES  # small chunks give many chances to interrupt
         chunks = list(kept.dump_for_backup())
         limits.SNAPSHOT_CHUNK_BYTES = chunk_bytes
 
@@ -131,7 +130,7 @@ async def _life(seed: int) -> Seen:
 
         async def save() -> BackupEntry:
             with trio.fail_after(5.0):
-                await store.read_barrier()  # as BackupManager.create does: a follower may lag
+                await store.read_barrier()  # like BackupManager.create, because a follower may lag
             seen.saved.append(_objects(store.view()))
             await trio.sleep(random.uniform(0.0, 0.3))
             return BackupEntry(name="before", bytes=0)

@@ -1,4 +1,4 @@
-"""Test with a few seeds that nothing is half restored, and that the check can fail."""
+"""Tests that a restore is atomic for a few seeds, and that the checker detects violations."""
 
 from __future__ import annotations
 
