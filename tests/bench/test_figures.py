@@ -18,11 +18,11 @@ from tests.bench.figures import Figure, Series, as_json, table
         (Figure("a", "s", [1.0]), None),
     ],
 )
-def test_a_target_is_met_by_what_is_judged(figure: Figure, met: bool | None) -> None:
+def test_target_is_compared_with_the_median_or_maximum(figure: Figure, met: bool | None) -> None:
     assert figure.met is met
 
 
-def test_the_document_holds_every_value_and_what_was_measured_beside_it() -> None:
+def test_json_contains_all_values_and_comparisons() -> None:
     figure = Figure("a", "s", [0.25, 0.75, 0.5], target=1, beside=[Series("bare", [0.125])])
     document = as_json(figure)
     assert (document["median"], document["min"], document["max"], document["repetitions"]) == (0.5, 0.25, 0.75, 3)
@@ -40,13 +40,13 @@ def test_the_document_holds_every_value_and_what_was_measured_beside_it() -> Non
         ([1.0, 2.0, 3.0], [4.0], 0.5),
     ],
 )
-def test_a_ratio_is_ours_by_the_peers(ours: list[float], theirs: list[float], ratio: float) -> None:
+def test_ratio_divides_our_result_by_the_peer_result(ours: list[float], theirs: list[float], ratio: float) -> None:
     figure = Figure("a", "ms", ours, peer=Series("peer", theirs))
     assert (figure.ratio, as_json(figure)["ratio"]) == (ratio, ratio)
     assert "0.50" in table([figure]).splitlines()[1]
 
 
-def test_the_table_prefers_what_was_measured_in_the_same_run_to_what_was_published() -> None:
+def test_table_prefers_measured_comparisons_to_published_ones() -> None:
     figures = [
         Figure("a", "s", [0.2], target=0.1, beside=[Series("bare", [0.1])], published="peer 5 s"),
         Figure("b", "/s", [1_234.0], published="peer 5/s"),

@@ -22,7 +22,7 @@ def run(machine=1.0, **worse):
 
 @pytest.mark.parametrize("machine", [0.5, 1.0, 2.0])
 @pytest.mark.parametrize("name", ["get", "writes", "alone", "memory", "failover"])
-def test_only_what_is_worse_by_more_than_a_tenth_is_named(monkeypatch, tmp_path, machine, name):
+def test_only_regressions_above_ten_percent_are_reported(monkeypatch, tmp_path, machine, name):
     monkeypatch.setattr(regressions, "_FOLDER", tmp_path)
     regressions.record(run())
     for factor in (0.5, 1.09):
@@ -33,7 +33,7 @@ def test_only_what_is_worse_by_more_than_a_tenth_is_named(monkeypatch, tmp_path,
 @pytest.mark.parametrize(
     ("unit", "at_half_the_speed"), [("1/s", 5), ("MB/s", 5), ("µs", 20), ("us", 20), ("% of a core", 20)]
 )
-def test_every_spelling_of_a_rate_or_a_time_follows_the_machine(unit, at_half_the_speed):
+def test_all_rate_and_time_units_are_corrected_for_machine_speed(unit, at_half_the_speed):
     def medians(value, machine):
         return {
             "get": {"unit": "ms", "ours": 2 * machine, "peer": 4 * machine},

@@ -40,7 +40,7 @@ def running(cluster: Cluster, here: Space, *apps: str) -> set[containers.Contain
     return {each for worker in cluster.workers for pod in pods for each in containers.running(worker, pod)}
 
 
-def test_every_master_has_made_a_backup_by_itself(cluster: Cluster) -> None:
+def test_every_master_creates_a_backup_automatically(cluster: Cluster) -> None:
     backups = until(
         "each master has a backup",
         lambda: cluster.api.get("/orchestr8/v1/backups")["masters"],
@@ -53,7 +53,7 @@ def test_every_master_has_made_a_backup_by_itself(cluster: Cluster) -> None:
     assert all(f" {host.name} " in listed for host in cluster.masters)
 
 
-def test_a_backup_is_found_whichever_master_has_made_it(cluster: Cluster) -> None:
+def test_backup_is_found_on_any_master(cluster: Cluster) -> None:
     for host in cluster.masters[:0:-1]:  # the CLI tries m1 first
         name = until(
             "its backup is the newest: names count whole seconds",
@@ -72,7 +72,7 @@ def _backups_beside(cluster: Cluster, name: str) -> list[str]:
     return names
 
 
-def test_a_restore_brings_back_what_was_and_running_pods_never_notice(cluster: Cluster, here: Space) -> None:
+def test_restore_reverts_state_without_disturbing_running_pods(cluster: Cluster, here: Space) -> None:
     here.create(config_map("kept", value="then"), pod("doomed"))
     here.live_pods("doomed", 1)
     (doomed,) = here.pods("doomed")
@@ -118,7 +118,7 @@ def test_a_restore_brings_back_what_was_and_running_pods_never_notice(cluster: C
     here.delete("Pod", "doomed")
 
 
-def test_a_file_from_elsewhere_is_verified_and_restored_by_any_client(cluster: Cluster, here: Space) -> None:
+def test_backup_file_is_verified_and_restored_from_a_client(cluster: Cluster, here: Space) -> None:
     here.create(config_map("in-the-file"))
     backup = create_backup(cluster)
     file, key = cluster.lab.folder / backup, cluster.lab.folder / "recovery.key"
@@ -170,9 +170,7 @@ def wait_voters(cluster: Cluster) -> None:
     )
 
 
-def test_masters_without_a_quorum_begin_anew_and_the_others_come_back_by_themselves(
-    cluster: Cluster, here: Space
-) -> None:
+def test_restore_without_quorum_and_other_masters_rejoin_automatically(cluster: Cluster, here: Space) -> None:
     here.create(config_map("before-the-loss"))
     file, _ = fetch(cluster, "quorum")
     untouched = running(cluster, here, "web", "kept")
@@ -197,7 +195,7 @@ def test_masters_without_a_quorum_begin_anew_and_the_others_come_back_by_themsel
     assert cluster.masters[0].run(["sh", "-c", "ls -d /var/lib/orchestr8/master/aside-*"]).stdout
 
 
-def test_hosts_that_lost_everything_are_the_cluster_again_and_workers_carry_on(cluster: Cluster, here: Space) -> None:
+def test_restore_onto_wiped_masters_keeps_workers_running(cluster: Cluster, here: Space) -> None:
     here.create(config_map("saved"))
     file, key = fetch(cluster, "disaster")
     untouched = running(cluster, here, "web", "kept")

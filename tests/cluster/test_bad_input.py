@@ -77,7 +77,7 @@ def frame(body: bytes) -> bytes:
     return struct.pack(">I", len(body)) + body
 
 
-def test_a_malformed_frame_is_told_to_both_ends_and_closes_its_connection(cluster: Cluster, stranger: Stranger) -> None:
+def test_malformed_frame_is_reported_logged_and_closes_the_connection(cluster: Cluster, stranger: Stranger) -> None:
     cases = [
         (b"\xff\xff\xff\xff", "a frame of 4294967295 bytes was announced"),
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "a frame of 1195725856 bytes was announced"),
@@ -97,12 +97,12 @@ def test_a_malformed_frame_is_told_to_both_ends_and_closes_its_connection(cluste
         assert why.encode() in stranger.say(RPC_PORT, data, node)
 
 
-def test_half_a_frame_is_no_trouble(cluster: Cluster, stranger: Stranger) -> None:
+def test_partial_frame_is_harmless(cluster: Cluster, stranger: Stranger) -> None:
     for part in (b"", b"\0", b"\0\0\1\0", b"\0\0\1\0half"):
         stranger.say(RPC_PORT, part, stranger.worker_identity(cluster.workers[0]), leave=True)
 
 
-def test_a_certificate_that_is_not_good_ends_in_the_handshake(cluster: Cluster, stranger: Stranger) -> None:
+def test_untrusted_or_expired_certificate_fails_the_handshake(cluster: Cluster, stranger: Stranger) -> None:
     admin, node = certificates.admin(), certificates.node("w1")
     elsewhere, long_ago = ca.create(NOW), NOW - dt.timedelta(days=1_000)
     for port, subject, request in ((RPC_PORT, node, b""), (API_PORT, admin, b"GET /api HTTP/1.1\r\nhost: x\r\n\r\n")):
@@ -137,7 +137,7 @@ def test_a_node_cannot_act_as_a_master_or_as_another_node(cluster: Cluster, stra
         assert 'User "system:node:w1" cannot' in answer["message"]
 
 
-def test_what_is_not_tls_is_told_and_closed(cluster: Cluster, stranger: Stranger) -> None:
+def test_plaintext_connection_is_rejected_and_logged(cluster: Cluster, stranger: Stranger) -> None:
     request = b"GET /api HTTP/1.1\r\nhost: x\r\n\r\n"
     log = cluster.lab.folder / f"{stranger.master.name}-master.log"
 
@@ -165,7 +165,7 @@ def join(host: Host, address: str, token: str, name: str, *options: str) -> tupl
     return done.returncode, done.stderr
 
 
-def test_a_used_token_lets_nobody_in_again(cluster: Cluster) -> None:
+def test_used_token_is_rejected(cluster: Cluster) -> None:
     address = f"{cluster.masters[0].ip}:{RPC_PORT}"
     token = cluster.cli("token", "create", "--quiet").strip()
     first, second = cluster.workers
@@ -178,7 +178,7 @@ def test_a_used_token_lets_nobody_in_again(cluster: Cluster) -> None:
     assert settled(cluster) == before
 
 
-def test_a_token_that_is_old_or_for_somebody_else_lets_nobody_in(cluster: Cluster) -> None:
+def test_expired_foreign_or_wrong_role_token_is_rejected(cluster: Cluster) -> None:
     host, address = cluster.workers[1], f"{cluster.masters[1].ip}:{RPC_PORT}"
     good = cluster.cli("token", "create", "--quiet").strip()
     old = join_tokens.new(random.SystemRandom(), join_tokens.parse(good).ca_sha256)
@@ -202,7 +202,7 @@ def test_a_token_that_is_old_or_for_somebody_else_lets_nobody_in(cluster: Cluste
         cluster.api.request("DELETE", f"{secrets}/{join_tokens.object_name(join_tokens.parse(token).id)}")
 
 
-def test_guessing_tokens_is_stopped_for_the_one_who_guesses(cluster: Cluster, stranger: Stranger) -> None:
+def test_token_guessing_is_rate_limited_per_client(cluster: Cluster, stranger: Stranger) -> None:
     guesser, other = cluster.workers
     address = f"{cluster.masters[2].ip}:{RPC_PORT}"
     pinned = ca.spki_sha256(stranger.authority().certificate_pem)
@@ -218,7 +218,7 @@ def test_guessing_tokens_is_stopped_for_the_one_who_guesses(cluster: Cluster, st
 # -- the API --------------------------------------------------------------------------------------------------------
 
 
-def test_without_an_identity_there_is_nothing_to_see(cluster: Cluster, stranger: Stranger) -> None:
+def test_unauthenticated_requests_get_401(cluster: Cluster, stranger: Stranger) -> None:
     wrong: list[dict[str, str]] = [{}, {"authorization": "Bearer nonsense"}, {"authorization": "Basic YTpi"}]
     for headers in wrong:
         for request in (f"GET {CONFIG_MAPS}", f"POST {CONFIG_MAPS}", "GET /apis", "GET /metrics"):
@@ -241,7 +241,7 @@ BODY_CASES: list[tuple[str, bytes, int, str]] = [
 
 
 @pytest.mark.parametrize(("body", "code", "where"), [case[1:] for case in BODY_CASES], ids=[c[0] for c in BODY_CASES])
-def test_a_body_that_makes_no_object_is_refused_where_it_is_wrong(
+def test_invalid_body_is_rejected_with_the_error_location(
     cluster: Cluster, stranger: Stranger, body: bytes, code: int, where: str
 ) -> None:
     admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
@@ -251,7 +251,7 @@ def test_a_body_that_makes_no_object_is_refused_where_it_is_wrong(
         assert answer["kind"] == "Status" and where in answer["message"]
 
 
-def test_a_body_that_is_too_long_is_refused_before_it_is_read(cluster: Cluster, stranger: Stranger) -> None:
+def test_oversized_body_is_rejected_before_it_is_read(cluster: Cluster, stranger: Stranger) -> None:
     admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
     long = b" " * (limits.HTTP_BODY_BYTES + 1)
     code, answer = stranger.ask(f"POST {CONFIG_MAPS}", long, admin, content_type="application/json")
@@ -266,14 +266,14 @@ def test_a_body_that_is_too_long_is_refused_before_it_is_read(cluster: Cluster, 
     assert code == 413
 
 
-def test_an_object_that_is_too_large_is_refused(cluster: Cluster, stranger: Stranger) -> None:
+def test_oversized_object_is_rejected(cluster: Cluster, stranger: Stranger) -> None:
     too_much = {"metadata": {"name": "large"}, "data": {"a": "x" * (1024 * 1024 + 1)}}
     with pytest.raises(Refused) as refused:
         cluster.api.request("POST", CONFIG_MAPS, too_much, timeout_seconds=20)
     assert refused.value.code in (413, 422)
 
 
-def test_yaml_that_explodes_is_refused(cluster: Cluster, stranger: Stranger) -> None:
+def test_yaml_bomb_is_rejected(cluster: Cluster, stranger: Stranger) -> None:
     admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
     bomb = b"a: &a [x,x,x,x,x,x,x,x]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a]\nc: [*b,*b,*b,*b,*b,*b,*b,*b]\n"
     for body in (bomb, b"[" * 1_000, b"a: " + b"x" * (limits.YAML_BYTES + 1)):
@@ -281,7 +281,7 @@ def test_yaml_that_explodes_is_refused(cluster: Cluster, stranger: Stranger) -> 
         assert code in (400, 413) and answer["kind"] == "Status"
 
 
-def test_requests_that_make_no_sense_are_refused(cluster: Cluster, stranger: Stranger) -> None:
+def test_malformed_requests_are_rejected(cluster: Cluster, stranger: Stranger) -> None:
     admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
     cases: list[tuple[str, dict[str, str], int]] = [
         ("GET /no/such/path", {}, 404),

@@ -42,18 +42,18 @@ def test_three_masters_and_two_workers_are_one_cluster(cluster: Cluster) -> None
     assert len(ranges) == 2 and all(each.startswith("10.70.") for each in ranges)
 
 
-def test_each_master_answers_and_says_the_same(cluster: Cluster) -> None:
+def test_every_master_lists_the_same_nodes(cluster: Cluster) -> None:
     for master in cluster.masters:
         output = cluster.kubectl(f"--server=https://{master.ip}:6443", "get", "nodes", "-o", "name")
         assert output.split() == ["node/w1", "node/w2"]
 
 
-def test_the_cluster_s_settings_are_there_to_be_edited(cluster: Cluster) -> None:
+def test_cluster_settings_exist_with_defaults(cluster: Cluster) -> None:
     get_limit = ("get", "clustersettings", "cluster", "-o", "jsonpath={.spec.nodes.containerLogMaxFiles}")
     assert cluster.kubectl(*get_limit) == "10"
 
 
-def test_a_node_tells_what_it_offers(cluster: Cluster) -> None:
+def test_node_reports_allocatable_resources_and_its_address(cluster: Cluster) -> None:
     for node in cluster.api.items(NODES):
         offered = node["status"]["allocatable"]
         assert {"cpu", "memory", "ephemeral-storage", "pods"} <= offered.keys()
@@ -79,7 +79,7 @@ def test_the_example_runs_on_both_workers_and_all_its_pods_answer(cluster: Clust
         )
 
 
-def test_a_pod_reaches_a_service_and_another_pod_itself(cluster: Cluster, here: Space) -> None:
+def test_pod_reaches_a_service_and_its_pods_directly(cluster: Cluster, here: Space) -> None:
     here.create(deployment("asked", replicas=2), service("asked"))
     backends = {pod["status"]["podIP"] for pod in here.live_pods("asked", 2)}
     here.backends_when("asked", backends)
@@ -92,7 +92,7 @@ def test_a_pod_reaches_a_service_and_another_pod_itself(cluster: Cluster, here: 
     assert done["status"]["phase"] == "Succeeded", cluster.kubectl("logs", "-n", here.name, "asking")
 
 
-def test_a_person_sees_the_same_in_both_clients(cluster: Cluster, here: Space) -> None:
+def test_cli_and_kubectl_print_the_same_pod_table(cluster: Cluster, here: Space) -> None:
     here.create(pod("seen"))
     here.pod_when("seen", "is live", is_live)
     ours, theirs = (run("get", "pod", "seen", "-n", here.name) for run in (cluster.cli, cluster.kubectl))

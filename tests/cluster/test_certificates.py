@@ -181,7 +181,7 @@ def _ask_as_pod(cluster: Cluster, pod: str) -> None:
     assert 'User "system:serviceaccount:default:default" cannot list' in kubectl(cluster, cluster.lab.folder / "pod")
 
 
-def test_access_ends_at_once_wherever_it_was_used(own: Cluster) -> None:
+def test_revocation_ends_access_on_open_connections(own: Cluster) -> None:
     ann = kubeconfig(own, "m1", "ann", "--user", "ann", "--group", "system:masters")
     api, kubelet = Kept(own, ann, "m2", API_PORT), Kept(own, ann, "w1", KUBELET_PORT)
     assert (api.status(NODES), kubelet.status("/pods")) == (200, 200)
@@ -200,7 +200,7 @@ def test_access_ends_at_once_wherever_it_was_used(own: Cluster) -> None:
     own.api = Api(own.inside, own.kubeconfig)
 
 
-def test_a_node_that_is_revoked_and_shut_out_comes_back_by_joining(own: Cluster) -> None:
+def test_revoked_and_shut_out_node_can_rejoin(own: Cluster) -> None:
     own.cli("cert", "revoke", "system:node:w2")
     log = own.lab.folder / "w2-worker.log"
     until("it is refused", log.read_text, holds=lambda text: "may not use node.register" in text)

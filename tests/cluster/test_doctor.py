@@ -88,7 +88,7 @@ def over_vxlan(cluster: Cluster) -> Iterator[None]:
     overlay_when(cluster, "mtu", before["mtu"])
 
 
-def test_a_sound_cluster_has_no_failure_and_only_administrators_may_ask(cluster: Cluster) -> None:
+def test_healthy_cluster_passes_and_only_admins_can_run_doctor(cluster: Cluster) -> None:
     failures_when(cluster)
     done = as_client(cluster, "orchestr8 doctor --all")
     rows = {line.partition("   ")[0]: line.partition("   ")[2].split() for line in done.stdout.splitlines()}
@@ -103,7 +103,7 @@ def test_a_sound_cluster_has_no_failure_and_only_administrators_may_ask(cluster:
     assert as_client(cluster, "orchestr8 doctor --all", viewer).returncode == 5
 
 
-def test_dropped_ports_and_a_narrow_path_are_found_and_mended(cluster: Cluster, over_vxlan: None) -> None:
+def test_blocked_ports_and_a_small_mtu_are_found_and_fixed(cluster: Cluster, over_vxlan: None) -> None:
     m2, w2 = cluster.lab["m2"], cluster.lab["w2"]
     with rules([m2], "-A INPUT -p tcp --dport 6443 -j DROP"), rules([w2], "-A INPUT -p udp --dport 4789 -j DROP"):
         # The node also detects the rule in its own firewall.
@@ -121,7 +121,7 @@ def test_dropped_ports_and_a_narrow_path_are_found_and_mended(cluster: Cluster, 
     assert cluster.lab.fault_packets("w2") > 0
 
 
-def test_a_wrong_clock_and_a_dead_podman_are_found_from_afar(cluster: Cluster) -> None:
+def test_clock_skew_and_dead_podman_are_found_remotely(cluster: Cluster) -> None:
     w1, shim = cluster.lab["w1"], Shim(cluster.lab.folder, "doctor-clock")
     cluster.stop("w2", "worker")
     cluster.programs["w2"] = [*shim.prefix, ORCHESTR8]
@@ -161,7 +161,7 @@ def test_a_worker_without_any_master_checks_itself(cluster: Cluster) -> None:
     assert silent["name"] == "w1"
 
 
-def test_a_host_in_no_cluster_is_fit_and_a_slow_disk_fails_only_a_master_that_is_set_up(lab_of: MakeLab) -> None:
+def test_slow_disk_is_a_failure_only_on_a_configured_master(lab_of: MakeLab) -> None:
     with lab_of("h1") as lab:
         host, shim = lab["h1"], Shim(lab.folder, "disk")
         shim.slow_fsync(300)

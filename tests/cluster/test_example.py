@@ -29,7 +29,7 @@ def reader(name: str, *, allowed: bool) -> dict[str, Any]:
     return made
 
 
-def test_the_example_with_numbers_claims_and_a_policy(cluster: Cluster, here: Space) -> None:
+def test_stateful_example_has_names_claims_and_a_policy(cluster: Cluster, here: Space) -> None:
     cluster.cli("apply", "-n", here.name, "-f", str(EXAMPLE))
     cluster.cli("rollout", "status", "-n", here.name, "statefulset/notes", timeout_seconds=90)
     first = here.get("Pod", "notes-0")

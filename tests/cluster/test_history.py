@@ -26,7 +26,7 @@ def space(cluster):
     cluster.cli("delete", "persistentvolume/history", "--ignore-not-found")
 
 
-def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead(cluster, space):
+def test_deleted_namespace_is_restored_while_the_deleting_master_is_down(cluster, space):
     at = {host.name: cluster.api.at(host.ip) for host in cluster.masters}
     victim = min(set(at) - {cluster.leader()})
     timeline = f"/orchestr8/v1/history/timeline?namespace={space.name}&limit=1000"

@@ -44,7 +44,7 @@ def internal_ip(cluster: Cluster, name: str) -> str:
     return str(next(each["address"] for each in addresses if each["type"] == "InternalIP"))
 
 
-def test_the_pods_of_a_worker_are_reached_after_its_address_has_changed(cluster: Cluster, here: Space) -> None:
+def test_pods_stay_reachable_after_the_worker_address_changes(cluster: Cluster, here: Space) -> None:
     w1, w2 = cluster.workers
     written = w2.run(["cat", DROP_IN]).stdout
     assert "address" not in written
@@ -119,7 +119,7 @@ def _rules(host: Host) -> str:
     return host.run(["nft", "-n", "list", "table", "ip", "o8"], check=False).stdout
 
 
-def test_pods_names_and_node_ports_answer_beside_docker_and_ufw(cluster: Cluster, here: Space) -> None:
+def test_pods_dns_and_node_ports_work_alongside_docker_and_ufw(cluster: Cluster, here: Space) -> None:
     here.create(deployment("web", replicas=2), service("web", type="NodePort"))
     pods = here.live_pods("web", 2)
     port = here.get("Service", "web")["spec"]["ports"][0]["nodePort"]
@@ -136,7 +136,7 @@ def test_pods_names_and_node_ports_answer_beside_docker_and_ufw(cluster: Cluster
             assert cluster.lab.outside(["curl", "-sS", "-m", "5", f"http://{host.ip}:{port}/"])
 
 
-def test_status_says_whose_api_a_firewall_closes(cluster: Cluster) -> None:
+def test_status_reports_a_master_api_blocked_by_a_firewall(cluster: Cluster) -> None:
     m1, m2, _ = cluster.masters
     with rules([m2], "-A INPUT -p tcp --dport 6443 -j DROP"):
         until(

@@ -40,7 +40,7 @@ def ipv6(lab_of: MakeLab) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_pods_reach_each_other_services_names_and_the_api_over_ipv6(ipv6: Cluster) -> None:
+def test_pods_services_dns_and_the_api_work_on_ipv6_only_hosts(ipv6: Cluster) -> None:
     assert "https://[fd00:77::11]:6443" in ipv6.kubectl("cluster-info")
     assert "w2" in ipv6.cli("get", "nodes")
     with space(ipv6.api, "ipv6") as here:

@@ -103,7 +103,7 @@ def test_prometheus_and_metrics_server_find_their_series(cluster: Cluster, here:
     assert 0 < claim["kubelet_volume_stats_available_bytes"].value < claim["kubelet_volume_stats_capacity_bytes"].value
 
 
-def test_masters_pass_requests_on_to_the_node(cluster: Cluster, here: Space) -> None:
+def test_masters_proxy_requests_to_the_node(cluster: Cluster, here: Space) -> None:
     proxy, uid = "/api/v1/nodes/w1/proxy", here.get("Pod", "busy")["metadata"]["uid"]
     for master in cluster.masters:  # only one of them has the node's connection
         pods = cluster.api.at(master.ip).request("GET", f"{proxy}/pods", timeout_seconds=30)["items"]
@@ -119,7 +119,7 @@ def test_masters_pass_requests_on_to_the_node(cluster: Cluster, here: Space) -> 
     assert cluster.kubectl("get", "--raw", f"{proxy}/healthz").strip() == "ok"
 
 
-def test_each_path_needs_its_own_right(cluster: Cluster, here: Space) -> None:
+def test_each_path_requires_its_own_permission(cluster: Cluster, here: Space) -> None:
     assert [ask(cluster, "/healthz", token)[0] for token in ("", "made-up", None)] == [401, 401, 200]
     assert ask(cluster, "/pods", method="POST")[0] == 405
     token = cluster.kubectl("create", "token", "default", "-n", here.name).strip()

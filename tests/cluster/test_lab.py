@@ -37,7 +37,7 @@ def test_a_host_has_its_own_name_address_processes_and_control_groups(lab: Lab) 
     assert all(line.endswith((":/", ":/init")) for line in lines[3:])
 
 
-def test_hosts_keep_files_to_themselves_over_a_power_cut_but_not_run_and_not_their_boot_id(lab: Lab) -> None:
+def test_host_files_are_private_and_survive_a_power_cut_except_run(lab: Lab) -> None:
     script = "echo kept >/etc/mine; echo kept >/var/lib/mine; echo lost >/run/mine; cat /proc/sys/kernel/random/boot_id"
     boot_id = lab["w1"].run(["sh", "-c", script]).stdout
     lab["w1"].power_off()
@@ -49,7 +49,7 @@ def test_hosts_keep_files_to_themselves_over_a_power_cut_but_not_run_and_not_the
     assert not any(Path(file).exists() for file in files)
 
 
-def test_hosts_do_not_see_what_orchestr8_has_on_the_machine(lab: Lab) -> None:
+def test_hosts_do_not_see_the_machines_orchestr8_files(lab: Lab) -> None:
     """Create /etc/orchestr8 in a mount namespace that only this test's processes see."""
     own = lab.folder / "own"
     for layer in ("upper", "work"):
@@ -112,7 +112,7 @@ def test_cut_drops_both_ways_between_two_hosts_until_healed(lab: Lab) -> None:
     assert reaches(lab, "w1", "w2")
 
 
-def test_isolate_leaves_a_host_alone(lab: Lab) -> None:
+def test_isolate_cuts_a_host_off_from_all_others(lab: Lab) -> None:
     lab.isolate("w1")
     assert not reaches(lab, "w1", "m1")
     assert not reaches(lab, "m1", "w1")
@@ -129,7 +129,7 @@ def test_each_host_pulls_from_the_registry_and_runs_with_limits_of_its_own(lab: 
         assert lab[name].run([*run, "sh", "-c", read_limit]).stdout == f"{64 * 1024 * 1024}\n"
 
 
-def test_a_lab_whose_owner_was_killed_is_taken_down_by_the_next(machine_unchanged: None) -> None:
+def test_orphaned_lab_is_swept(machine_unchanged: None) -> None:
     program = (
         "import os, signal; from tests.cluster.lab import Lab\n"
         "with Lab(hosts=['a']) as lab: print(lab.id, flush=True); os.kill(os.getpid(), signal.SIGKILL)"

@@ -62,7 +62,7 @@ def assert_all_there(here: Space, writes: dict[str, Any]) -> None:
     assert not lost, f"{len(lost)} of {len(writes['acknowledged'])} acknowledged writes: {list(lost)[:5]}"
 
 
-def test_after_the_leaders_death_writes_go_on_and_nothing_acknowledged_is_lost(cluster: Cluster, here: Space) -> None:
+def test_leader_death_loses_no_acknowledged_write_or_watch_event(cluster: Cluster, here: Space) -> None:
     leader = cluster.leader()
     watched_at = others(cluster, leader)[0]
     pods = {each for worker in cluster.workers for each in containers.running(worker)}
@@ -86,9 +86,7 @@ def test_after_the_leaders_death_writes_go_on_and_nothing_acknowledged_is_lost(c
     assert pods == {each for worker in cluster.workers for each in containers.running(worker)}
 
 
-def test_a_master_that_is_stopped_ends_its_watches_properly_and_they_go_on_elsewhere(
-    cluster: Cluster, here: Space
-) -> None:
+def test_stopped_master_closes_watches_cleanly_and_they_resume_elsewhere(cluster: Cluster, here: Space) -> None:
     leader = cluster.leader()
     with watching(cluster.api, cluster.lab[leader], here.path("ConfigMap")) as watcher:
         here.create(config_map("before-the-stop"))
@@ -105,7 +103,7 @@ def test_a_master_that_is_stopped_ends_its_watches_properly_and_they_go_on_elsew
     assert resumed.names() == ["after-the-stop"]
 
 
-def test_the_controllers_go_on_after_the_leaders_death(cluster: Cluster, here: Space) -> None:
+def test_controllers_resume_after_the_leader_dies(cluster: Cluster, here: Space) -> None:
     here.create(deployment("scaled", replicas=1), service("scaled"))
     here.live_pods("scaled", 1)
     leader = cluster.leader()
@@ -118,7 +116,7 @@ def test_the_controllers_go_on_after_the_leaders_death(cluster: Cluster, here: S
     here.delete("Deployment", "scaled")
 
 
-def test_a_leader_that_was_frozen_follows_and_has_what_was_written_meanwhile(cluster: Cluster, here: Space) -> None:
+def test_frozen_leader_resumes_as_follower_and_catches_up(cluster: Cluster, here: Space) -> None:
     leader = cluster.leader()
     process = cluster.processes[f"{leader}-master"]
     with writing(cluster, here.name) as writes:
@@ -134,7 +132,7 @@ def test_a_leader_that_was_frozen_follows_and_has_what_was_written_meanwhile(clu
     assert_all_there(here, writes)
 
 
-def test_a_leader_that_is_cut_off_refuses_writes_and_the_majority_goes_on(cluster: Cluster, here: Space) -> None:
+def test_isolated_leader_rejects_writes_and_the_majority_continues(cluster: Cluster, here: Space) -> None:
     leader = cluster.leader()
     rest = others(cluster, leader)
     alone, majority = cluster.api.at(cluster.lab[leader].ip), cluster.api.at(rest[0].ip)
@@ -156,7 +154,7 @@ def test_a_leader_that_is_cut_off_refuses_writes_and_the_majority_goes_on(cluste
     assert "never" not in {obj["metadata"]["name"] for obj in here.objects("ConfigMap")}
 
 
-def test_a_follower_that_is_cut_off_changes_nothing_for_the_others(cluster: Cluster, here: Space) -> None:
+def test_isolated_follower_does_not_affect_the_others(cluster: Cluster, here: Space) -> None:
     leader = cluster.leader()
     term, (cut, other) = cluster.status()["term"], others(cluster, leader)
     for each in (leader, other.name):
@@ -171,7 +169,7 @@ def test_a_follower_that_is_cut_off_changes_nothing_for_the_others(cluster: Clus
     assert (cluster.leader(), cluster.status()["term"]) == (leader, term)
 
 
-def test_after_killing_all_masters_under_load_every_acknowledged_write_is_there(cluster: Cluster, here: Space) -> None:
+def test_killing_all_masters_loses_no_acknowledged_write(cluster: Cluster, here: Space) -> None:
     pods = {each for worker in cluster.workers for each in containers.running(worker)}
     with writing(cluster, here.name) as writes, traffic(cluster.workers[1], here.address("web")) as requests:
         here.create_through(config_map("before-the-end"))
@@ -191,7 +189,7 @@ def test_after_killing_all_masters_under_load_every_acknowledged_write_is_there(
     assert pods == {each for worker in cluster.workers for each in containers.running(worker)}
 
 
-def test_an_outage_of_all_masters_makes_no_healthy_node_look_dead(cluster: Cluster, here: Space) -> None:
+def test_outage_of_all_masters_marks_no_healthy_node_not_ready(cluster: Cluster, here: Space) -> None:
     before = {pod["metadata"]["uid"] for pod in here.live_pods("web", 3)}
     ready_since = {node["metadata"]["name"]: _ready_since(node) for node in cluster.api.items(NODES)}
     for master in cluster.masters:

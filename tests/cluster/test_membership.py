@@ -53,7 +53,7 @@ def cluster(grown: Cluster, container_id: str) -> Iterator[Cluster]:
     assert "configmap/c" in applied.stdout
 
 
-def test_a_new_host_learns_and_then_votes_although_leaders_die_meanwhile(cluster: Cluster) -> None:
+def test_learner_becomes_a_voter_despite_leader_failures(cluster: Cluster) -> None:
     address = cluster.lab["m4"].ip
     first = cluster.leader()
     adding = cluster.lab.popen_outside(_argv(cluster, ORCHESTR8, "master", "add", "m4", address))
@@ -74,7 +74,7 @@ def test_a_new_host_learns_and_then_votes_although_leaders_die_meanwhile(cluster
     healthy(cluster, voters={"m1", "m2", "m3", "m4"})
 
 
-def test_masters_are_demoted_promoted_made_to_lead_and_removed(cluster: Cluster) -> None:
+def test_demote_promote_transfer_leadership_and_remove(cluster: Cluster) -> None:
     client(cluster, "master", "demote", "m4")
     assert roles(cluster)["m4"] == "learner"
     refused = client(cluster, "master", "transfer-leadership", "--to", "m4", check=False)
@@ -99,7 +99,7 @@ def test_masters_are_demoted_promoted_made_to_lead_and_removed(cluster: Cluster)
     _stop(cluster, "m4")
 
 
-def test_what_would_cost_the_quorum_is_refused_with_the_reason(cluster: Cluster) -> None:
+def test_removal_that_would_lose_quorum_is_rejected(cluster: Cluster) -> None:
     cluster.kill("m3", "master")
     until("m3 is missed", lambda: client(cluster, "status").stderr, holds=lambda stderr: "master m3 " in stderr)
     other = "m1" if cluster.leader() == "m2" else "m2"
@@ -141,7 +141,7 @@ def test_all_masters_change_their_addresses_one_after_another(cluster: Cluster) 
     cluster.kubeconfig.write_text(written)
 
 
-def test_when_two_of_three_are_lost_the_survivor_goes_on_in_a_new_epoch(cluster: Cluster) -> None:
+def test_survivor_of_three_masters_recovers_in_a_new_epoch(cluster: Cluster) -> None:
     for name in ("m2", "m5"):
         cluster.kill(name, "master")
     survivor = cluster.lab["m1"]

@@ -77,9 +77,7 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     assert notes.objects("PersistentVolumeClaim") == []
 
 
-def test_a_service_that_ends_without_saying_so_is_told_what_to_say(
-    cluster: Cluster, shop: Space, tmp_path: Path
-) -> None:
+def test_up_suggests_restart_no_for_a_service_that_exits(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
     (tmp_path / "compose.yaml").write_text("services: {once: {image: 'registry.lab:5000/web:1', command: 'true'}}")
     command = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={tmp_path}", ORCHESTR8, "compose", "-p", shop.name]
 
@@ -102,7 +100,7 @@ def test_a_swarm_stack_is_converted_and_applied(cluster: Cluster, shop: Space, t
     assert shop.get("DaemonSet", "agent")["status"]["numberReady"] == len(cluster.workers)
 
 
-def test_manifests_for_k3s_and_the_job_of_nomad_run(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
+def test_k3s_and_nomad_examples_run(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
     classes = str(EXAMPLES / "k3s" / "classes.yaml")
     files = (classes, EXAMPLES / "k3s" / "wiki.yaml", EXAMPLES / "nomad" / "api.yaml")
     try:

@@ -86,7 +86,7 @@ def kernel_has_wireguard(cluster: Cluster) -> bool:
     return made
 
 
-def test_status_says_whether_traffic_is_encrypted_and_nodes_say_why_and_that_packets_pass(cluster: Cluster) -> None:
+def test_status_and_node_conditions_report_encryption_and_mtu(cluster: Cluster) -> None:
     encrypted = kernel_has_wireguard(cluster)
     for condition in condition_when(cluster, "TrafficEncrypted", "True" if encrypted else "False"):
         assert encrypted or "the kernel has no WireGuard" in condition["message"]
@@ -100,7 +100,7 @@ def test_status_says_whether_traffic_is_encrypted_and_nodes_say_why_and_that_pac
         assert "w1 (the kernel has no WireGuard" in line
 
 
-def test_where_encryption_is_required_and_impossible_no_pod_starts_and_no_packet_goes(
+def test_required_but_unavailable_encryption_blocks_pods_and_routes(
     cluster: Cluster, here: Space, settings: None
 ) -> None:
     if kernel_has_wireguard(cluster):
@@ -131,7 +131,7 @@ def test_where_encryption_is_required_and_impossible_no_pod_starts_and_no_packet
     here.pod_when("after", "runs after all", is_live)
 
 
-def test_a_cluster_that_can_is_encrypted_stays_so_and_gets_new_keys_on_command(
+def test_encryption_is_automatic_never_downgraded_and_keys_rotate(
     cluster: Cluster, here: Space, settings: None
 ) -> None:
     here.create(pod("a", web_container(), nodeName="w1"), pod("b", web_container(), nodeName="w2"))

@@ -84,7 +84,7 @@ def test_the_environment_comes_from_values_maps_secrets_and_fields(cluster: Clus
     assert line == f"plain green hunter2 env env {node} {ip} 32 big plain-green-$(PLAIN) 10.96.0.1 unset"
 
 
-def test_no_disk_tells_a_secret_before_and_after_the_keys_are_renewed(cluster: Cluster, here: Space) -> None:
+def test_secrets_are_encrypted_on_disk_before_and_after_key_rotation(cluster: Cluster, here: Space) -> None:
     def files_with_secret() -> dict[str, str]:
         """Return each host's files that contain the Secret's value, in plaintext or base64."""
         state = "/var/lib/orchestr8/master/raft", "/var/lib/orchestr8/worker/assignments"
@@ -104,7 +104,7 @@ def test_no_disk_tells_a_secret_before_and_after_the_keys_are_renewed(cluster: C
     )
 
 
-def test_a_pod_waits_for_its_config_map_and_runs_when_it_comes(cluster: Cluster, here: Space) -> None:
+def test_pod_waits_for_a_missing_config_map(cluster: Cluster, here: Space) -> None:
     source = [{"name": "LATE", "valueFrom": {"configMapKeyRef": {"name": "late", "key": "word"}}}]
     here.create(pod("waits", container("echo $LATE", env=source), restartPolicy="Never"))
     here.pod_when("waits", "waits", lambda p: waiting_for(p) == "CreateContainerConfigError")
@@ -148,7 +148,7 @@ echo no 2>/dev/null >/map/colour || echo read-only
 
 
 @pytest.mark.conformance("Kubelet, log output, default")
-def test_containers_share_volumes_and_network_and_a_changed_map_arrives(cluster: Cluster, here: Space) -> None:
+def test_containers_share_the_network_and_see_config_map_updates(cluster: Cluster, here: Space) -> None:
     here.create(config_map("page", **{"index.html": "old"}))
     page = {"name": "page", "configMap": {"name": "page"}}
     at = [{"name": "page", "mountPath": "/www"}]
@@ -188,7 +188,7 @@ def test_an_image_is_pulled_once(cluster: Cluster, here: Space) -> None:
     assert "Pulling" not in here.events("has-it")
 
 
-def test_the_absence_of_an_image_is_told(cluster: Cluster, here: Space) -> None:
+def test_missing_image_is_reported(cluster: Cluster, here: Space) -> None:
     here.create(pod("absent", container() | {"image": f"{REGISTRY}/nothing:1"}))
     here.create(pod("never", container() | {"image": f"{REGISTRY}/nothing:2", "imagePullPolicy": "Never"}))
     here.pod_when("absent", "cannot be pulled", lambda p: waiting_for(p) in ("ErrImagePull", "ImagePullBackOff"))

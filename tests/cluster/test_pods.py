@@ -55,7 +55,7 @@ def last_end(pod: Object) -> dict[str, Any]:
         ("no-such-program", "Never", "Failed", 127, "Error"),
     ],
 )
-def test_a_pod_that_is_not_restarted_ends_with_its_containers_code(
+def test_pod_phase_follows_the_container_exit_code(
     cluster: Cluster, here: Space, script: str, policy: str, phase: str, code: int, reason: str
 ) -> None:
     name = f"ends-{policy.lower()}-{code}"
@@ -69,7 +69,7 @@ def test_a_pod_that_is_not_restarted_ends_with_its_containers_code(
 
 
 @pytest.mark.conformance("Container Runtime, Restart Policy, Pod Phases")
-def test_a_container_that_fails_is_started_again_until_it_succeeds(cluster: Cluster, here: Space) -> None:
+def test_failing_container_is_restarted_until_it_succeeds(cluster: Cluster, here: Space) -> None:
     script = "if [ -e /scratch/again ]; then exit 0; fi; touch /scratch/again; exit 4"
     here.create(pod("tries", container(script, volumeMounts=AT_SCRATCH), volumes=[SCRATCH], restartPolicy="OnFailure"))
     done = here.pod_when("tries", "has ended", ended)
@@ -78,7 +78,7 @@ def test_a_container_that_fails_is_started_again_until_it_succeeds(cluster: Clus
 
 
 @pytest.mark.conformance("Container Runtime, Restart Policy, Pod Phases", "Kubelet, failed pod, delete")
-def test_a_container_that_fails_again_and_again_is_held_back(cluster: Cluster, here: Space) -> None:
+def test_crashing_container_enters_crash_loop_backoff(cluster: Cluster, here: Space) -> None:
     here.create(pod("crashes", container("exit 5")))
     held = here.pod_when(
         "crashes",
@@ -91,7 +91,7 @@ def test_a_container_that_fails_again_and_again_is_held_back(cluster: Cluster, h
     here.delete("Pod", "crashes")
 
 
-def test_a_container_that_takes_too_much_memory_is_killed_alone(cluster: Cluster, here: Space) -> None:
+def test_oom_kill_affects_only_its_own_container(cluster: Cluster, here: Space) -> None:
     greedy = container(
         "sleep 0.5; tail /dev/zero", name="greedy", resources={"limits": {"memory": "16Mi"}, "requests": {"cpu": "1m"}}
     )
@@ -111,7 +111,7 @@ def test_a_container_that_takes_too_much_memory_is_killed_alone(cluster: Cluster
     here.delete("Pod", "greedy")
 
 
-def test_a_pod_gets_another_image_while_it_runs(cluster: Cluster, here: Space) -> None:
+def test_image_update_restarts_the_container_in_place(cluster: Cluster, here: Space) -> None:
     here.create(pod("renewed", web_container()))
     before = here.pod_when("renewed", "is ready", is_ready)
     cluster.kubectl("set", "image", "-n", here.name, "pod/renewed", f"web={WEB2}")
@@ -122,7 +122,7 @@ def test_a_pod_gets_another_image_while_it_runs(cluster: Cluster, here: Space) -
     here.delete("Pod", "renewed")
 
 
-def test_a_program_that_is_not_there_is_told(cluster: Cluster, here: Space) -> None:
+def test_missing_executable_is_reported(cluster: Cluster, here: Space) -> None:
     missing = {**container(), "command": ["/no/such/program"]}
     here.create(pod("missing", missing, restartPolicy="Never"))
     done = here.pod_when("missing", "has ended", ended)
@@ -135,7 +135,7 @@ def test_a_program_that_is_not_there_is_told(cluster: Cluster, here: Space) -> N
 
 
 @pytest.mark.conformance("EmptyDir, Shared volumes between containers", "init-container-starts-app-restartalways-pod")
-def test_init_containers_run_one_after_another_before_the_others(cluster: Cluster, here: Space) -> None:
+def test_init_containers_run_in_order_before_app_containers(cluster: Cluster, here: Space) -> None:
     steps = [
         container(f"echo {name} >>/scratch/order", name=name, volumeMounts=AT_SCRATCH) for name in ("first", "second")
     ]
@@ -151,7 +151,7 @@ def test_init_containers_run_one_after_another_before_the_others(cluster: Cluste
 
 
 @pytest.mark.conformance("init-container-fails-stops-app-restartnever-pod")
-def test_an_init_container_that_fails_ends_a_pod_that_is_never_restarted(cluster: Cluster, here: Space) -> None:
+def test_failed_init_container_fails_a_pod_with_restart_policy_never(cluster: Cluster, here: Space) -> None:
     inits = [container("exit 6", name="fails"), container("exit 0", name="waits")]
     here.create(pod("unprepared", container(), initContainers=inits, restartPolicy="Never"))
     done = here.pod_when("unprepared", "has ended", ended)
@@ -167,7 +167,7 @@ def test_an_init_container_that_fails_ends_a_pod_that_is_never_restarted(cluster
 @pytest.mark.conformance(
     "Pod liveness probe, using local file, no restart", "Pod liveness probe, using local file, restart"
 )
-def test_each_kind_of_probe_is_asked(cluster: Cluster, here: Space) -> None:
+def test_startup_readiness_and_liveness_probes_run(cluster: Cluster, here: Space) -> None:
     every_second = {"periodSeconds": 1, "failureThreshold": 2}
     web = web_container(
         startupProbe={"tcpSocket": {"port": 8080}, **every_second},
@@ -221,7 +221,7 @@ def test_hooks_and_signals_come_in_order(cluster: Cluster, here: Space) -> None:
     assert end_of(w1, polite) == "0"
 
 
-def test_a_container_that_ignores_the_signal_is_killed_when_its_grace_is_over(cluster: Cluster, here: Space) -> None:
+def test_container_ignoring_sigterm_is_killed_after_the_grace_period(cluster: Cluster, here: Space) -> None:
     here.create(pod("stubborn", container(STUBBORN), nodeName="w1", terminationGracePeriodSeconds=1))
     stubborn = here.pod_when("stubborn", "is live", is_live)
     here.delete("Pod", "stubborn")
@@ -230,7 +230,7 @@ def test_a_container_that_ignores_the_signal_is_killed_when_its_grace_is_over(cl
     assert not containers.running(cluster.lab["w1"], stubborn)
 
 
-def test_a_container_whose_post_start_hook_fails_is_ended(cluster: Cluster, here: Space) -> None:
+def test_failed_post_start_hook_restarts_the_container(cluster: Cluster, here: Space) -> None:
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "exit 9"]}}}
     here.create(pod("hookless", container(lifecycle=hook)))
     here.pod_when("hookless", "is restarted", lambda p: status_of(p)["restartCount"] >= 1)

@@ -55,7 +55,7 @@ def test_a_rolling_update_fails_no_request(cluster: Cluster, web: Space) -> None
     assert not old & new and set(requests.answered) >= new, "old and new pods answered, and now only new ones"
 
 
-def test_a_rolling_update_fails_no_request_of_a_pod(cluster: Cluster, web: Space) -> None:
+def test_rolling_update_fails_no_request_from_a_pod(cluster: Cluster, web: Space) -> None:
     url = f"http://{web.address('web')}/cgi-bin/who"
     script = f"trap exit TERM; while true; do timeout 1 wget -q -O - {url} || echo FAILED; sleep 0.05; done"
     web.create(pod("client", container(script)))
@@ -73,7 +73,7 @@ def test_a_rolling_update_fails_no_request_of_a_pod(cluster: Cluster, web: Space
     assert "FAILED" not in log, f"{log.count('FAILED')} of {len(log.splitlines())} requests"
 
 
-def test_a_deleted_pod_is_replaced_under_another_address_and_no_request_fails(cluster: Cluster, web: Space) -> None:
+def test_deleted_pod_is_replaced_without_failed_requests(cluster: Cluster, web: Space) -> None:
     pods = web.pods("web")
     gone = pods[0]["metadata"]["name"]
     with traffic(cluster.workers[0], web.address("web")) as requests:
@@ -98,7 +98,7 @@ def test_a_node_is_drained_and_no_request_fails(cluster: Cluster, web: Space) ->
     assert_none_failed(requests)
 
 
-def test_a_pod_that_is_not_ready_leaves_the_service_while_it_lives(cluster: Cluster, web: Space) -> None:
+def test_unready_pod_is_removed_from_the_service_but_keeps_running(cluster: Cluster, web: Space) -> None:
     pods = web.pods("web")
     first, rest = pods[0], {each["status"]["podIP"] for each in pods[1:]}
     name = first["metadata"]["name"]

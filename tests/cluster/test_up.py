@@ -21,7 +21,7 @@ users: [{name: kind-a, user: {token: t}}]
 ORCHESTR8, KUBECTL = (str(Path(sys.executable).parent / name) for name in ("orchestr8", "kubectl"))
 
 
-def test_a_newcomer_runs_the_example_on_one_host(lab_of: MakeLab) -> None:
+def test_quick_start_runs_the_example_on_one_host(lab_of: MakeLab) -> None:
     with lab_of("h1") as lab:
         host = lab["h1"]
 

@@ -36,7 +36,7 @@ def space(cluster):
         yield made
 
 
-def test_more_replicas_and_a_drain_go_as_foreseen(cluster, space):
+def test_scale_up_and_drain_match_the_prediction(cluster, space):
     pinned = deployment("pinned", replicas=1, containers=QUICK, nodeSelector={"kubernetes.io/hostname": "w1"})
     space.create(pinned, deployment("web", replicas=1, containers=QUICK), service("pinned"), service("web"))
     space.live_pods("pinned", 1)

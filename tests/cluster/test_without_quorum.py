@@ -97,7 +97,7 @@ def test_status_and_stale_reads_answer_with_their_age(survivor: Survivor) -> Non
     assert "p " in again.stdout and _AGE.search(again.stderr)
 
 
-def test_logs_are_read_through_the_master_that_is_left(survivor: Survivor) -> None:
+def test_logs_are_read_through_the_surviving_master(survivor: Survivor) -> None:
     read = until(
         "the worker has found the survivor",
         lambda: survivor.ask(ORCHESTR8, "logs", "p", "-n", "no-quorum", "--stale"),
@@ -106,7 +106,7 @@ def test_logs_are_read_through_the_master_that_is_left(survivor: Survivor) -> No
     assert read.stdout == "said before\n" and _AGE.search(read.stderr)
 
 
-def test_writes_and_linearizable_reads_fail_in_time_with_the_reason_and_what_to_do(survivor: Survivor) -> None:
+def test_writes_and_linearizable_reads_fail_with_the_cause_and_the_fix(survivor: Survivor) -> None:
     reason = f"no quorum: {survivor.name} cannot reach {', '.join(survivor.lost)}"
     for words in (("delete", "pod", "p"), ("logs", "p")):
         refused = survivor.run(ORCHESTR8, *words, "-n", "no-quorum", code=6)

@@ -42,7 +42,7 @@ def restarts(thing: dict[str, Any]) -> int:
     return count
 
 
-def test_three_seconds_without_a_word_change_nothing(cluster: Cluster, here: Space) -> None:
+def test_three_second_partition_changes_nothing(cluster: Cluster, here: Space) -> None:
     w1 = cluster.lab["w1"]
     here.create(pod("stays", nodeName="w1"))
     here.pod_when("stays", "runs", is_live)
@@ -63,9 +63,7 @@ def test_three_seconds_without_a_word_change_nothing(cluster: Cluster, here: Spa
     assert running <= containers.running(w1)
 
 
-def test_the_name_of_a_stateful_pod_runs_once_while_its_node_is_cut_off_fenced_and_back(
-    cluster: Cluster, here: Space
-) -> None:
+def test_stateful_pod_is_replaced_only_after_its_node_is_fenced(cluster: Cluster, here: Space) -> None:
     away, other = cluster.workers
     here.create(deployment("web", replicas=2), stateful_set("db", replicas=2))
     here.live_pods("web", 2)
@@ -97,7 +95,7 @@ def test_the_name_of_a_stateful_pod_runs_once_while_its_node_is_cut_off_fenced_a
     here.live_pods("db", 2)
 
 
-def test_a_worker_without_processor_time_keeps_its_pods(cluster: Cluster, here: Space) -> None:
+def test_frozen_worker_keeps_its_pods(cluster: Cluster, here: Space) -> None:
     """The kernel still responds. A dead host would lose its pods before the short toleration here expires."""
     starved, _ = cluster.workers
     unreachable = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"}
@@ -161,7 +159,7 @@ def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(clust
     assert restarts(here.get("Pod", "stays")) == 0
 
 
-def test_a_podman_that_cannot_start_again_is_told_and_started_as_soon_as_it_can(cluster: Cluster, here: Space) -> None:
+def test_broken_podman_is_reported_and_restarted_once_fixed(cluster: Cluster, here: Space) -> None:
     w1 = cluster.lab["w1"]
     here.create(pod("stays", nodeName="w1"))
     here.pod_when("stays", "runs", is_live)
@@ -182,9 +180,7 @@ def test_a_podman_that_cannot_start_again_is_told_and_started_as_soon_as_it_can(
     assert restarts(here.get("Pod", "stays")) == 0
 
 
-def test_a_worker_that_starts_without_podman_says_so_itself_and_finds_its_pods_later(
-    cluster: Cluster, here: Space
-) -> None:
+def test_worker_starting_without_podman_reports_it_and_adopts_pods_later(cluster: Cluster, here: Space) -> None:
     w1 = cluster.lab["w1"]
     patient = [{"operator": "Exists"}]  # the worker's startup time is not under test
     here.create(pod("stays", nodeName="w1", tolerations=patient))

@@ -50,7 +50,7 @@ def restarts(pod: dict[str, Any]) -> list[int]:
     return [status["restartCount"] for status in pod["status"]["containerStatuses"]]
 
 
-def test_a_worker_that_is_killed_and_started_again_finds_its_pods_untouched(cluster: Cluster, here: Space) -> None:
+def test_restarted_worker_adopts_its_pods_untouched(cluster: Cluster, here: Space) -> None:
     w1, w2 = cluster.workers
     here.create(deployment("web", replicas=4), service("web"))
     pods = here.live_pods("web", 4)
@@ -76,7 +76,7 @@ def test_a_worker_that_is_killed_and_started_again_finds_its_pods_untouched(clus
     w1.run(["podman", "rm", "-f", "-t", "0", "foreign"])
 
 
-def test_what_ended_while_the_worker_was_down_is_seen_when_it_is_back(cluster: Cluster, here: Space) -> None:
+def test_exit_during_worker_downtime_is_detected_on_restart(cluster: Cluster, here: Space) -> None:
     here.create(pod("dies", nodeName="w1"), pod("lives", nodeName="w1"))
     dies, lives = (here.pod_when(name, "runs", is_live) for name in ("dies", "lives"))
     w1 = cluster.lab["w1"]
@@ -92,7 +92,7 @@ def test_what_ended_while_the_worker_was_down_is_seen_when_it_is_back(cluster: C
     assert containers.only(w1, lives) == before
 
 
-def test_containers_do_not_notice_the_death_of_podmans_service(cluster: Cluster, here: Space) -> None:
+def test_containers_survive_a_podman_service_crash(cluster: Cluster, here: Space) -> None:
     w1 = cluster.lab["w1"]
     here.create(pod("before", nodeName="w1"))
     lives = here.pod_when("before", "runs", is_live)
@@ -107,7 +107,7 @@ def test_containers_do_not_notice_the_death_of_podmans_service(cluster: Cluster,
     assert is_ready(cluster.api.get(f"{NODES}/w1"))
 
 
-def test_the_pods_of_a_worker_without_power_are_replaced_on_the_other(cluster: Cluster, here: Space) -> None:
+def test_pods_are_rescheduled_after_a_worker_loses_power(cluster: Cluster, here: Space) -> None:
     here.create(deployment("web", replicas=3), service("web"))
     pods = here.live_pods("web", 3)
     survivor, lost = cluster.workers
@@ -133,9 +133,7 @@ def test_the_pods_of_a_worker_without_power_are_replaced_on_the_other(cluster: C
     assert requests.sent and not requests.failed
 
 
-def test_a_worker_that_comes_back_ends_what_is_not_its_own_before_it_starts_anything(
-    cluster: Cluster, here: Space
-) -> None:
+def test_reconnected_worker_stops_stale_pods_before_starting_new_ones(cluster: Cluster, here: Space) -> None:
     away, other = cluster.workers
     here.create(deployment("web", replicas=2), pod("stays", nodeName=away.name, tolerations=STAYS))
     pods, stays = here.live_pods("web", 2), here.pod_when("stays", "runs", is_live)
@@ -162,7 +160,7 @@ def test_a_worker_that_comes_back_ends_what_is_not_its_own_before_it_starts_anyt
     assert restarts(here.get("Pod", "stays")) == [0]
 
 
-def test_a_worker_that_is_away_for_a_moment_keeps_its_pods(cluster: Cluster, here: Space) -> None:
+def test_briefly_partitioned_worker_keeps_its_pods(cluster: Cluster, here: Space) -> None:
     away, _ = cluster.workers
     here.create(deployment("web", replicas=2, tolerations=STAYS), service("web"))
     pods = here.live_pods("web", 2)

@@ -18,7 +18,7 @@ def demo(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=300)
 
 
-def test_the_demo_tells_its_whole_story_stays_up_for_kubectl_and_leaves_nothing_when_taken_down() -> None:
+def test_demo_runs_all_steps_serves_kubectl_and_cleans_up() -> None:
     assert record.kept("demo") == [], "a demo cluster is already running: run `make demo-down` to remove it"
     try:
         result = demo("up", "--keep")

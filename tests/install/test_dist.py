@@ -50,7 +50,7 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build(SOURCE, tmp_path_factory.mktemp("dist"))
 
 
-def test_sha256sum_and_openssl_check_every_file(built):
+def test_sha256sum_and_openssl_verify_every_artifact(built):
     checked = {line.removesuffix(": OK") for line in output("sha256sum", "-c", "SHA256SUMS", cwd=built).splitlines()}
     assert {Path(name).suffix for name in checked} == {"", ".deb", ".whl", ".json"}
     assert set(os.listdir(built)) - checked == {"SHA256SUMS", "SHA256SUMS.sig", "signing-key.pem"}
@@ -58,7 +58,7 @@ def test_sha256sum_and_openssl_check_every_file(built):
     assert "Verified Successfully" in output(*line.split(), cwd=built)
 
 
-def test_another_build_in_another_folder_gives_the_same_bytes(built, tmp_path):
+def test_build_is_reproducible_in_another_directory(built, tmp_path):
     """The two builds share only the download cache."""
     copy = tmp_path / "else where"
     output("git", "clone", "-q", "--shared", "--no-checkout", SOURCE, copy)
@@ -74,7 +74,7 @@ def test_another_build_in_another_folder_gives_the_same_bytes(built, tmp_path):
     assert (built / "orchestr8").read_bytes() == dist.built().read_bytes()
 
 
-def test_the_list_of_contents_is_cyclonedx_and_each_of_them_brings_its_licence(built):
+def test_sbom_is_valid_cyclonedx_and_every_component_has_a_licence(built):
     text = (built / "contents.cdx.json").read_text()
     assert JsonStrictValidator(SchemaVersion.V1_6).validate_str(text) is None
     components = json.loads(text)["components"]
@@ -102,7 +102,7 @@ def busybox_root(folder: Path) -> Path:
 
 
 @pytest.mark.parametrize("system", [*debian.RELEASES, "busybox"])
-def test_the_file_runs_without_python_and_network_and_takes_no_library_from_the_host(system, tmp_path):
+def test_binary_runs_without_python_network_or_host_libraries(system, tmp_path):
     root = busybox_root(tmp_path / "busybox") if system == "busybox" else debian.root(system)
     for name in ("root", "given", "above/etc"):
         (tmp_path / name).mkdir(parents=True)
@@ -125,7 +125,7 @@ def test_the_file_runs_without_python_and_network_and_takes_no_library_from_the_
     }
 
 
-def test_apt_installs_the_deb_with_what_it_needs_and_never_disturbs_the_cluster_made_from_it(built):
+def test_deb_installs_dependencies_and_purging_it_leaves_the_cluster_running(built):
     (package,) = built.glob("*.deb")
     with machines(debian.root("trixie"), {"h1": "10.9.0.1"}) as booted:
         host = booted["h1"]

@@ -63,7 +63,7 @@ def hosts(root_of: Callable[[str], Path]) -> Iterator[Hosts]:
         yield booted
 
 
-def test_a_version_that_does_not_start_is_put_back_and_goes_no_further(hosts: Hosts) -> None:
+def test_failing_version_is_rolled_back_and_stops_the_upgrade(hosts: Hosts) -> None:
     hosts["m1"].put(dist.variant(failing_hosts=["*"]), FILE)
     units = [host.type("cat /etc/systemd/system/orchestr8-master.service") for host in hosts.values()]
     failed = hosts["m1"].run(FILE, "cluster", "upgrade", check=False, timeout_seconds=900)
@@ -75,7 +75,7 @@ def test_a_version_that_does_not_start_is_put_back_and_goes_no_further(hosts: Ho
     hosts["m1"].wait_for("all are there", lambda: members(hosts["m1"]) == ("m1 m2 m3", "m3 w1"))
 
 
-def test_one_command_brings_all_to_the_file_and_nothing_else_changes(hosts: Hosts) -> None:
+def test_upgrade_migrates_all_hosts_to_the_binary_without_disruption(hosts: Hosts) -> None:
     ((name, line),) = readme.counted("upgrade of everything")
     master = hosts[name]
     master.put(dist.built(), FILE)
@@ -105,7 +105,7 @@ def pair(root_of: Callable[[str], Path]) -> Iterator[Hosts]:
         yield booted
 
 
-def test_cluster_create_adopts_and_grows_the_cluster_that_its_up_runs(pair: Hosts) -> None:
+def test_cluster_create_adopts_and_extends_an_old_up_cluster(pair: Hosts) -> None:
     host, other = pair["m1"], pair["m2"]
     host.put(Path("/bin/busybox"), "/root/busybox")
     host.type("tar -c busybox | podman import --quiet - localhost/busybox:1")

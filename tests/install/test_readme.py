@@ -98,9 +98,7 @@ def _advice_for(host: Machine, line: str) -> str:
     return refused.stderr.partition("next:")[2].strip()
 
 
-def test_two_commands_lead_from_a_bare_host_to_a_container_and_one_back(
-    hosts: Hosts, bare: dict[str, set[str]]
-) -> None:
+def test_quick_start_runs_a_container_and_uninstall_cleans_up(hosts: Hosts, bare: dict[str, set[str]]) -> None:
     host = hosts["w2"]
     assert host.type("command -v python3 || true") == ""
     host.run("dpkg", "--purge", debian.SPARE_PACKAGE)
@@ -129,7 +127,7 @@ def test_two_commands_lead_from_a_bare_host_to_a_container_and_one_back(
     assert traces(host) == bare["w2"]
 
 
-def test_the_cluster_of_up_is_adopted_despite_failures_and_then_grows_and_survives_a_reboot(
+def test_up_cluster_is_adopted_despite_failures_grows_and_survives_a_reboot(
     hosts: Hosts, bare: dict[str, set[str]]
 ) -> None:
     host, other = hosts["w1"], hosts["w2"]
@@ -180,7 +178,7 @@ def test_the_cluster_of_up_is_adopted_despite_failures_and_then_grows_and_surviv
     host.type("orchestr8 uninstall --all --yes")
 
 
-def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) -> None:
+def test_cluster_is_ready_after_the_five_documented_commands(cluster: Hosts) -> None:
     assert members(cluster["m3"]) == ("m1 m2 m3", "w1 w2")
     (on_the_page,) = readme.blocks("Three masters and workers", "docs/guide/install.md")
     assert on_the_page == [f"{name}# {line}" for name, line in readme.counted("cluster")]
@@ -193,7 +191,7 @@ def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) 
     cluster["m1"].run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP % "before")
 
 
-def test_a_leader_that_is_stopped_hands_over_first(cluster: Hosts) -> None:
+def test_leader_transfers_leadership_before_it_stops(cluster: Hosts) -> None:
     before = status(cluster["m1"])
     leader = cluster[before["leader"]]
     leader.run("systemctl", "stop", "orchestr8-master")
@@ -215,7 +213,7 @@ def test_one_command_drains_and_reboots(cluster: Hosts) -> None:
     assert [each["schedulable"] and each["ready"] for each in status(cluster[name])["nodes"]] == [True, True]
 
 
-def test_a_worker_is_promoted_rebooted_from_itself_as_the_leader_and_demoted(cluster: Hosts) -> None:
+def test_worker_is_promoted_reboots_itself_as_leader_and_is_demoted(cluster: Hosts) -> None:
     master, host = cluster["m1"], cluster["w1"]
     worker = host.main_pid("orchestr8-worker")
     assert "master w1 is a voter" in master.type("orchestr8 node promote w1")
@@ -246,7 +244,7 @@ def _boots(master: Machine) -> int:
     return sum(each.get("count", 1) for each in events if each["reason"] == "Rebooted")
 
 
-def test_a_removed_worker_stays_out_until_it_joins_anew(cluster: Hosts) -> None:
+def test_removed_worker_is_rejected_until_it_joins_again(cluster: Hosts) -> None:
     master, host = cluster["m1"], cluster["w1"]
     assert master.type("orchestr8 node remove w1").endswith("node w1 removed")
     assert host.shown("orchestr8-worker", "UnitFileState") == {"UnitFileState": "disabled"}
@@ -257,7 +255,7 @@ def test_a_removed_worker_stays_out_until_it_joins_anew(cluster: Hosts) -> None:
     assert "node w1 is ready" in host.type("./" + master.type("orchestr8 token create"))
 
 
-def test_a_worker_leaves_with_its_own_rights_and_can_join_anew(cluster: Hosts) -> None:
+def test_worker_leaves_with_its_own_credentials_and_can_rejoin(cluster: Hosts) -> None:
     master, worker = cluster["m1"], cluster["w2"]
     worker.write("/srv/data/kept", "by its owner")
     master.run("orchestr8", "apply", "-f", "-", input=POD % "w2")
@@ -275,7 +273,7 @@ def test_a_worker_leaves_with_its_own_rights_and_can_join_anew(cluster: Hosts) -
     assert "node w2 is ready" in worker.type(master.type("orchestr8 token create"))
 
 
-def test_a_master_that_lost_its_disk_is_back_with_one_command(cluster: Hosts) -> None:
+def test_master_rejoins_with_one_command_after_disk_loss(cluster: Hosts) -> None:
     cluster["m3"].lose_disk()
     ((name, line),) = readme.counted("a master that lost its disk")
     cluster[name].type(line)
@@ -283,7 +281,7 @@ def test_a_master_that_lost_its_disk_is_back_with_one_command(cluster: Hosts) ->
     assert "answered by m3" in cluster["m3"].type("orchestr8 get configmap before --stale 2>&1")
 
 
-def test_the_units_make_backups_and_a_restore_goes_through_them(cluster: Hosts) -> None:
+def test_backup_and_restore_work_under_systemd(cluster: Hosts) -> None:
     master = cluster["m1"]
 
     def having() -> set[str]:
@@ -302,7 +300,7 @@ def test_the_units_make_backups_and_a_restore_goes_through_them(cluster: Hosts) 
         assert cluster[name].type("find /var/lib/orchestr8/master/backups -perm /077") == ""
 
 
-def test_one_command_uninstalls_a_host_that_leads_and_runs_a_pod(cluster: Hosts, bare: dict[str, set[str]]) -> None:
+def test_one_command_uninstalls_a_leader_that_runs_a_pod(cluster: Hosts, bare: dict[str, set[str]]) -> None:
     ((name, line),) = readme.counted("uninstall a host")
     master, host = cluster["m1"], cluster[name]
     master.wait_for("all are there", lambda: members(master) == ("m1 m2 m3", "w1 w2"))
@@ -317,7 +315,7 @@ def test_one_command_uninstalls_a_host_that_leads_and_runs_a_pod(cluster: Hosts,
     assert host.type("cat /srv/data/kept") == "by its owner"
 
 
-def test_a_purge_that_leaves_pods_to_podman_leaves_their_node_in_the_cluster(cluster: Hosts) -> None:
+def test_purge_that_keeps_pods_also_keeps_their_node(cluster: Hosts) -> None:
     assert "node w2 has left the cluster" in cluster["w2"].type("orchestr8 uninstall --purge --pods --yes")
     left = cluster["w1"].type("orchestr8 uninstall --purge --yes 2>&1")
     assert "left in Podman: 3 pods" in left and "default/web-" in left and "orchestr8 delete node w1" in left

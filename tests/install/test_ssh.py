@@ -36,7 +36,7 @@ def bare(hosts: Hosts) -> dict[str, set[str]]:
     return {name: traces(hosts[name]) for name in (*MASTERS, *WORKERS)}
 
 
-def test_a_host_that_cannot_be_used_stops_it_before_any_is_changed(hosts: Hosts, bare: dict[str, set[str]]) -> None:
+def test_unusable_host_aborts_creation_before_any_change(hosts: Hosts, bare: dict[str, set[str]]) -> None:
     for worker, code, remedy in (("w1:2222", 6, "ssh ssh://w1:2222"), ("admin@w2", 5, "sudo needs no password")):
         refused = hosts["laptop"].run(FILE, "cluster", "create", "--masters=m1", f"--workers={worker}", check=False)
         assert (refused.returncode, remedy in refused.stderr) == (code, True), refused.stderr
@@ -52,7 +52,7 @@ def test_a_host_that_cannot_be_used_stops_it_before_any_is_changed(hosts: Hosts,
         ("echo Account closed", "this login cannot run commands: Account closed"),
     ],
 )
-def test_a_login_that_only_prints_a_message_is_reported_with_it(hosts: Hosts, forced: str, error: str) -> None:
+def test_error_includes_the_message_of_a_restricted_login(hosts: Hosts, forced: str, error: str) -> None:
     path = "/root/.ssh/authorized_keys"
     keys = hosts["w1"].type(f"cat {path}")
     hosts["w1"].write(path, f'command="{forced}" {keys}\n')
@@ -61,7 +61,7 @@ def test_a_login_that_only_prints_a_message_is_reported_with_it(hosts: Hosts, fo
     assert refused.returncode != 0 and error in refused.stderr, refused.stderr
 
 
-def test_one_command_makes_the_cluster_and_the_laptop_can_use_it(hosts: Hosts) -> None:
+def test_one_command_creates_a_cluster_that_the_laptop_can_use(hosts: Hosts) -> None:
     ((name, line),) = readme.counted("cluster by ssh")
     assert readme.blocks("Several hosts") == [[line]]
     assert "m1:   O8R-" in hosts[name].type(line), "the recovery key is shown"
@@ -71,7 +71,7 @@ def test_one_command_makes_the_cluster_and_the_laptop_can_use_it(hosts: Hosts) -
     assert hosts[name].type("command -v orchestr8 || true") == "", "nothing is installed on the laptop"
 
 
-def test_a_cluster_file_does_what_is_missing_and_then_nothing(hosts: Hosts) -> None:
+def test_create_from_a_cluster_file_is_incremental_and_idempotent(hosts: Hosts) -> None:
     laptop = hosts["laptop"]
     laptop.write("/root/cluster.toml", CLUSTER_FILE)
     hosts["w2"].write("/etc/sudoers.d/admin", "admin ALL=(ALL) NOPASSWD: ALL\n", mode="440")

@@ -47,7 +47,7 @@ def worker(master: Machine) -> Machine:
     return master
 
 
-def test_the_units_are_as_hardened_as_their_page_says() -> None:
+def test_unit_exposure_scores_match_the_documentation() -> None:
     page = (UNITS.parent / "docs" / "reference" / "ports-and-files.md").read_text()
     row = re.search(r"^\| exposure .*\| ([\d.]+) \| ([\d.]+) \|$", page, re.MULTILINE)
     assert row is not None
@@ -58,13 +58,13 @@ def test_the_units_are_as_hardened_as_their_page_says() -> None:
         assert exposure == pytest.approx(float(documented), abs=0.15), "versions of systemd differ by a tenth"
 
 
-def test_what_the_worker_mounts_is_seen_by_podman() -> None:
+def test_worker_unit_has_no_private_mount_namespace() -> None:
     """A private mount namespace for the worker would hide in-memory volumes from the pod's containers."""
     lines = (UNITS / "orchestr8-worker.service").read_text().splitlines()
     assert {line.partition("=")[0] for line in lines} & set(OWN_MOUNTS) == set()
 
 
-def test_a_host_that_cannot_get_what_its_role_needs_is_refused_and_stays_as_it_is(machine: Machine) -> None:
+def test_install_changes_nothing_when_required_packages_are_unavailable(machine: Machine) -> None:
     machine.type("cp /var/lib/dpkg/status .; sed -i '/^Package: nftables$/,/^$/d' /var/lib/dpkg/status")
     machine.type("mv /usr/sbin/nft .")
     refused = machine.run(FILE, "install", "--role=worker", check=False)
@@ -74,7 +74,7 @@ def test_a_host_that_cannot_get_what_its_role_needs_is_refused_and_stays_as_it_i
     assert machine.type("command -v orchestr8; ls /etc/systemd/system | grep orchestr8 || true") == ""
 
 
-def test_install_places_both_units_disabled_and_systemd_finds_no_fault(installed: Machine) -> None:
+def test_install_creates_valid_disabled_units(installed: Machine) -> None:
     for role in ("master", "worker"):
         shown = installed.shown(f"orchestr8-{role}", "LoadState", "UnitFileState", "ActiveState")
         assert shown == {"LoadState": "loaded", "UnitFileState": "disabled", "ActiveState": "inactive"}
@@ -88,7 +88,7 @@ def test_install_places_both_units_disabled_and_systemd_finds_no_fault(installed
     assert "installed" not in again and ".service" not in again
 
 
-def test_containers_end_after_the_worker_when_the_host_shuts_down(installed: Machine) -> None:
+def test_containers_stop_after_the_worker_at_shutdown(installed: Machine) -> None:
     installed.run("sh", "-c", "systemd-run --scope --unit=libpod-0abc sleep 60 >/dev/null 2>&1 & sleep 0.5")
     assert (
         "orchestr8-worker.service" in installed.text("systemctl", "show", "-P", "Before", "libpod-0abc.scope").split()
@@ -96,21 +96,21 @@ def test_containers_end_after_the_worker_when_the_host_shuts_down(installed: Mac
     installed.run("systemctl", "stop", "libpod-0abc.scope")
 
 
-def test_a_master_that_was_not_set_up_says_what_to_do(installed: Machine) -> None:
+def test_uninitialised_master_suggests_master_init(installed: Machine) -> None:
     assert installed.run("systemctl", "start", "orchestr8-master", check=False).returncode != 0
     installed.run("systemctl", "stop", "orchestr8-master")
     installed.wait_for("it says so", lambda: "run `orchestr8 master init`" in installed.journal(["orchestr8-master"]))
     assert "Traceback" not in installed.journal(["orchestr8-master"])
 
 
-def test_start_returns_when_the_master_really_serves(master: Machine) -> None:
+def test_systemctl_start_returns_once_the_master_is_serving(master: Machine) -> None:
     shown = master.shown("orchestr8-master", "ActiveState", "SubState", "StatusText", "User")
     assert (shown["ActiveState"], shown["SubState"], shown["User"]) == ("active", "running", "orchestr8")
     assert shown["StatusText"].startswith("leading, term ")
     assert '"quorum":true' in master.text("orchestr8", "status", "-o", "json").replace(" ", "")
 
 
-def test_the_master_has_no_rights_and_its_state_is_its_own(master: Machine) -> None:
+def test_master_runs_unprivileged_and_owns_its_state(master: Machine) -> None:
     status = master.text("cat", f"/proc/{master.main_pid('orchestr8-master')}/status")
     fields = dict(line.split(":\t", 1) for line in status.splitlines() if ":\t" in line)
     assert (fields["CapBnd"], fields["NoNewPrivs"], fields["Seccomp"]) == ("0000000000000000", "1", "2")
@@ -121,13 +121,13 @@ def test_the_master_has_no_rights_and_its_state_is_its_own(master: Machine) -> N
     ]
 
 
-def test_what_root_left_in_the_state_directory_does_not_stop_the_master(master: Machine) -> None:
+def test_master_starts_despite_root_owned_state_files(master: Machine) -> None:
     master.run("chown", "-R", "root:root", "/var/lib/orchestr8/master/raft")
     master.run("systemctl", "restart", "orchestr8-master")
     assert master.text("find", "/var/lib/orchestr8/master", "!", "-user", "orchestr8") == ""
 
 
-def test_a_killed_master_is_started_again_with_its_state(master: Machine) -> None:
+def test_killed_master_restarts_with_its_state(master: Machine) -> None:
     master.run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP)
     before = master.main_pid("orchestr8-master")
     master.signal("-9", before)
@@ -149,7 +149,7 @@ def test_a_reload_reads_the_log_level_and_keeps_the_process(master: Machine) -> 
     assert master.main_pid("orchestr8-master") == before
 
 
-def test_a_master_that_hangs_is_ended_by_the_watchdog(master: Machine) -> None:
+def test_watchdog_restarts_a_hung_master(master: Machine) -> None:
     master.write("/etc/systemd/system/orchestr8-master.service.d/test.conf", "[Service]\nWatchdogSec=2\n")
     master.run("systemctl", "daemon-reload")
     master.run("systemctl", "restart", "orchestr8-master")
@@ -169,14 +169,14 @@ def test_the_worker_is_ready_and_its_node_registers(worker: Machine) -> None:
     assert worker.text("readlink", f"/proc/{pid}/ns/mnt") == worker.text("readlink", "/proc/1/ns/mnt")
 
 
-def test_master_and_worker_get_the_processor_before_pods_do(worker: Machine) -> None:
+def test_master_and_worker_have_cpu_priority_over_pods(worker: Machine) -> None:
     """The units must start even though this container may not set a negative ``Nice`` value."""
     for unit in ("orchestr8-master", "orchestr8-worker"):
         shown = worker.shown(unit, "CPUWeight", "Nice", "ActiveState")
         assert shown == {"CPUWeight": "1000", "Nice": "-5", "ActiveState": "active"}
 
 
-def test_what_runs_beside_the_worker_outlives_it(worker: Machine) -> None:
+def test_processes_in_the_worker_cgroup_survive_its_restart(worker: Machine) -> None:
     """The process stands in for conmon, which stays in the worker's cgroup when Podman uses the cgroupfs manager."""
     script = (
         "group=$(systemctl show -P ControlGroup orchestr8-worker); sleep 100000 >/dev/null 2>&1 & "
@@ -194,7 +194,7 @@ def test_what_runs_beside_the_worker_outlives_it(worker: Machine) -> None:
     worker.signal("-TERM", keeper)
 
 
-def test_the_sockets_of_names_are_kept_while_the_worker_is_started_again(worker: Machine) -> None:
+def test_dns_sockets_survive_a_worker_restart(worker: Machine) -> None:
     """DNS queries that pods send during the restart are queued in these sockets."""
 
     def sockets() -> list[str]:
@@ -210,14 +210,14 @@ def test_the_sockets_of_names_are_kept_while_the_worker_is_started_again(worker:
     assert sockets() == before
 
 
-def test_a_stop_ends_in_order(worker: Machine) -> None:
+def test_units_stop_cleanly(worker: Machine) -> None:
     for unit in ("orchestr8-worker", "orchestr8-master"):
         worker.run("systemctl", "stop", unit)
         assert worker.shown(unit, "Result", "ExecMainStatus") == {"Result": "success", "ExecMainStatus": "0"}
         worker.run("systemctl", "start", unit)
 
 
-def test_uninstall_removes_the_units_and_says_what_it_leaves(worker: Machine) -> None:
+def test_uninstall_removes_the_units_and_lists_the_kept_data(worker: Machine) -> None:
     said = worker.text("orchestr8", "uninstall")
     assert "not removed: /var/lib/orchestr8, /etc/orchestr8" in said
     for unit in ("orchestr8-master", "orchestr8-worker"):
@@ -225,13 +225,13 @@ def test_uninstall_removes_the_units_and_says_what_it_leaves(worker: Machine) ->
     worker.run("test", "-d", "/var/lib/orchestr8/master")
 
 
-def test_after_a_new_install_everything_is_still_there(worker: Machine) -> None:
+def test_data_survives_a_reinstall(worker: Machine) -> None:
     worker.run("orchestr8", "install", "--role=master")
     worker.run("systemctl", "enable", "--now", "orchestr8-master")
     assert '"a":"b"' in worker.text("orchestr8", "get", "configmap", "kept", "-o", "json").replace(" ", "")
 
 
-def test_purge_leaves_nothing_of_ours(worker: Machine) -> None:
+def test_purge_removes_data_units_and_user(worker: Machine) -> None:
     worker.run("orchestr8", "uninstall", "--purge", "--yes")
     for folder in ("/var/lib/orchestr8", "/etc/orchestr8", "/run/orchestr8"):
         worker.run("test", "!", "-e", folder)
@@ -239,7 +239,7 @@ def test_purge_leaves_nothing_of_ours(worker: Machine) -> None:
     assert worker.text("find", "/etc/systemd/system", "-name", "orchestr8-*.service") == ""
 
 
-def test_a_founding_master_runs_without_a_quorum_and_lets_its_members_join(machine: Machine) -> None:
+def test_first_master_runs_without_a_quorum_and_lets_members_join(machine: Machine) -> None:
     said = machine.text("orchestr8", "master", "init", "--name=m1", "--member=m2=10.9.0.2:7443")
     assert "the cluster will have a quorum once these start: m2" in said
     # root writes the token, and the master's user must be able to read it
@@ -250,7 +250,7 @@ def test_a_founding_master_runs_without_a_quorum_and_lets_its_members_join(machi
     machine.run("systemctl", "stop", "orchestr8-master")
 
 
-def test_a_unit_hears_whether_it_is_stopped_alone_or_with_its_host(machine: Machine) -> None:
+def test_unit_can_distinguish_a_stop_from_a_host_shutdown(machine: Machine) -> None:
     """The worker uses this check to decide whether to stop its pods (worker/lifecycle.py).
 
     This test powers the machine off.

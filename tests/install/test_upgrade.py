@@ -129,7 +129,7 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
         yield made
 
 
-def test_what_is_refused_changes_nothing(cluster: Cluster) -> None:
+def test_rejected_upgrades_and_dry_runs_change_nothing(cluster: Cluster) -> None:
     m1, w1 = cluster.m1, cluster.hosts["w1"]
     m1.put(dist.variant(other_key=True), "/root/foreign")
     assert "not signed by a trusted key" in cluster.upgrade("/root/foreign", code=9)
@@ -155,7 +155,7 @@ def test_what_is_refused_changes_nothing(cluster: Cluster) -> None:
         ]
 
 
-def test_it_outlives_terminal_and_leader_stops_at_a_failing_node_and_goes_back(cluster: Cluster) -> None:
+def test_upgrade_survives_client_and_leader_loss_stops_on_failure_and_rolls_back(cluster: Cluster) -> None:
     m1, old, new = cluster.m1, dist.version(), dist.later()
     leader = cluster.get("status")["leader"]
     first = next(name for name in MASTERS if name != leader)
@@ -181,7 +181,7 @@ def test_it_outlives_terminal_and_leader_stops_at_a_failing_node_and_goes_back(c
         assert cluster.versions() == dict.fromkeys(HOSTS, old)
 
 
-def test_a_version_from_the_configured_place_costs_no_request_and_no_container(cluster: Cluster) -> None:
+def test_upgrade_from_the_release_url_causes_no_downtime(cluster: Cluster) -> None:
     m1, new = cluster.m1, dist.later(2)
     m1.run("mkdir", "-p", f"/srv/releases/{new}")
     m1.put(dist.variant(new), f"/srv/releases/{new}/orchestr8")
@@ -196,7 +196,7 @@ def test_a_version_from_the_configured_place_costs_no_request_and_no_container(c
     m1.type("test -f /etc/systemd/system/libpod-.scope.d/orchestr8.conf")
 
 
-def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster: Cluster) -> None:
+def test_returning_node_is_upgraded_despite_a_full_disk_and_a_power_cut(cluster: Cluster) -> None:
     w2, old, new = cluster.hosts["w2"], dist.version(), dist.later(2)
 
     def stopped() -> str:

@@ -45,7 +45,7 @@ def test_the_wheel_has_every_file_of_the_dashboard(wheel: Path) -> None:
         assert files and files <= set(archive.namelist())
 
 
-def test_what_is_installed_from_the_wheel_finds_its_units(wheel: Path, tmp_path: Path) -> None:
+def test_install_from_the_wheel_finds_its_unit_files(wheel: Path, tmp_path: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(tmp_path / "installed")
     command = [
@@ -66,7 +66,7 @@ def test_what_is_installed_from_the_wheel_finds_its_units(wheel: Path, tmp_path:
         assert "Type=notify" in placed
 
 
-def test_with_the_newest_libraries_it_runs_the_example_and_places_no_units(wheel: Path) -> None:
+def test_example_runs_on_the_newest_libraries_without_installing_units(wheel: Path) -> None:
     """The host does not run systemd, and the virtual environment is in a directory that a master could not read."""
     with Lab(hosts=["h1"]) as lab:
         host, environment = lab["h1"], lab.folder / "closed" / "venv"

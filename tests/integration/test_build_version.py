@@ -37,7 +37,7 @@ def commit(tree: Path, day: int) -> str:
     return subprocess.run([*git, "rev-parse", "HEAD"], check=True, capture_output=True, text=True).stdout[:8]
 
 
-def test_a_clone_is_built_as_its_commit_and_what_was_changed_since(tree: Path) -> None:
+def test_git_version_reflects_the_commit_and_local_changes(tree: Path) -> None:
     first, first_version = commit(tree, 1), hatch_build.version(tree)
     assert first_version == f"0.1.20300101100000+g{first}"
     assert re.fullmatch(f"{first}[0-9a-f]{{32}}", hatch_build.commit(tree))
@@ -56,14 +56,14 @@ def test_a_clone_is_built_as_its_commit_and_what_was_changed_since(tree: Path) -
     assert all(SEMANTIC.fullmatch(str(each)) for each in built)
 
 
-def test_files_without_git_are_told_apart_by_what_they_hold(tree: Path) -> None:
+def test_version_without_git_reflects_the_file_contents(tree: Path) -> None:
     before = hatch_build.version(tree)
     assert re.fullmatch(r"0\.1\.\d{14}\+files\.[0-9a-f]{8}", before)
     (tree / "orchestr8" / "new.py").write_text("a = 1")
     assert Version(hatch_build.version(tree)) != Version(before)
 
 
-def test_what_was_built_once_keeps_its_version(tree: Path) -> None:
+def test_rebuild_keeps_an_existing_version(tree: Path) -> None:
     (tree / "orchestr8" / "version.py").write_text('VERSION = "0.1.5+gabc"\nCOMMIT = "abcdef"\n')
     commit(tree, 1)
     assert (hatch_build.version(tree), hatch_build.commit(tree)) == ("0.1.5+gabc", "abcdef")

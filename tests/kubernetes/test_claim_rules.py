@@ -33,14 +33,16 @@ def refused_fields(answer: Answer) -> list[str]:
         ([GPU], [{"name": "gpu", "request": "a"}, {"name": "gpu"}], False),
     ],
 )
-async def test_both_refuse_the_same_fields_of_a_pod(both: Yardstick, claims: Any, uses: Any, is_taken: bool) -> None:
+async def test_both_servers_reject_the_same_pod_claim_fields(
+    both: Yardstick, claims: Any, uses: Any, is_taken: bool
+) -> None:
     container = {"name": "main", "image": "web", "resources": {"claims": uses}}
     pod = {"metadata": {"name": "claiming"}, "spec": {"containers": [container], "resourceClaims": claims}}
     theirs, ours = await both.ask("POST", "/api/v1/namespaces/default/pods?dryRun=All", pod)
     assert (ours.is_success, refused_fields(ours), ours.warnings) == (is_taken, refused_fields(theirs), ())
 
 
-async def test_only_a_bound_claim_changes_its_attributes_class_and_never_loses_it(both: Yardstick) -> None:
+async def test_attributes_class_changes_only_when_bound_and_cannot_be_removed(both: Yardstick) -> None:
     claims = "/api/v1/namespaces/default/persistentvolumeclaims"
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "storageClassName": ""}
     await both.ask("POST", claims, {"metadata": {"name": "tuned"}, "spec": spec})
@@ -55,7 +57,7 @@ async def test_only_a_bound_claim_changes_its_attributes_class_and_never_loses_i
         assert [each.status for each in answers] == [status, status], patch
 
 
-async def test_an_attributes_class_is_protected_from_the_start(both: Yardstick) -> None:
+async def test_attributes_class_gets_its_finalizer_on_creation(both: Yardstick) -> None:
     fast = {"metadata": {"name": "fast"}, "driverName": "disks.example", "parameters": {"iops": "500"}}
     theirs, ours = await both.ask("POST", "/apis/storage.k8s.io/v1/volumeattributesclasses?dryRun=All", fast)
     assert ours.value["metadata"]["finalizers"] == theirs.value["metadata"]["finalizers"]

@@ -11,7 +11,7 @@ from tests.support.compose.samples import SAMPLES, converted
 
 @pytest.mark.parametrize("node", ["", "w1"], ids=["copies", "bind-node"])
 @pytest.mark.parametrize("name", SAMPLES)
-async def test_both_servers_take_every_object_without_a_warning(both: Yardstick, name: str, node: str) -> None:
+async def test_both_servers_accept_every_object_without_warnings(both: Yardstick, name: str, node: str) -> None:
     for each in converted(SAMPLES[name], node).objects:
         path = f"{collection_path(kinds.by_name(each['kind']))}?dryRun=All&fieldValidation=Strict"
         for answer in await both.ask("POST", path, each):

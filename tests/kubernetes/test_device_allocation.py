@@ -144,8 +144,6 @@ def beside(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) 
 
 
 @pytest.mark.parametrize("case", CASES)
-async def test_claims_get_what_kube_scheduler_gives_them(
-    beside: Api, case: str, autojump_clock: trio.abc.Clock
-) -> None:
+async def test_allocations_match_kube_scheduler(beside: Api, case: str, autojump_clock: trio.abc.Clock) -> None:
     pods, _ = pods_and_claims(case)
     assert await ours(objects(case), pods, outcome) == theirs(beside, pods, outcome)

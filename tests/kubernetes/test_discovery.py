@@ -45,7 +45,7 @@ async def test_a_scheduler_may_post_to_bindings(both: Yardstick) -> None:
     await both.ask("DELETE", f"{PODS}/placed?gracePeriodSeconds=0")
 
 
-async def test_the_store_reports_its_health_as_a_component(both: Yardstick) -> None:
+async def test_store_health_is_reported_as_a_component_status(both: Yardstick) -> None:
     theirs, ours = await both.ask("GET", "/api/v1/componentstatuses/etcd-0")
     assert ours.warnings == theirs.warnings
     assert ours.value["conditions"] == [{"type": "Healthy", "status": "True", "message": "ok"}]

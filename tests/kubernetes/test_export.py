@@ -75,7 +75,7 @@ async def exported(cluster, file, namespace, options=""):
     return await cli(f"export {file} {options}")
 
 
-async def test_an_export_goes_into_another_cluster_and_comes_out_the_same(cluster, tmp_path):
+async def test_export_round_trips_through_another_cluster(cluster, tmp_path):
     file = tmp_path / "cluster.yaml"
     said = await exported(cluster, file, "shop")
     assert "one Secret in plain text" in said and "one claim but no volume data" in said
@@ -112,7 +112,7 @@ async def test_an_export_goes_into_another_cluster_and_comes_out_the_same(cluste
     assert "kind: Secret" not in await cli("export - -n shop --no-secrets")
 
 
-async def test_import_fills_kubernetes_and_changes_nothing_the_second_time(cluster, tmp_path, kubernetes_server):
+async def test_import_into_kubernetes_is_idempotent(cluster, tmp_path, kubernetes_server):
     file = tmp_path / "cluster.yaml"
     await exported(cluster, file, "imported")
     file.write_text(file.read_text().replace("name: other\n", "name: imported-other\n"))
@@ -142,7 +142,7 @@ async def test_kubectl_applies_an_export_to_kubernetes(cluster, tmp_path, kubern
     assert texts == next(each["data"] for each in objects("applied") if each["kind"] == "ConfigMap")
 
 
-async def test_routes_are_checked_against_the_definitions_that_their_setting_will_bring(cluster):
+async def test_routes_are_validated_against_crds_that_the_import_enables(cluster):
     _, cli = await cluster("target")
     settings = "apiVersion: orchestr8.io/v1\nkind: ClusterSettings\nmetadata: {name: cluster}\n"
     settings += "spec: {gateway: {enabled: true}}"

@@ -73,13 +73,13 @@ async def test_rules_are_checked_against_their_schema(both: Yardstick) -> None:
     assert await statuses(both, DEFINITIONS, optional) == {201}
 
 
-async def test_policies_read_only_what_is_declared(both: Yardstick) -> None:
+async def test_policies_can_read_only_declared_variables(both: Yardstick) -> None:
     expected = {each: {201} for each in CHECKS_THAT_FIT} | {each: {422} for each in CHECKS_THAT_DO_NOT}
     assert {text: await statuses(both, POLICIES, policy(text)) for text in expected} == expected
     assert await statuses(both, POLICIES, policy("true", first="variables.second")) == {422}
 
 
-def test_what_was_stored_unchecked_can_still_be_changed() -> None:
+def test_objects_stored_without_type_checking_can_be_updated() -> None:
     for kind, body, change in (
         ("CustomResourceDefinition", with_rule(rule="self.absent"), {"scope": "Cluster"}),
         ("ValidatingAdmissionPolicy", policy("variables.absent"), {"failurePolicy": "Ignore"}),

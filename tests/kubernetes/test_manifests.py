@@ -20,7 +20,7 @@ ALL: dict[str, Manifest] = MANIFESTS | {f"plain-{kind.lower()}": good(kind) for 
 
 
 @pytest.mark.parametrize("name", ALL)
-async def test_the_life_of_an_object_is_as_in_kubernetes(both: Yardstick, name: str) -> None:
+async def test_object_lifecycle_matches_kubernetes(both: Yardstick, name: str) -> None:
     manifest = ALL[name]
     path = collection_path(kinds.by_name(manifest.kind))
     body = {**manifest.body, "metadata": {**manifest.body["metadata"], "name": name}}
@@ -42,14 +42,14 @@ async def test_the_life_of_an_object_is_as_in_kubernetes(both: Yardstick, name: 
 
 
 @pytest.mark.parametrize("name", ["old-class", "plain-endpoints"])
-async def test_what_is_outdated_is_made_with_a_warning(both: Yardstick, name: str) -> None:
+async def test_deprecated_usage_is_accepted_with_a_warning(both: Yardstick, name: str) -> None:
     manifest = ALL[name]
     body = {**manifest.body, "metadata": {**manifest.body["metadata"], "name": f"{name}-warned"}}
     theirs, ours = await both.ask("POST", f"{collection_path(kinds.by_name(manifest.kind))}?dryRun=All", body)
     assert theirs.warnings and ours.warnings == theirs.warnings
 
 
-def test_every_sort_of_difference_is_noticed() -> None:
+def test_comparison_detects_every_type_of_difference() -> None:
     taken = Answer(201, (), {"spec": {"a": [{}]}})
     for ours, line in (
         (Answer(422, (), {"message": "no"}), "refused: no"),

@@ -10,7 +10,7 @@ from tests.support.kubernetes.odd_objects import KINDS
 NAMES = ("system:Node_a b", "a.b", "1a", "a" * 64, f"a.{'b' * 62}", "a" * 254)
 
 
-async def test_every_kind_takes_the_names_that_it_takes_in_kubernetes(both: Yardstick) -> None:
+async def test_every_kind_accepts_the_names_that_kubernetes_accepts(both: Yardstick) -> None:
     differences = []
     for kind in (*KINDS, "CertificateSigningRequest"):
         path = f"{collection_path(kinds.by_name(kind))}?dryRun=All"

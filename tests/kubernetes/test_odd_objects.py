@@ -29,7 +29,7 @@ DROPPED_BY_KIND = {"Lease": (".strategy",), "StatefulSet": (".maxUnavailable",),
 
 
 @pytest.mark.parametrize("name", KINDS)
-async def test_what_kubernetes_takes_is_taken_alike(both: Yardstick, name: str) -> None:
+async def test_objects_that_kubernetes_accepts_are_stored_identically(both: Yardstick, name: str) -> None:
     kind = kinds.by_name(name)
     metadata = (".generation", ".resourceVersion") if name == "ConfigMap" else (".metadata",)
     skip = (*ELSEWHERE, *DROPPED, *DROPPED_BY_KIND.get(name, ()), *metadata)

@@ -44,14 +44,14 @@ def odd(kind: str, path: str, value: Any) -> tuple[str, Any]:
     return f"{collection_path(kinds.by_name(kind))}?dryRun=All", body
 
 
-async def test_they_are_taken_alike(both: Yardstick) -> None:
+async def test_odd_values_are_accepted_as_in_kubernetes(both: Yardstick) -> None:
     for kind, path, value in (*HELD_BACK, *HARMLESS):
         theirs, ours = await both.ask("POST", *odd(kind, path, value))
         assert theirs.is_success, theirs.value
         assert not unknown_differences(kind, theirs, ours), path
 
 
-async def test_what_the_previous_version_fails_on_waits_until_it_is_gone() -> None:
+async def test_values_that_break_the_previous_version_are_rejected_while_it_runs() -> None:
     api = Api()
     await api.made("POST", PODS, pod("stored", terminationGracePeriodSeconds=2**62))
     api.store.put(node("v0.1.0"))
@@ -63,7 +63,7 @@ async def test_what_the_previous_version_fails_on_waits_until_it_is_gone() -> No
 
 
 @pytest.mark.parametrize("is_sidecar", [False, True])
-async def test_a_pod_with_limits_requests_what_its_containers_need_at_once(both: Yardstick, is_sidecar: bool) -> None:
+async def test_pod_level_requests_default_to_peak_container_requests(both: Yardstick, is_sidecar: bool) -> None:
     first, main = ({"name": name, "image": "a:1", "resources": {"requests": {"cpu": "200m"}}} for name in ("a", "b"))
     first |= {"restartPolicy": "Always"} if is_sidecar else {}
     body = pod(initContainers=[first], containers=[main], resources={"limits": {"memory": "1Gi"}})
@@ -71,7 +71,7 @@ async def test_a_pod_with_limits_requests_what_its_containers_need_at_once(both:
     assert ours == theirs and ours["requests"]["cpu"] == ("400m" if is_sidecar else "200m")
 
 
-async def test_a_pod_that_was_stored_with_fewer_requests_can_be_labelled() -> None:
+async def test_pod_stored_with_fewer_requests_can_be_labelled() -> None:
     api, whole = Api(), {"limits": {"memory": "1Gi"}, "requests": {"memory": "1Gi"}}
     main = {"name": "a", "image": "a:1", "resources": {"requests": {"cpu": "200m"}}}
     made = await api.made("POST", f"{PODS}?dryRun=All", pod("stored", containers=[main], resources=whole))
@@ -80,7 +80,7 @@ async def test_a_pod_that_was_stored_with_fewer_requests_can_be_labelled() -> No
     assert labelled["spec"]["resources"] == whole
 
 
-async def test_a_negative_grace_period_is_one_second(both: Yardstick) -> None:
+async def test_negative_grace_period_becomes_one_second(both: Yardstick) -> None:
     await both.ask("POST", PODS, pod("hurried", nodeName="w1"))
     answers = await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=-1")
     await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=0")
@@ -97,7 +97,7 @@ async def test_a_headless_service_without_a_selector_may_have_any_family(
     assert ours.is_success and ours.value["spec"] == theirs.value["spec"]
 
 
-async def test_an_owner_that_is_named_twice_is_stored_once(both: Yardstick) -> None:
+async def test_duplicate_owner_reference_is_stored_once(both: Yardstick) -> None:
     path = collection_path(kinds.by_name("ConfigMap"))
     owner = {"apiVersion": "v1", "kind": "Secret", "name": "a", "uid": "1", "controller": True}
     other = {**owner, "controller": False}

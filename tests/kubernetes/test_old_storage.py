@@ -6,7 +6,7 @@ from tests.kubernetes.manifests import with_spec
 from tests.kubernetes.yardstick import Yardstick, unknown_differences
 
 
-async def test_the_recycle_policy_is_named_as_outdated(both: Yardstick) -> None:
+async def test_recycle_policy_gets_a_deprecation_warning(both: Yardstick) -> None:
     volume = with_spec("PersistentVolume", metadata={"name": "recycled"}, persistentVolumeReclaimPolicy="Recycle")
     theirs, ours = await both.ask("POST", "/api/v1/persistentvolumes?dryRun=All", volume.body)
     assert theirs.warnings and not unknown_differences(volume.kind, theirs, ours)

@@ -10,7 +10,7 @@ _RANGES = "/apis/networking.k8s.io/v1/servicecidrs"
 _SERVICES = "/api/v1/namespaces/default/services"
 
 
-async def test_addresses_of_an_added_range_are_taken_and_refused_alike(both: Yardstick) -> None:
+async def test_added_service_cidr_accepts_the_same_addresses_as_kubernetes(both: Yardstick) -> None:
     async def alike(method, path, body=None, *media_type):
         theirs, ours = await both.ask(method, path, body, *media_type)
         assert unknown_differences(path, theirs, ours) == []

@@ -31,7 +31,7 @@ NAMES = {"APIService": "v1.by-status.example.com", "CustomResourceDefinition": "
         param("Service", marks=conformance("Service, complete ServiceStatus lifecycle")),
     ],
 )
-async def test_labels_and_annotations_are_taken_or_left(both: Yardstick, kind: str) -> None:
+async def test_status_update_handles_labels_and_annotations_like_kubernetes(both: Yardstick, kind: str) -> None:
     name, path = NAMES.get(kind, "by-status"), collection_path(by_name(kind))
     body = example(kind, name)
     if kind in NAMES:

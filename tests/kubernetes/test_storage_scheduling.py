@@ -37,7 +37,7 @@ def beside(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) 
 
 
 @pytest.mark.parametrize("case", CASES)
-async def test_both_hold_the_same_pods_back(beside: Api, case: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_both_schedulers_block_the_same_pods(beside: Api, case: str, autojump_clock: trio.abc.Clock) -> None:
     _, claims, expected = CASES[case]
     pods = of_case(case, [pod(str(number), each) for number, each in enumerate(claims)])
     assert await ours([CSI_NODE, *objects(case)], pods, outcome) == theirs(beside, pods, outcome) == expected

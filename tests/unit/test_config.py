@@ -17,7 +17,7 @@ def write(path: Path, text: str) -> Path:
     return path
 
 
-def test_file_then_drop_in_then_environment_then_flags(tmp_path: Path) -> None:
+def test_precedence_is_file_drop_in_environment_flags(tmp_path: Path) -> None:
     file = write(
         tmp_path / "master.toml", '[master]\nname = "m1"\napi_port = 1\nrpc_port = 1\n[log]\nlevel = "debug"\n'
     )
@@ -35,7 +35,7 @@ def test_flags_that_were_not_given_change_nothing(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
-def test_files_are_read_as_editors_save_them(tmp_path: Path, encoding: str, line_end: str) -> None:
+def test_files_are_read_in_any_encoding_and_line_ending(tmp_path: Path, encoding: str, line_end: str) -> None:
     texts = {
         "master.toml": '[master]\nname = "m1"\n',
         "master.d/10-log.toml": '[log]\nlevel = "debug"\n',
@@ -48,7 +48,7 @@ def test_files_are_read_as_editors_save_them(tmp_path: Path, encoding: str, line
     assert load_worker(tmp_path / "worker.toml", environ={}).worker.labels == {"ort": "Köln"}
 
 
-def test_quotes_around_numbers_and_capitals_of_words_change_nothing(tmp_path: Path) -> None:
+def test_quoted_numbers_and_capitalized_choices_are_accepted(tmp_path: Path) -> None:
     file = write(tmp_path / "master.toml", "")
     plain, typed = (
         '"m1"\napi_port = 7\naudit = "off"\n[log]\nlevel = "info"',
@@ -61,7 +61,7 @@ def test_quotes_around_numbers_and_capitals_of_words_change_nothing(tmp_path: Pa
     assert read[0] == read[1]
 
 
-def test_a_file_in_an_old_encoding_says_what_to_do(tmp_path: Path) -> None:
+def test_latin1_file_error_suggests_utf_8(tmp_path: Path) -> None:
     file = write(tmp_path / "worker.toml", "")
     file.write_bytes('[worker]\nname = "köln"\n'.encode("latin1"))
     with pytest.raises(ConfigError, match=r"worker\.toml: line 2 is not valid UTF-8 .* save it as UTF-8"):
@@ -95,13 +95,13 @@ def test_a_list_in_the_environment_is_json() -> None:
         ('master = "m1"\n', "must be a section"),
     ],
 )
-def test_a_bad_setting_is_refused_by_name(tmp_path: Path, text: str, message: str) -> None:
+def test_invalid_setting_error_names_the_key(tmp_path: Path, text: str, message: str) -> None:
     file = write(tmp_path / "master.toml", text)
     with pytest.raises(ConfigError, match=message):
         load_master(file, environ={})
 
 
-def test_a_master_and_a_worker_without_a_name_have_their_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_name_defaults_to_the_hostname(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("socket.gethostname", lambda: "Node7.example.org")
     assert load_master(environ={}).master.name == load_worker(environ={}).worker.name == "node7"
 
@@ -116,19 +116,19 @@ def test_a_named_file_must_exist(tmp_path: Path) -> None:
         load_master(tmp_path / "absent.toml", environ={})
 
 
-def test_the_watchdog_of_another_process_is_not_ours() -> None:
+def test_watchdog_of_another_process_is_ignored() -> None:
     assert systemd_environment({"WATCHDOG_USEC": "20000000"}).watchdog_seconds == 20.0
     assert systemd_environment({"WATCHDOG_USEC": "20000000", "WATCHDOG_PID": "1"}).watchdog_seconds == 0.0
 
 
-def test_sockets_that_systemd_kept_are_known_by_name() -> None:
+def test_sockets_passed_by_systemd_are_mapped_by_name() -> None:
     environment = {"LISTEN_PID": str(os.getpid()), "LISTEN_FDS": "2", "LISTEN_FDNAMES": "dns-udp:dns-tcp"}
     assert systemd_environment(environment).sockets == {"dns-udp": 3, "dns-tcp": 4}
     assert systemd_environment({**environment, "LISTEN_PID": "1"}).sockets == {}
     assert systemd_environment({}).sockets == {}
 
 
-def test_the_address_that_an_earlier_release_wrote_when_a_worker_joined_is_no_choice_of_the_owner(
+def test_address_written_by_an_older_join_is_not_a_user_setting(
     tmp_path: Path,
 ) -> None:
     joined = (

@@ -20,14 +20,14 @@ def test_tests_name_behaviours_that_are_on_the_list() -> None:
     assert sorted(PROOFS.keys() - NAMES.keys()) == []
 
 
-def test_each_behaviour_has_a_test_or_a_reason_why_not() -> None:
+def test_each_behaviour_has_a_test_or_a_reason() -> None:
     unproved = {behaviour.name: behaviour.unproved for behaviour in LISTED}
     assert {why.partition(": ")[0] for why in unproved.values()} <= {"", "not served", "does not apply", "fail"}
     assert [name for name, why in unproved.items() if bool(why) == (name in PROOFS)] == []
 
 
 @pytest.mark.parametrize("suite", SUITES, ids=lambda suite: suite.page.name)
-def test_the_page_is_what_would_be_written_today(suite) -> None:
+def test_page_is_up_to_date(suite) -> None:
     """A test that was added or renamed since the last conformance run must be shown as "not run"."""
     page = suite.page.read_text()
     assert page == text(suite, outcomes_on(page)), "run `make conformance`, with ONLY=PATH for the tests that changed"
@@ -39,7 +39,7 @@ def test_a_test_that_was_moved_keeps_its_outcome() -> None:
     assert text(KUBERNETES, elsewhere) == text(KUBERNETES, outcomes_on(page))
 
 
-def test_a_run_of_some_tests_keeps_what_is_known_of_the_others() -> None:
+def test_partial_run_keeps_the_other_outcomes() -> None:
     several = next((name, tests) for name, tests in PROOFS.items() if len(tests) > 1 and " " in name)
     known = {(several[0], test): end for test, end in zip(several[1], ("pass", NOT_RUN), strict=False)}
     assert known.items() <= outcomes_on(text(KUBERNETES, known)).items()

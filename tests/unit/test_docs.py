@@ -51,6 +51,6 @@ def test_a_dead_name_is_found_in_comments_docstrings_and_documents(name: str, tm
         *("tests.tools.dead_names.ROOT", "store.view.View", "https://example.org/nothing.py", "FILE.yaml"),
     ],
 )
-def test_names_that_stand_for_something_are_left_alone(name: str, tmp_path: Path) -> None:
+def test_existing_names_are_not_reported(name: str, tmp_path: Path) -> None:
     (tmp_path / "module.py").write_text(SOURCE.format(name=name))
     assert dead_names(tmp_path / "module.py") == []

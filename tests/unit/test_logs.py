@@ -18,7 +18,7 @@ def configuration_of_this_test_alone() -> Iterator[None]:
     structlog.contextvars.clear_contextvars()
 
 
-def test_a_flood_is_counted_and_told_in_the_next_minute() -> None:
+def test_suppressed_messages_are_counted_and_reported_in_the_next_minute() -> None:
     now = [0.0]
     limit = RateLimit(lambda: now[0])
     let_through = 0
@@ -33,7 +33,7 @@ def test_a_flood_is_counted_and_told_in_the_next_minute() -> None:
     assert limit(None, "info", {"event": "peer gone"})["suppressed"] == 5
 
 
-def test_under_systemd_a_line_is_json_behind_its_priority(capsys: pytest.CaptureFixture[str]) -> None:
+def test_lines_under_systemd_are_json_with_a_priority_prefix(capsys: pytest.CaptureFixture[str]) -> None:
     configure(level="info", format="auto", journal=True, role="master", node="m1")
     get_logger().debug("hidden")
     get_logger(term=7).warning("leader lost")
@@ -43,7 +43,7 @@ def test_under_systemd_a_line_is_json_behind_its_priority(capsys: pytest.Capture
     assert (fields["event"], fields["term"], fields["role"], fields["node"]) == ("leader lost", 7, "master", "m1")
 
 
-def test_another_level_holds_for_loggers_that_are_there_already(capsys: pytest.CaptureFixture[str]) -> None:
+def test_level_change_applies_to_existing_loggers(capsys: pytest.CaptureFixture[str]) -> None:
     configure(level="warning", format="json", journal=False, role="master")
     log = get_logger()
     log.info("hidden")

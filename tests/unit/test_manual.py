@@ -39,7 +39,7 @@ def test_there_are_commands_and_objects_to_check() -> None:
 
 
 @pytest.mark.parametrize("line", COMMANDS)
-def test_every_command_of_the_manual_can_be_typed(line: str) -> None:
+def test_every_command_in_the_manual_is_valid(line: str) -> None:
     command: click.Command = main
     words = shlex.split(line.partition(" -- ")[0])[1:]
     context = click.Context(main)
@@ -52,7 +52,7 @@ def test_every_command_of_the_manual_can_be_typed(line: str) -> None:
     assert {word for word in given if word.startswith("--") or word in known} | letters <= known
 
 
-def test_every_verb_is_on_the_page_about_the_command_line() -> None:
+def test_every_command_is_in_the_command_line_reference() -> None:
     page = (ROOT / "docs" / "reference" / "command-line.md").read_text()
     assert [verb for verb in main.list_commands(click.Context(main)) if not re.search(rf"[` ]{verb}[` ]", page)] == []
 
@@ -60,7 +60,7 @@ def test_every_verb_is_on_the_page_about_the_command_line() -> None:
 @pytest.mark.parametrize(
     ("heading", "settings"), [("master.toml", MasterSettings()), ("worker.toml", WorkerSettings())]
 )
-def test_every_setting_is_on_the_page_with_its_default(heading: str, settings: MasterSettings | WorkerSettings) -> None:
+def test_every_setting_is_documented_with_its_default(heading: str, settings: MasterSettings | WorkerSettings) -> None:
     table = SETTINGS.partition(f"| {heading} | default | |")[2].partition("\n\n")[0]
     documented = dict(ROW.findall(table))
     expected = {
@@ -82,7 +82,7 @@ def test_every_object_of_the_manual_is_valid(text: str) -> None:
     assert [each for each in complaints if "..." not in each] == [], "dots stand for what is left out"
 
 
-def test_all_settings_of_the_cluster_are_on_the_page() -> None:
+def test_every_cluster_setting_is_documented() -> None:
     (shown,) = (yaml.safe_load(text) for text in YAML if text in SETTINGS)
     assert list(_left_out(shown["spec"], DEFAULTS.spec, "spec")) == []
 

@@ -5,5 +5,5 @@ from __future__ import annotations
 from tests.tools.known_programs import PAGE, text
 
 
-def test_the_page_is_what_would_be_written_today() -> None:
+def test_page_is_up_to_date() -> None:
     assert PAGE.read_text() == text(), "run `python -m tests.tools.known_programs`"

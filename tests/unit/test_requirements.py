@@ -17,7 +17,7 @@ def pins(name: str) -> dict[str, str]:
     return dict(re.findall(r"^([\w.-]+)==([\w.]+)", (ROOT / name).read_text(), re.MULTILINE))
 
 
-def test_each_dependency_ends_before_a_major_version_that_nobody_tried() -> None:
+def test_each_dependency_has_an_upper_bound_and_allows_the_locked_version() -> None:
     wanted = map(Requirement, tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"])
     locked = pins("requirements.lock")
     for each in wanted:
@@ -25,7 +25,7 @@ def test_each_dependency_ends_before_a_major_version_that_nobody_tried() -> None
         assert each.name in ONLY_DATA or {"<", "=="} & {bound.operator for bound in each.specifier}, each
 
 
-def test_the_users_list_has_the_versions_of_the_tests() -> None:
+def test_constraints_match_the_tested_versions() -> None:
     users, tested = pins("constraints.txt"), pins("requirements.lock")
     assert {"cryptography", "trio"} <= users.keys()
     assert users.items() <= tested.items(), "make lock"

@@ -29,7 +29,7 @@ def systemd(tmp_path: Path) -> Iterator[tuple[str, trio.socket.SocketType]]:
         yield path, trio.socket.from_stdlib_socket(receiver)
 
 
-async def test_readiness_is_told_when_the_role_says_so(systemd: tuple[str, trio.socket.SocketType]) -> None:
+async def test_readiness_is_sent_when_the_role_is_ready(systemd: tuple[str, trio.socket.SocketType]) -> None:
     path, receiver = systemd
 
     async def role(lifetime: Lifetime) -> None:
@@ -39,7 +39,7 @@ async def test_readiness_is_told_when_the_role_says_so(systemd: tuple[str, trio.
     assert (await receiver.recv(4096)) == b"READY=1\nSTATUS=leading, term 7"
 
 
-async def test_the_watchdog_is_fed_while_the_loop_turns(systemd: tuple[str, trio.socket.SocketType]) -> None:
+async def test_watchdog_is_notified_while_the_event_loop_runs(systemd: tuple[str, trio.socket.SocketType]) -> None:
     path, receiver = systemd
     seen: list[bytes] = []
 
@@ -52,7 +52,7 @@ async def test_the_watchdog_is_fed_while_the_loop_turns(systemd: tuple[str, trio
     assert seen == [b"WATCHDOG=1", b"WATCHDOG=1"]
 
 
-async def test_a_first_signal_asks_and_the_role_ends_by_itself() -> None:
+async def test_first_signal_stops_the_role_gracefully() -> None:
     ended: list[str] = []
 
     async def role(lifetime: Lifetime) -> None:
@@ -64,7 +64,7 @@ async def test_a_first_signal_asks_and_the_role_ends_by_itself() -> None:
     assert ended == ["in order"]
 
 
-async def test_a_hangup_reads_the_settings_again_and_systemd_hears_from_when_to_when(
+async def test_sighup_reloads_the_settings_and_notifies_systemd(
     systemd: tuple[str, trio.socket.SocketType],
 ) -> None:
     path, receiver = systemd
@@ -93,7 +93,7 @@ async def test_a_hangup_reads_the_settings_again_and_systemd_hears_from_when_to_
     assert before <= int(notifications[1]["MONOTONIC_USEC"]) <= time.monotonic_ns() // 1000
 
 
-async def test_a_hangup_before_readiness_does_not_claim_it(systemd: tuple[str, trio.socket.SocketType]) -> None:
+async def test_sighup_before_readiness_does_not_report_ready(systemd: tuple[str, trio.socket.SocketType]) -> None:
     path, receiver = systemd
     read = threading.Event()
 
@@ -107,7 +107,7 @@ async def test_a_hangup_before_readiness_does_not_claim_it(systemd: tuple[str, t
     assert (await receiver.recv(4096)) == b"STATUS=still loading"
 
 
-async def test_a_mistake_in_the_settings_read_again_changes_nothing() -> None:
+async def test_invalid_settings_on_reload_are_logged_and_ignored() -> None:
     asked = threading.Event()
 
     def reload() -> None:
@@ -125,7 +125,7 @@ async def test_a_mistake_in_the_settings_read_again_changes_nothing() -> None:
     assert {"reason": "master.toml:3: unknown key log.levle", "log_level": "error"}.items() <= logged[0].items()
 
 
-async def test_a_hangup_of_the_terminal_stops_a_role_that_has_nothing_to_reload() -> None:
+async def test_sighup_stops_a_role_without_a_reload_handler() -> None:
     async def role(lifetime: Lifetime) -> None:
         os.kill(os.getpid(), signal.SIGHUP)
         await lifetime.stopping.wait()
@@ -149,7 +149,7 @@ async def test_a_second_signal_cancels_at_once() -> None:
     assert cancelled == [True]
 
 
-async def test_the_grace_ends_a_role_that_does_not() -> None:
+async def test_role_is_cancelled_after_the_grace_period() -> None:
     async def role(lifetime: Lifetime) -> None:
         os.kill(os.getpid(), signal.SIGTERM)
         await trio.sleep_forever()
@@ -158,7 +158,7 @@ async def test_the_grace_ends_a_role_that_does_not() -> None:
         await run_role(role, environment=SystemdEnvironment(), grace_seconds=0.05)
 
 
-async def test_an_error_of_the_role_leaves_it() -> None:
+async def test_role_error_propagates() -> None:
     async def role(lifetime: Lifetime) -> None:
         raise RuntimeError("bug")
 
@@ -166,7 +166,7 @@ async def test_an_error_of_the_role_leaves_it() -> None:
         await run_role(role, environment=SystemdEnvironment(), grace_seconds=1)
 
 
-def test_sockets_are_given_to_systemd_and_taken_back_once(tmp_path: Path) -> None:
+def test_sockets_are_stored_in_systemd_and_retrieved_once(tmp_path: Path) -> None:
     path = str(tmp_path / "notify")
     with (
         socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager,

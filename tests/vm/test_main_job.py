@@ -16,7 +16,7 @@ def test_the_first_command_installs_packages_and_reports_that_it_unpacks(cluster
     assert cluster.vm.run("systemctl show --value -p NRestarts orchestr8-master orchestr8-worker").split() == ["0", "0"]
 
 
-def test_the_example_answers_through_three_ingress_changes_and_a_reboot(cluster: Cluster) -> None:
+def test_example_is_served_across_three_ingress_changes_and_a_reboot(cluster: Cluster) -> None:
     _, example, *_ = readme.blocks("One host")
     *_, answer = [cluster.vm.run(line) for line in example]
     assert answer.startswith(PAGE)

@@ -31,7 +31,7 @@ def received_bytes(vm: Vm) -> int:
     return sum(int(line.split()[2]) for line in vm.run("wg show all transfer").splitlines())
 
 
-def test_pods_of_two_nodes_talk_over_wireguard_as_far_as_a_policy_allows(cluster: Cluster, second: Vm) -> None:
+def test_cross_node_traffic_uses_wireguard_and_honours_network_policy(cluster: Cluster, second: Vm) -> None:
     def is_encrypted() -> bool:
         conditions = [each for node in cluster.list("nodes") for each in node["status"]["conditions"]]
         return [each["status"] for each in conditions if each["type"] == "TrafficEncrypted"] == ["True", "True"]

@@ -96,7 +96,7 @@ def test_containers_that_exceed_their_pods_limit_together_do_not_swap(cluster: C
     assert read(cluster, group, "memory.max", "memory.swap.max") == [str(64 * MIB), "0"]
 
 
-def test_pods_together_are_limited_to_allocatable_memory_and_the_greediest_is_evicted(cluster: Cluster) -> None:
+def test_pods_are_limited_to_allocatable_memory_and_the_largest_is_evicted(cluster: Cluster) -> None:
     capacity = capacity_bytes(cluster)
 
     def limit_is(reserved: int) -> bool:

@@ -19,7 +19,7 @@ def message(body: bytes) -> bytes:
     return b"\0" + len(body).to_bytes(4, "big") + body
 
 
-def test_headers_are_sent_once_and_then_named_by_their_place_in_the_servers_table() -> None:
+def test_repeated_headers_use_the_hpack_dynamic_table() -> None:
     wire = Http2("127.0.0.1:2379", "https")
     wire.call(etcd_wire.PUT, b"")
     wire.call(etcd_wire.RANGE, b"")
@@ -31,7 +31,7 @@ def test_headers_are_sent_once_and_then_named_by_their_place_in_the_servers_tabl
     assert frame(1, 4, 7, bytes([0x83, 0x87, 0x80 | 62, 0x80 | 65, 0x80 | 64, 0x80 | 63])) in wire.out
 
 
-def test_an_answer_that_comes_byte_by_byte_is_given_out_once_and_whole() -> None:
+def test_response_received_byte_by_byte_is_reassembled() -> None:
     wire = Http2("a", "https")
     stream = wire.call(etcd_wire.PUT, b"")
     answer = frame(1, 4, stream, b"\x88") + frame(0, 0, stream, message(b"yes")) + frame(1, 5, stream, b"trailers")
@@ -39,7 +39,7 @@ def test_an_answer_that_comes_byte_by_byte_is_given_out_once_and_whole() -> None
     assert messages == [(stream, b"yes")]
 
 
-def test_a_call_that_ends_without_data_was_refused() -> None:
+def test_call_that_ends_without_data_raises() -> None:
     wire = Http2("a", "https")
     stream = wire.call(etcd_wire.PUT, b"")
     with pytest.raises(Http2Failed, match="without an answer"):
@@ -57,7 +57,7 @@ def test_data_waits_for_the_servers_window() -> None:
     assert len(wire.out) > 70 * 1_014
 
 
-def test_a_put_and_what_watchers_are_told_carry_the_value() -> None:
+def test_put_requests_and_watch_events_carry_the_value() -> None:
     value = value_of("k-000001", 42, 256)
     assert len(value) == 256 and sequence_of(value) == 42
     kv = dict(etcd_wire.fields(etcd_wire.put(b"key", value)))

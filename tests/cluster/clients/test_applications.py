@@ -33,7 +33,7 @@ def _tier(name: str, replicas: int, script: str) -> tuple[Object, Object]:
 
 
 @pytest.mark.conformance("Kubectl, guestbook application")
-def test_what_is_written_at_the_front_is_kept_behind_and_read_by_way_of_others(kubectl: Program) -> None:
+def test_guestbook_writes_to_primary_and_reads_from_replicas(kubectl: Program) -> None:
     _apply(kubectl, *(service(name) for name in ("primary", "replica", "front")), pod("guest", container()))
     tiers = {"primary": (1, _KEEPS), "replica": (2, _READS), "front": (2, _SHOWS)}
     _apply(kubectl, *(each for name, (replicas, script) in tiers.items() for each in _tier(name, replicas, script)))
@@ -61,7 +61,7 @@ def test_what_is_written_at_the_front_is_kept_behind_and_read_by_way_of_others(k
     "Kubectl, scale replication controller",
     "Replication Controller, run basic image",
 )
-def test_a_replication_controller_runs_as_many_pods_as_it_is_told_and_each_answers(kubectl: Program) -> None:
+def test_replication_controller_scales_and_each_pod_serves(kubectl: Program) -> None:
     created = deployment("old", replicas=2)
     template = created["spec"]["template"]
     _apply(

@@ -53,7 +53,7 @@ def _names(program: Program, kind: str) -> list[str]:
 # -- apply ----------------------------------------------------------------------------------------------------
 
 
-def test_apply_creates_then_leaves_alone_then_changes(cli: Program) -> None:
+def test_apply_creates_then_skips_then_updates(cli: Program) -> None:
     assert _apply(cli, deployment(replicas=0), service()).split("\n")[:2] == [
         "deployment.apps/web created",
         "service/web created",
@@ -63,9 +63,7 @@ def test_apply_creates_then_leaves_alone_then_changes(cli: Program) -> None:
     assert "deployment.apps/web configured" in output and "service/web unchanged" in output
 
 
-def test_apply_and_kubectl_apply_leave_the_same_object_and_take_over_from_each_other(
-    cli: Program, kubectl: Program
-) -> None:
+def test_apply_is_interchangeable_with_kubectl_apply(cli: Program, kubectl: Program) -> None:
     _apply(cli, deployment("ours", replicas=0))
     _apply(kubectl, deployment("theirs", replicas=0))
     own_output, kubectl_output = (
@@ -77,7 +75,7 @@ def test_apply_and_kubectl_apply_leave_the_same_object_and_take_over_from_each_o
     assert kubectl("diff", "-f", "-", stdin=_text(deployment("ours", replicas=0))).stdout == ""
 
 
-def test_what_one_apply_named_and_the_other_does_not_is_taken_away(cli: Program, kubectl: Program) -> None:
+def test_apply_removes_fields_that_the_other_client_applied(cli: Program, kubectl: Program) -> None:
     _apply(cli, config_map("c", a="1", b="2"))
     kubectl("patch", "cm", "c", "--type=merge", "-p", '{"data":{"other":"3"}}')
     _apply(kubectl, config_map("c", a="1"))
@@ -86,7 +84,7 @@ def test_what_one_apply_named_and_the_other_does_not_is_taken_away(cli: Program,
     assert kubectl.out("get", "cm", "c", "-o", "jsonpath={.data}") == '{"b":"4","other":"3"}'
 
 
-def test_items_of_a_list_are_merged_by_their_name_as_kubectl_does(cli: Program, kubectl: Program) -> None:
+def test_apply_merges_list_items_by_name_like_kubectl(cli: Program, kubectl: Program) -> None:
     manifest = deployment(replicas=0)
     main = manifest["spec"]["template"]["spec"]["containers"][0]
     main["env"] = [{"name": "A", "value": "1"}, {"name": "B", "value": "2"}]
@@ -98,7 +96,7 @@ def test_items_of_a_list_are_merged_by_their_name_as_kubectl_does(cli: Program, 
     assert sorted(kubectl.out("get", "deployment", "web", "-o", env).split()) == ["B=5", "C=3"]
 
 
-def test_a_dry_run_lets_the_server_check_and_changes_nothing(cli: Program) -> None:
+def test_dry_run_validates_on_the_server_without_writing(cli: Program) -> None:
     assert _apply(cli, deployment(), words=("--dry-run",)) == "deployment.apps/web created (dry run)\n"
     cli("get", "deploy/web", code=3)
     wrong = deployment()
@@ -106,7 +104,7 @@ def test_a_dry_run_lets_the_server_check_and_changes_nothing(cli: Program) -> No
     assert "spec.replicas" in cli("apply", "--dry-run", "-f", "-", stdin=_text(wrong), code=9).stderr
 
 
-def test_apply_can_wait_until_all_runs(cli: Program) -> None:
+def test_apply_waits_for_the_rollout(cli: Program) -> None:
     output = _apply(cli, deployment(replicas=2), words=("--wait", "--timeout=40s"))
     assert output.splitlines()[-1] == "deployment web rolled out: 2 of 2 available"
     _apply(cli, deployment("never", image=NO_IMAGE))
@@ -116,9 +114,7 @@ def test_apply_can_wait_until_all_runs(cli: Program) -> None:
     assert NO_IMAGE in never.stderr and "image load" in never.stderr
 
 
-def test_an_unknown_field_is_refused_with_file_and_path_and_the_other_objects_are_applied(
-    cli: Program, tmp_path: Path
-) -> None:
+def test_unknown_field_rejects_one_object_and_names_file_and_path(cli: Program, tmp_path: Path) -> None:
     wrong = deployment()
     wrong["spec"]["template"]["spec"]["containers"][0]["imagee"] = "x"
     file = tmp_path / "both.yaml"
@@ -129,14 +125,14 @@ def test_an_unknown_field_is_refused_with_file_and_path_and_the_other_objects_ar
     assert result.stdout == "service/web created\n"
 
 
-def test_an_ill_typed_field_is_refused_with_its_path(cli: Program) -> None:
+def test_wrongly_typed_field_is_rejected_with_its_path(cli: Program) -> None:
     wrong = deployment()
     wrong["spec"]["template"]["spec"]["containers"][0]["ports"] = [{"containerPort": "http"}]
     output = cli("apply", "-f", "-", stdin=_text(wrong), code=9).stderr
     assert "spec.template.spec.containers[0].ports[0].containerPort" in output
 
 
-def test_every_complaint_about_an_object_is_shown(cli: Program) -> None:
+def test_every_validation_error_is_shown(cli: Program) -> None:
     wrong = deployment()
     wrong["spec"]["replicas"] = -1
     wrong["spec"]["template"]["metadata"]["labels"] = {"app": "other"}
@@ -158,7 +154,7 @@ def test_a_field_without_effect_is_named_in_a_warning(cli: Program) -> None:
     assert re.search(r"^warning: spec\.schedulingGroup", result.stderr, re.MULTILINE), result.stderr
 
 
-def test_a_file_that_is_no_manifest_is_told_with_its_line(cli: Program, tmp_path: Path) -> None:
+def test_invalid_manifest_reports_its_line_or_unknown_kind(cli: Program, tmp_path: Path) -> None:
     file = tmp_path / "broken.yaml"
     file.write_text("kind: Pod\nmetadata:\n  name: [\n")
     assert re.search(r"broken\.yaml:\d+", cli("apply", "-f", str(file), code=9).stderr)
@@ -169,7 +165,7 @@ def test_a_file_that_is_no_manifest_is_told_with_its_line(cli: Program, tmp_path
 # -- get, describe --------------------------------------------------------------------------------------------
 
 
-def test_get_in_every_form(cli: Program, kubectl: Program) -> None:
+def test_get_in_every_output_format(cli: Program, kubectl: Program) -> None:
     _apply(cli, deployment(), service(), words=("--wait",))
     for kind in ("pods", "deployments", "services", "nodes", "replicasets"):
         for words in ([kind], [kind, "-o", "wide"]):
@@ -196,7 +192,7 @@ def _columns(table: str) -> list[list[str]]:
     return [re.split(r"\s{2,}", header.strip()), *[row.split()[:3] for row in rows]]
 
 
-def test_get_watch_shows_changes_as_they_come(cli: Program) -> None:
+def test_get_watch_streams_changes(cli: Program) -> None:
     _apply(cli, deployment(replicas=0))
     with cli.running("get", "deploy/web", "-w") as watch:
         assert watch.stdout is not None
@@ -209,7 +205,7 @@ def test_get_watch_shows_changes_as_they_come(cli: Program) -> None:
         assert watch.wait(timeout=10) == 130
 
 
-def test_describe_tells_what_an_object_is_and_what_happened_to_it(cli: Program, kubectl: Program) -> None:
+def test_describe_shows_state_and_events(cli: Program, kubectl: Program) -> None:
     _apply(cli, deployment(), service(), words=("--wait",))
     assert "ScalingReplicaSet" in cli.until(("describe", "deploy/web"), lambda text: "Scaled up" in text)
     assert "State:      deployment web rolled out: 2 of 2 available" in cli.out("describe", "deploy", "web")
@@ -249,7 +245,7 @@ def test_delete_with_each_cascade(cli: Program, cascade: str) -> None:
     cli.until(("get", "rs,pods", "-o", "name"), lambda text: text == "")
 
 
-def test_delete_of_what_a_file_names_by_label_and_with_a_finalizer(cli: Program, tmp_path: Path) -> None:
+def test_delete_by_file_by_label_and_with_a_finalizer(cli: Program, tmp_path: Path) -> None:
     file = tmp_path / "web.yaml"
     file.write_text(_text(deployment(replicas=0), service()))
     cli("apply", "-f", str(file))
@@ -271,7 +267,7 @@ def test_delete_of_what_a_file_names_by_label_and_with_a_finalizer(cli: Program,
     cli("delete", "cm", "c", "--ignore-not-found")
 
 
-def test_scale_waits_and_minds_what_is_there_now(cli: Program) -> None:
+def test_scale_waits_and_checks_current_replicas(cli: Program) -> None:
     _apply(cli, deployment(replicas=1))
     output = cli.out("scale", "deploy/web", "--replicas=3", "--current=1", "--wait")
     assert output.splitlines() == ["deployment.apps/web scaled to 3", "deployment web rolled out: 3 of 3 available"]
@@ -319,7 +315,7 @@ def test_logs_follow_tail_and_previous(cli: Program, kubectl: Program) -> None:
     assert "other" in cli("logs", "p", "-c", "other", code=1).stderr
 
 
-def test_logs_of_several_pods_are_told_apart(cli: Program) -> None:
+def test_logs_of_several_pods_are_prefixed(cli: Program) -> None:
     _apply(cli, deployment(script="echo started on $(hostname); sleep 1000"), words=("--wait",))
     names = [name.removeprefix("pod/") for name in _names(cli, "pods")]
     expected = sorted(f"[{name}/main] started on {name}" for name in names)
@@ -365,7 +361,7 @@ def test_exec_in_a_pod_that_has_no_node(cli: Program, kubectl: Program) -> None:
 # -- why, status, version -------------------------------------------------------------------------------------
 
 
-def test_why_shows_every_node_with_all_that_speaks_against_it(cli: Program, kubectl: Program) -> None:
+def test_why_lists_every_failed_filter_for_each_node(cli: Program, kubectl: Program) -> None:
     unschedulable = pod("p", nodeSelector={"disk": "ssd"})
     unschedulable["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "1000"}}
     _apply(cli, unschedulable)
@@ -381,7 +377,7 @@ def test_why_shows_every_node_with_all_that_speaks_against_it(cli: Program, kube
     assert "0/2 nodes are available" in kubectl.until(("describe", "pod", "p"), lambda text: "FailedSch" in text)
 
 
-def test_why_says_where_a_pod_is(cli: Program, kubectl: Program) -> None:
+def test_why_shows_the_node_of_a_running_pod(cli: Program, kubectl: Program) -> None:
     _runs(kubectl, pod("p"))
     node = kubectl.out("get", "pod", "p", "-o", "jsonpath={.spec.nodeName}")
     output = cli.out("why", "p")
@@ -401,7 +397,7 @@ def test_status_and_version_of_a_healthy_cluster(cli: Program) -> None:
 # -- tokens, kubeconfigs --------------------------------------------------------------------------------------
 
 
-def test_tokens_are_made_listed_and_removed(cli: Program) -> None:
+def test_token_create_list_and_delete(cli: Program) -> None:
     line = cli.out("token", "create", "--uses=2", "--ttl=5m")
     result = re.fullmatch(r"orchestr8 join 10\.77\.0\.\d+:7443 (o8\.(\w+)\.\S+)", line)
     assert result is not None, line
@@ -411,7 +407,7 @@ def test_tokens_are_made_listed_and_removed(cli: Program) -> None:
     cli("token", "delete", result[1], code=3)
 
 
-def test_a_viewer_sees_and_changes_nothing(cli: Program, kubectl: Program, viewer_kubeconfig: Path) -> None:
+def test_viewer_can_read_but_not_write(cli: Program, kubectl: Program, viewer_kubeconfig: Path) -> None:
     viewer = replace(cli, kubeconfig=kubeconfig_of(viewer_kubeconfig, cli.namespace, cli.home / "viewer.kubeconfig"))
     _apply(cli, config_map("c"))
     assert _names(viewer, "cm") == ["configmap/c", ROOT_CA]
@@ -451,19 +447,19 @@ def test_a_viewer_sees_and_changes_nothing(cli: Program, kubectl: Program, viewe
         (("scale", "deploy/x", "--replicas=1", "--wait", "--timeout=soon"), 2, "soon"),
     ],
 )
-def test_an_error_says_what_it_is_about_and_has_its_code(
+def test_errors_name_their_subject_and_set_the_exit_code(
     cli: Program, words: tuple[str, ...], code: int, says: str
 ) -> None:
     done = cli(*words, code=code)
     assert says in done.stderr and done.stdout == ""
 
 
-def test_an_apply_into_a_namespace_that_is_not_there(cli: Program) -> None:
+def test_apply_into_a_missing_namespace_fails(cli: Program) -> None:
     output = cli("apply", "-n", "nowhere", "-f", "-", stdin=_text(config_map("c")), code=3).stderr
     assert 'namespaces "nowhere" not found' in output
 
 
-def test_nobody_at_the_address_of_the_kubeconfig(cli: Program) -> None:
+def test_connection_error_lists_every_server(cli: Program) -> None:
     text = cli.kubeconfig.read_text()
     dead = replace(cli, kubeconfig=cli.home / "dead.kubeconfig")
     dead.kubeconfig.write_text(text.replace(":6443", ":6399"))
@@ -472,7 +468,7 @@ def test_nobody_at_the_address_of_the_kubeconfig(cli: Program) -> None:
     assert "next:" in output
 
 
-def test_a_stranger_is_told_how_to_get_in(cli: Program) -> None:
+def test_invalid_token_suggests_a_new_kubeconfig(cli: Program) -> None:
     stranger = replace(cli, kubeconfig=cli.home / "stranger.kubeconfig")
     document = yaml.safe_load(cli.kubeconfig.read_text())
     document["users"][0]["user"] = {"token": "wrong"}
@@ -480,7 +476,7 @@ def test_a_stranger_is_told_how_to_get_in(cli: Program) -> None:
     assert "next:  get a new kubeconfig" in stranger("get", "pods", code=5).stderr
 
 
-def test_a_cluster_with_another_ca_gets_no_request(cli: Program) -> None:
+def test_server_with_a_different_ca_is_rejected(cli: Program) -> None:
     other = replace(cli, kubeconfig=cli.home / "other.kubeconfig")
     document = yaml.safe_load(cli.kubeconfig.read_text())
     ca_pem = ca.create(dt.datetime.now(dt.UTC)).certificate_pem
@@ -489,13 +485,13 @@ def test_a_cluster_with_another_ca_gets_no_request(cli: Program) -> None:
     assert "is not this kubeconfig's cluster" in other("get", "pods", code=5).stderr
 
 
-def test_the_first_help_teaches(cli: Program) -> None:
+def test_help_includes_examples(cli: Program) -> None:
     output = cli.out("--help")
     assert "orchestr8 example > web.yaml" in output and "Explain why a pod is not running" in output
     assert cli.out("get", "--help").count("orchestr8 get") >= 5
 
 
-def test_colour_and_progress_are_for_terminals(cli: Program, kubectl: Program) -> None:
+def test_colour_is_used_only_in_terminals(cli: Program, kubectl: Program) -> None:
     _runs(kubectl, pod("p"))
     assert "\x1b[" not in cli.out("get", "pods")
     with cli.at_terminal("get", "pods") as terminal:

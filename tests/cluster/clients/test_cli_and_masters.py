@@ -29,7 +29,7 @@ def runs(cli: Program, kubectl: Program) -> None:
 
 
 @pytest.mark.usefixtures("runs")
-def test_every_verb_goes_on_when_the_first_master_is_dead(cluster: Cluster, cli: Program) -> None:
+def test_commands_fail_over_when_the_first_master_is_down(cluster: Cluster, cli: Program) -> None:
     first, *_ = cluster.masters
     cluster.kill(first.name, "master")
     assert "1/1     Running" in cli.out("get", "pod/p")
@@ -45,7 +45,7 @@ def test_every_verb_goes_on_when_the_first_master_is_dead(cluster: Cluster, cli:
     assert re.search(rf"^{first.name} .* no +\S+$", cli.out("status"), re.MULTILINE)
 
 
-def test_a_master_that_is_cut_off_or_frozen_is_passed_over(cluster: Cluster, cli: Program) -> None:
+def test_isolated_and_frozen_masters_are_skipped(cluster: Cluster, cli: Program) -> None:
     first, second, _ = cluster.masters
     cluster.lab.isolate(first.name)
     cluster.processes[f"{second.name}-master"].send_signal(signal.SIGSTOP)
@@ -55,7 +55,7 @@ def test_a_master_that_is_cut_off_or_frozen_is_passed_over(cluster: Cluster, cli
     assert "Cluster healthy" in cli.out("status")
 
 
-def test_a_write_right_after_the_leaders_death_is_done(cluster: Cluster, cli: Program) -> None:
+def test_write_succeeds_right_after_the_leader_dies(cluster: Cluster, cli: Program) -> None:
     for number in range(2):
         cluster.kill(cluster.leader(), "master")
         cli("apply", "-f", "-", stdin=json.dumps(config_map(f"c{number}")))
@@ -63,7 +63,7 @@ def test_a_write_right_after_the_leaders_death_is_done(cluster: Cluster, cli: Pr
         cluster.mend()
 
 
-def test_a_watch_goes_on_with_another_master(cluster: Cluster, cli: Program) -> None:
+def test_watch_resumes_on_another_master(cluster: Cluster, cli: Program) -> None:
     cli("apply", "-f", "-", stdin=json.dumps(deployment(replicas=0)))
     first, *_ = cluster.masters
     with cli.running("get", "deploy/web", "-w") as watch:
@@ -82,7 +82,7 @@ def test_a_watch_goes_on_with_another_master(cluster: Cluster, cli: Program) -> 
 
 
 @pytest.mark.usefixtures("runs")
-def test_following_logs_ends_with_its_master_and_can_be_taken_up_again(cluster: Cluster, cli: Program) -> None:
+def test_logs_follow_exits_with_its_master_and_can_be_rerun(cluster: Cluster, cli: Program) -> None:
     first, *_ = cluster.masters
     with cli.running("logs", "-f", "p") as follow:
         assert follow.stdout is not None
@@ -99,7 +99,7 @@ def test_following_logs_ends_with_its_master_and_can_be_taken_up_again(cluster: 
 
 
 @pytest.mark.usefixtures("runs")
-def test_without_a_quorum_status_answers_and_nothing_changes(cluster: Cluster, cli: Program) -> None:
+def test_status_works_and_writes_fail_without_quorum(cluster: Cluster, cli: Program) -> None:
     # Kill the leader last, so that the survivor is certain to be a follower and rejected writes never commit.
     leader = cluster.leader()
     other, last = (master.name for master in cluster.masters if master.name != leader)

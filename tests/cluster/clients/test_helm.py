@@ -92,7 +92,7 @@ def test_a_chart_of_every_kind(helm: Program, kubectl: Program) -> None:
 
 
 @pytest.mark.program("Helm", "ran its main job", "installs, tests, upgrades, rolls back and uninstalls a release")
-def test_the_life_of_a_release(helm: Program, kubectl: Program) -> None:
+def test_release_lifecycle(helm: Program, kubectl: Program) -> None:
     output = helm("install", "r", _CHART, *_LITTLE, *_READY).stdout
     assert "STATUS: deployed" in output and "r says hello." in output
     assert kubectl.out("get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}") == "1"
@@ -123,7 +123,7 @@ def test_the_life_of_a_release(helm: Program, kubectl: Program) -> None:
     assert "post-delete" in _names(kubectl, "job") and "web" not in _names(kubectl, "deployment")
 
 
-def test_what_somebody_else_changed_is_not_overwritten_unasked(helm: Program, kubectl: Program) -> None:
+def test_upgrade_overwrites_foreign_changes_only_when_forced(helm: Program, kubectl: Program) -> None:
     helm("install", "r", _CHART, *_LITTLE, "--no-hooks")
     kubectl("patch", "cm", "web", "--type=merge", "-p", '{"data": {"greeting": "ahoy"}}')
     upgrade = ("upgrade", "r", _CHART, *_LITTLE, "--set=greeting=bye", "--no-hooks")
@@ -147,7 +147,7 @@ def test_what_somebody_else_changed_is_not_overwritten_unasked(helm: Program, ku
 @pytest.mark.program("Chart of Cilium", "only a dry run", "the API accepts the rendered objects")
 @pytest.mark.program("Chart of cluster-autoscaler", "only a dry run", "the API accepts the rendered objects")
 @pytest.mark.program("Chart of OpenStack's cloud controller", "only a dry run", "the API accepts the rendered objects")
-def test_what_charts_of_others_render_is_taken(
+def test_rendered_third_party_charts_are_accepted(
     helm: Program, kubectl: Program, others_charts: Path, chart: str, values: str
 ) -> None:
     rendered = helm("template", "r", str(others_charts / chart), f"--set={values}").stdout
@@ -158,7 +158,7 @@ def test_what_charts_of_others_render_is_taken(
 @pytest.mark.program(
     "Chart of Dask's operator", "only installed", "its CRDs accept valid objects and reject invalid ones"
 )
-def test_an_operator_of_others_brings_its_kinds(helm: Program, kubectl: Program, dask_chart: Path) -> None:
+def test_third_party_operator_chart_installs_working_crds(helm: Program, kubectl: Program, dask_chart: Path) -> None:
     helm("install", "r", str(dask_chart))
     pods = {"containers": [{"name": "main", "image": NO_IMAGE}]}
     service = {"selector": {"app": "c"}, "ports": [{"port": 8786}]}

@@ -18,7 +18,7 @@ def _template(script: str) -> Object:
 
 
 @pytest.mark.conformance("Ensure Pods of an Indexed Job get a unique index.")
-def test_each_index_of_a_job_succeeds_once_and_knows_its_number(kubectl: Program, cli: Program) -> None:
+def test_indexed_job_runs_each_index_once(kubectl: Program, cli: Program) -> None:
     spec = {
         "completions": 3,
         "parallelism": 3,
@@ -37,7 +37,7 @@ def test_each_index_of_a_job_succeeds_once_and_knows_its_number(kubectl: Program
     kubectl("wait", "pod", "-l", "job-name=sum", "--for=delete", "--timeout=50s")
 
 
-def test_a_job_can_be_made_by_hand_from_a_cron_job(kubectl: Program) -> None:
+def test_create_job_from_a_cron_job(kubectl: Program) -> None:
     spec = {"schedule": "0 0 31 2 *", "jobTemplate": {"spec": {"template": _template("echo done")}}}
     cron_job = {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "tick"}, "spec": spec}
     kubectl("apply", "-f", "-", stdin=json.dumps(cron_job))

@@ -47,14 +47,14 @@ def _rolled_out(kubectl: Program, *objects: Object) -> None:
 # -- apply, diff, create, replace ---------------------------------------------------------------------------
 
 
-def test_apply_creates_then_changes_then_leaves_alone(kubectl: Program) -> None:
+def test_kubectl_apply_creates_then_skips_then_updates(kubectl: Program) -> None:
     assert "deployment.apps/web created" in _apply(kubectl, deployment(), service())
     assert "deployment.apps/web unchanged" in _apply(kubectl, deployment(), service())
     output = _apply(kubectl, deployment(replicas=1), service())
     assert "deployment.apps/web configured" in output and "service/web unchanged" in output
 
 
-def test_apply_takes_away_what_the_file_no_longer_says(kubectl: Program) -> None:
+def test_apply_removes_fields_dropped_from_the_file(kubectl: Program) -> None:
     _apply(kubectl, config_map("c", a="1", b="2"))
     _apply(kubectl, config_map("c", a="1"))
     assert kubectl.out("get", "cm", "c", "-o", "jsonpath={.data}") == '{"a":"1"}'
@@ -66,7 +66,7 @@ def test_apply_as_a_dry_run_on_the_server_changes_nothing(kubectl: Program) -> N
 
 
 @pytest.mark.conformance("Kubectl, diff Deployment")
-def test_diff_says_what_apply_would_change(kubectl: Program) -> None:
+def test_diff_shows_what_apply_would_change(kubectl: Program) -> None:
     _apply(kubectl, deployment(replicas=1))
     assert kubectl("diff", "-f", "-", stdin=json.dumps(deployment(replicas=1))).stdout == ""
     output = kubectl("diff", "-f", "-", stdin=json.dumps(deployment(replicas=3)), code=1).stdout
@@ -86,14 +86,14 @@ def test_create_and_replace_from_a_file(kubectl: Program) -> None:
     assert after["metadata"]["labels"] == {"tier": "front"}
 
 
-def test_a_misspelt_field_is_refused_with_its_path(kubectl: Program) -> None:
+def test_misspelt_field_is_rejected_with_its_path(kubectl: Program) -> None:
     wrong = deployment()
     wrong["spec"]["template"]["spec"]["containers"][0]["imagee"] = "x"
     output = kubectl("apply", "-f", "-", stdin=json.dumps(wrong), code=1).stderr
     assert 'unknown field "spec.template.spec.containers[0].imagee"' in output
 
 
-def test_a_misspelt_field_is_a_warning_or_nothing_for_whom_asks_so(kubectl: Program) -> None:
+def test_validate_warn_and_ignore_accept_a_misspelt_field(kubectl: Program) -> None:
     wrong = config_map("c", a="1")
     wrong["metadata"]["label"] = {"a": "b"}
     result = kubectl("apply", "--validate=warn", "-f", "-", stdin=json.dumps(wrong))
@@ -103,14 +103,14 @@ def test_a_misspelt_field_is_a_warning_or_nothing_for_whom_asks_so(kubectl: Prog
     assert result.stderr == "" and "configmap/c created" in result.stdout
 
 
-def test_an_ill_typed_field_is_refused_with_its_path(kubectl: Program) -> None:
+def test_kubectl_reports_the_path_of_a_wrongly_typed_field(kubectl: Program) -> None:
     wrong = deployment()
     wrong["spec"]["template"]["spec"]["containers"][0]["ports"] = [{"containerPort": "http"}]
     output = kubectl("create", "-f", "-", stdin=json.dumps(wrong), code=1).stderr
     assert "spec.template.spec.containers[0].ports[0].containerPort" in output
 
 
-def test_an_invalid_object_is_refused_with_every_complaint(kubectl: Program) -> None:
+def test_invalid_object_is_rejected_with_every_error(kubectl: Program) -> None:
     wrong = deployment()
     wrong["spec"]["replicas"] = -1
     wrong["spec"]["template"]["metadata"]["labels"] = {"app": "other"}
@@ -128,7 +128,7 @@ def test_a_field_without_effect_is_named_in_a_warning(kubectl: Program) -> None:
 # -- get ----------------------------------------------------------------------------------------------------
 
 
-def test_get_in_every_form(kubectl: Program) -> None:
+def test_kubectl_get_in_every_output_format(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(), service())
     assert kubectl.out("get", "pods").splitlines()[0].split() == ["NAME", "READY", "STATUS", "RESTARTS", "AGE"]
     wide = kubectl.out("get", "pods", "-o", "wide").splitlines()
@@ -155,22 +155,22 @@ def test_get_in_every_form(kubectl: Program) -> None:
     assert kubectl.out("get", "po", "--show-labels").count("app=web,pod-template-hash=") == 2
 
 
-def test_a_selector_on_an_unknown_field_is_refused(kubectl: Program) -> None:
+def test_selector_on_an_unknown_field_is_rejected(kubectl: Program) -> None:
     output = kubectl("get", "pods", "--field-selector", "spec.nonsense=1", code=1).stderr
     assert "field label not supported: spec.nonsense" in output
 
 
-def test_get_of_what_is_not_there(kubectl: Program) -> None:
+def test_get_of_a_missing_object(kubectl: Program) -> None:
     assert 'Error from server (NotFound): pods "none" not found' in kubectl("get", "pod", "none", code=1).stderr
 
 
-def test_get_in_pages_gives_everything_once(kubectl: Program) -> None:
+def test_paginated_get_returns_each_object_once(kubectl: Program) -> None:
     _apply(kubectl, *(config_map(f"c{index}") for index in range(7)))
     names = kubectl.out("get", "cm", "--chunk-size=2", "-o", "name").splitlines()
     assert names == [*(f"configmap/c{index}" for index in range(7)), ROOT_CA]
 
 
-def test_get_watch_shows_changes_as_they_come(kubectl: Program) -> None:
+def test_kubectl_get_watch_streams_changes(kubectl: Program) -> None:
     _apply(kubectl, deployment(replicas=0))
     with kubectl.running("get", "deployment", "web", "-w") as watch:
         assert watch.stdout is not None
@@ -181,7 +181,7 @@ def test_get_watch_shows_changes_as_they_come(kubectl: Program) -> None:
             pass
 
 
-def test_describe_tells_of_pods_deployments_services_and_nodes(kubectl: Program) -> None:
+def test_describe_pods_deployments_services_and_nodes(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(), service())
     assert "Scaled up replica set" in kubectl.out("describe", "deployment", "web")
     name = kubectl.out("get", "pods", "-o", "name").splitlines()[0]
@@ -223,7 +223,7 @@ def test_scale_and_rollout_through_several_revisions(kubectl: Program) -> None:
     assert len(kubectl.out("get", "pods", "-o", "name").split()) == 3
 
 
-def test_a_rollout_that_cannot_succeed_leaves_the_old_pods_and_can_be_undone(kubectl: Program) -> None:
+def test_stuck_rollout_keeps_old_pods_and_can_be_undone(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(replicas=1))
     before = kubectl.out("get", "pods", "-o", "name")
     kubectl("set", "image", "deployment/web", f"main={NO_IMAGE}")
@@ -250,12 +250,12 @@ def test_changes_wait_while_a_rollout_is_paused(kubectl: Program) -> None:
     assert len(kubectl.out("get", "replicasets", "-o", "name").splitlines()) == 2, "both changes are one revision"
 
 
-def test_scale_of_what_has_changed_meanwhile_is_refused(kubectl: Program) -> None:
+def test_scale_with_stale_current_replicas_fails(kubectl: Program) -> None:
     _apply(kubectl, deployment(replicas=1))
     kubectl("scale", "deployment/web", "--replicas=0", "--current-replicas=7", code=1)
 
 
-def test_edit_sends_what_the_editor_leaves(kubectl: Program) -> None:
+def test_edit_saves_the_edited_object(kubectl: Program) -> None:
     _apply(kubectl, deployment(replicas=1))
     editor = kubectl.home / "editor"
     editor.write_text("#!/bin/sh\nsed -i 's/replicas: 1/replicas: 0/' \"$1\"\n")
@@ -288,7 +288,7 @@ def test_annotations_raise_a_deployments_generation_and_labels_do_not(kubectl: P
         ("json", '[{"op":"replace","path":"/spec/replicas","value":0}]'),
     ],
 )
-def test_patch_in_three_ways(kubectl: Program, kind: str, patch: str) -> None:
+def test_strategic_merge_and_json_patch(kubectl: Program, kind: str, patch: str) -> None:
     _apply(kubectl, deployment(replicas=1))
     assert "patched" in kubectl.out("patch", "deployment", "web", f"--type={kind}", "-p", patch)
     result = _get(kubectl, "deployment", "web")
@@ -333,7 +333,7 @@ def test_delete_waits_until_the_pod_is_gone(kubectl: Program) -> None:
     kubectl("get", "pod", "p", code=1)
 
 
-def test_delete_by_force_does_not_ask_the_node(kubectl: Program) -> None:
+def test_force_delete_does_not_wait_for_the_node(kubectl: Program) -> None:
     _apply(kubectl, pod("p", "trap '' TERM; sleep 1000", terminationGracePeriodSeconds=600))
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
     kubectl("delete", "pod", "p", "--force", "--timeout=20s")
@@ -362,7 +362,7 @@ def test_delete_by_label_and_all(kubectl: Program) -> None:
     _until(kubectl, ("get", "cm", "-o", "name"), ROOT_CA)
 
 
-def test_a_finalizer_holds_an_object_until_it_is_taken_away(kubectl: Program) -> None:
+def test_finalizer_blocks_deletion_until_removed(kubectl: Program) -> None:
     meta = {"name": "c", "finalizers": ["example.com/hold"]}
     _apply(kubectl, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta})
     kubectl("delete", "cm", "c", "--wait=false")
@@ -371,11 +371,11 @@ def test_a_finalizer_holds_an_object_until_it_is_taken_away(kubectl: Program) ->
     kubectl("get", "cm", "c", code=1)
 
 
-def test_the_namespaces_of_the_system_stay(kubectl: Program) -> None:
+def test_system_namespaces_cannot_be_deleted(kubectl: Program) -> None:
     assert "Forbidden" in kubectl("delete", "namespace", "kube-system", code=1).stderr
 
 
-def test_nothing_is_made_in_a_namespace_that_is_not_there(kubectl: Program) -> None:
+def test_create_in_a_missing_namespace_fails(kubectl: Program) -> None:
     output = kubectl("create", "-n", "nowhere", "-f", "-", stdin=json.dumps(service()), code=1).stderr
     assert 'namespaces "nowhere" not found' in output
 
@@ -403,7 +403,7 @@ def test_logs_follow_tail_and_previous(kubectl: Program) -> None:
 
 
 @pytest.mark.conformance("Kubectl, logs")
-def test_logs_since_a_moment(kubectl: Program) -> None:
+def test_logs_since_time_and_duration(kubectl: Program) -> None:
     _apply(kubectl, pod("p", "echo one; sleep 1.1; echo two; sleep 1000"))
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
     _until(kubectl, ("logs", "p"), "one\ntwo")
@@ -496,7 +496,7 @@ def test_taint_and_untaint(kubectl: Program) -> None:
     kubectl("taint", "node", node, "example.com/k-")
 
 
-def test_wait_for_a_condition_a_value_and_an_end(kubectl: Program) -> None:
+def test_wait_for_condition_jsonpath_and_deletion(kubectl: Program) -> None:
     _apply(kubectl, deployment(replicas=1))
     kubectl("wait", "--for=condition=Available", "deployment/web", "--timeout=30s")
     kubectl("wait", "--for=jsonpath={.status.readyReplicas}=1", "deployment/web", "--timeout=30s")
@@ -506,7 +506,7 @@ def test_wait_for_a_condition_a_value_and_an_end(kubectl: Program) -> None:
     assert "not found" in output
 
 
-def test_events_tell_what_happened(kubectl: Program) -> None:
+def test_events_report_a_rollout(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(replicas=1))
     # Events are written later, in batches, so the pod may be ready before they appear.
     kubectl.until(("events",), lambda output: "Scaled up replica set" in output)
@@ -530,7 +530,7 @@ def test_auth_whoami_and_can_i(kubectl: Program, viewer_kubeconfig: Path) -> Non
     assert "Forbidden" in viewer("create", "-f", "-", stdin=json.dumps(service()), code=1).stderr
 
 
-def test_a_wrong_token_is_told_so(kubectl: Program) -> None:
+def test_invalid_token_is_unauthorized(kubectl: Program) -> None:
     server = kubectl.out("config", "view", "-o", "jsonpath={.clusters[0].cluster.server}")
     stranger = replace(kubectl, kubeconfig=kubectl.home / "stranger")
     stranger("config", "set-cluster", "c", f"--server={server}", "--insecure-skip-tls-verify")
@@ -550,7 +550,7 @@ def test_api_resources_and_versions(kubectl: Program) -> None:
     assert "Server Version: v1." in kubectl.out("version")
 
 
-def test_explain_every_kind_and_down_to_a_field(kubectl: Program) -> None:
+def test_explain_kinds_and_nested_fields(kubectl: Program) -> None:
     kinds = "namespace node pod replicaset deployment service endpoints endpointslice configmap secret event lease"
     for kind in [*kinds.split(), "serviceaccount"]:
         output = kubectl.out("explain", kind)

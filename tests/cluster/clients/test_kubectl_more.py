@@ -15,7 +15,7 @@ def _of_set(name: str) -> Object:
     return {**created, "metadata": {"name": name, "labels": {"set": "one"}}}
 
 
-def test_apply_prunes_what_the_files_no_longer_have(kubectl: Program) -> None:
+def test_apply_prunes_objects_dropped_from_the_files(kubectl: Program) -> None:
     kubectl("create", "-f", "-", stdin=json.dumps(_of_set("by-hand")))
     prune = ("apply", "--prune", "-l", "set=one", "-f", "-")
     kubectl(*prune, stdin=json.dumps(_of_set("a")) + "\n---\n" + json.dumps(_of_set("b")))
@@ -23,7 +23,7 @@ def test_apply_prunes_what_the_files_no_longer_have(kubectl: Program) -> None:
     assert kubectl.out("get", "cm", "-o", "name").splitlines() == ["configmap/b", "configmap/by-hand", ROOT_CA]
 
 
-def test_replace_by_force_makes_the_object_anew(kubectl: Program) -> None:
+def test_force_replace_recreates_the_object(kubectl: Program) -> None:
     uid = ("get", "service", "web", "-o", "jsonpath={.metadata.uid}")
     kubectl("create", "-f", "-", stdin=json.dumps(service()))
     before = kubectl.out(*uid)
@@ -31,13 +31,13 @@ def test_replace_by_force_makes_the_object_anew(kubectl: Program) -> None:
     assert kubectl.out(*uid) != before
 
 
-def test_autoscale_makes_an_autoscaler_for_a_deployment(kubectl: Program) -> None:
+def test_autoscale_creates_an_hpa(kubectl: Program) -> None:
     kubectl("create", "-f", "-", stdin=json.dumps(deployment(replicas=0)))
     kubectl("autoscale", "deployment", "web", "--min=2", "--max=3", "--cpu=50%")
     assert kubectl.out("get", "hpa", "--no-headers").split()[:2] == ["web", "Deployment/web"]
 
 
-def test_a_proxy_gives_programs_without_credentials_the_api(kubectl: Program) -> None:
+def test_proxy_serves_the_api_without_credentials(kubectl: Program) -> None:
     path = f"/api/v1/namespaces/{kubectl.namespace}"
     with kubectl.running("proxy", "--port=0") as process:
         assert process.stdout is not None

@@ -61,7 +61,7 @@ def running(kubectl: Program, name: str, *arguments: str) -> Iterator[Callable[[
 
 
 @pytest.mark.program("kube-scheduler", "ran its main job", "as a host process: binds a pod, which then runs")
-def test_the_scheduler_places_the_pods_that_name_it(cluster: Cluster, kubectl: Program) -> None:
+def test_kube_scheduler_binds_pods_that_select_it(cluster: Cluster, kubectl: Program) -> None:
     here = Space(cluster.api, kubectl.namespace)
     with account(kubectl, "system:kube-scheduler", "system:volume-scheduler") as kubeconfig:
         config = {
@@ -114,7 +114,7 @@ def test_the_controller_manager_syncs_all_its_informers(cluster: Cluster, kubect
 
 
 @pytest.mark.conformance("ServiceCIDR API")
-def test_the_range_and_the_addresses_of_services_are_published(cluster: Cluster, kubectl: Program) -> None:
+def test_service_cidr_and_ip_addresses_are_published(cluster: Cluster, kubectl: Program) -> None:
     api, path = cluster.api, "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"
     default = until("the default range exists", lambda: api.get(f"{path}/status"), holds=bool)
     assert default["spec"]["cidrs"][0] == "10.96.0.0/16" and is_live(default)

@@ -20,7 +20,7 @@ def oldest(kubectl: Program) -> Program:
     return replace(kubectl, name=str(OLDEST))
 
 
-def test_objects_are_made_changed_shown_and_deleted(oldest: Program) -> None:
+def test_create_apply_diff_get_and_delete(oldest: Program) -> None:
     oldest("create", "-f", "-", stdin=json.dumps(config_map("c", a="1")))
     oldest("create", "configmap", "d", "--from-literal=a=1")
     assert "configured" in oldest("apply", "-f", "-", stdin=json.dumps(config_map("c", b="2"))).stdout

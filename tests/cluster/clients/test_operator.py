@@ -58,7 +58,7 @@ def operating(kubectl: Program, log: Path) -> Iterator[None]:
 
 
 @pytest.mark.program("kopf", "ran its main job", "as a host process: runs an operator with a timer and a finalizer")
-def test_an_operator(kubectl: Program, tmp_path: Path) -> None:
+def test_kopf_operator_runs_timer_and_finalizer(kubectl: Program, tmp_path: Path) -> None:
     kubectl("apply", "-f", "-", stdin=json.dumps(DEFINITION))
     try:
         kubectl("wait", "--for=condition=established", f"crd/{PLURAL}.{GROUP}", "--timeout=20s")

@@ -53,7 +53,7 @@ def test_kr8s(kubectl: Program) -> None:
     Program("python", kubectl.kubeconfig, kubectl.home)("-m", "tests.cluster.clients.session_by_kr8s")
 
 
-def test_prometheus_reads_what_every_master_measures(shared_cluster: Cluster, kubectl: Program) -> None:
+def test_prometheus_parses_the_metrics_of_every_master(shared_cluster: Cluster, kubectl: Program) -> None:
     promised = {
         "orchestr8_state_digest_mismatch": 0.0,
         "orchestr8_backup_failing": 0.0,

@@ -77,7 +77,7 @@ def test_every_list_can_be_read_as_typed_objects(api: Any, kubectl: Program) -> 
     client.CoordinationV1Api(api).list_lease_for_all_namespaces()
 
 
-def test_pages_are_one_snapshot(api: Any, kubectl: Program) -> None:
+def test_pagination_reads_a_consistent_snapshot(api: Any, kubectl: Program) -> None:
     core, here = client.CoreV1Api(api), kubectl.namespace
     for index in range(5):
         core.create_namespaced_config_map(here, _config_map(f"c{index}"))
@@ -104,7 +104,7 @@ def test_a_watch_from_a_list_misses_nothing(api: Any, kubectl: Program) -> None:
     assert observed == [("ADDED", {"a": "1"}), ("MODIFIED", {"a": "2"}), ("DELETED", {"a": "2"})]
 
 
-def test_a_watch_with_a_selector_sees_objects_come_and_go(api: Any, kubectl: Program) -> None:
+def test_watch_with_a_selector_reports_added_and_deleted(api: Any, kubectl: Program) -> None:
     core, here = client.CoreV1Api(api), kubectl.namespace
     core.create_namespaced_config_map(here, _config_map("c"))
     start = core.list_namespaced_config_map(here).metadata.resource_version
@@ -121,7 +121,7 @@ def test_a_watch_with_a_selector_sees_objects_come_and_go(api: Any, kubectl: Pro
         assert [event["type"] for event in itertools.islice(events, 2)] == ["ADDED", "DELETED"]
 
 
-def test_a_watch_from_too_long_ago_is_told_410(api: Any, kubectl: Program) -> None:
+def test_watch_from_an_unknown_revision_gets_410(api: Any, kubectl: Program) -> None:
     core = client.CoreV1Api(api)
     newest = int(core.list_namespace().metadata.resource_version)
     with pytest.raises(ApiException) as expired:
@@ -191,7 +191,7 @@ def test_exec_with_a_terminal(api: Any, kubectl: Program) -> None:
     assert session.returncode == 7
 
 
-def test_logs_whole_and_followed_to_the_end(api: Any, kubectl: Program) -> None:
+def test_read_and_follow_logs(api: Any, kubectl: Program) -> None:
     core, here = client.CoreV1Api(api), kubectl.namespace
     core.create_namespaced_pod(here, pod("p", f"echo one; {WAIT}; echo two", restartPolicy="Never"))
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
@@ -242,7 +242,7 @@ def test_eviction_and_deletion_of_a_collection(api: Any, kubectl: Program) -> No
     assert [item.metadata.name for item in core.list_namespaced_pod(here).items] == ["c"]
 
 
-def test_patch_by_operations(api: Any, kubectl: Program) -> None:
+def test_json_patch(api: Any, kubectl: Program) -> None:
     core, here = client.CoreV1Api(api), kubectl.namespace
     core.create_namespaced_config_map(here, _config_map("c", a="1"))
     steps = [{"op": "test", "path": "/data/a", "value": "1"}, {"op": "replace", "path": "/data/a", "value": "2"}]
@@ -252,7 +252,7 @@ def test_patch_by_operations(api: Any, kubectl: Program) -> None:
     assert refused.value.status == 422
 
 
-def test_the_dynamic_client_finds_its_way(api: Any, kubectl: Program) -> None:
+def test_dynamic_client_discovers_resources(api: Any, kubectl: Program) -> None:
     result = dynamic.DynamicClient(api, cache_file=str(kubectl.home / "discovery"))
     deployments = result.resources.get(api_version="apps/v1", kind="Deployment")
     deployments.create(body=deployment(replicas=0), namespace=kubectl.namespace)
@@ -261,7 +261,7 @@ def test_the_dynamic_client_finds_its_way(api: Any, kubectl: Program) -> None:
     assert deployments.get(name="web", namespace=kubectl.namespace).metadata.generation == 1
 
 
-def test_errors_carry_their_causes(api: Any, kubectl: Program) -> None:
+def test_validation_errors_include_causes(api: Any, kubectl: Program) -> None:
     wrong = deployment()
     wrong["spec"]["template"]["spec"]["containers"][0]["name"] = "Not A Name"
     with pytest.raises(ApiException) as refused:

@@ -18,7 +18,7 @@ def jo(shared_cluster: Cluster, kubectl: Program) -> Program:
     return replace(kubectl, kubeconfig=kubeconfig_of(file, kubectl.namespace, kubectl.home / "jo.kubeconfig"))
 
 
-def test_a_binding_gives_rights_and_takes_them(kubectl: Program, jo: Program) -> None:
+def test_role_binding_grants_and_revokes_permissions(kubectl: Program, jo: Program) -> None:
     assert "forbidden" in jo("create", "configmap", "c", code=1).stderr.lower()
     kubectl("create", "rolebinding", "dev", "--clusterrole=edit", "--group=dev")
     jo("create", "configmap", "c")
@@ -28,7 +28,7 @@ def test_a_binding_gives_rights_and_takes_them(kubectl: Program, jo: Program) ->
     assert "forbidden" in jo("get", "configmap", "c", code=1).stderr.lower()
 
 
-def test_roles_are_made_by_kubectl_and_reconciled(kubectl: Program, jo: Program) -> None:
+def test_create_role_and_auth_reconcile(kubectl: Program, jo: Program) -> None:
     kubectl("create", "role", "reader", "--verb=get,list", "--resource=configmaps,deployments.apps")
     kubectl("create", "rolebinding", "readers", "--role=reader", "--user=tom")
     bound = kubectl.out("get", "rolebinding", "readers", "-o", "yaml").replace("name: tom", "name: jo")
@@ -39,7 +39,7 @@ def test_roles_are_made_by_kubectl_and_reconciled(kubectl: Program, jo: Program)
     assert jo.out("auth", "can-i", "list", "deployments") == "yes"
 
 
-def test_the_default_roles_are_there_and_come_back(kubectl: Program) -> None:
+def test_default_roles_exist_and_are_restored(kubectl: Program) -> None:
     existing = kubectl.out("get", "clusterroles", "-o", "name")
     assert {"view", "edit", "admin", "cluster-admin"} <= {name.rpartition("/")[2] for name in existing.split()}
     kubectl("delete", "clusterrole", "system:auth-delegator")

@@ -23,7 +23,7 @@ def _daemon_set() -> Object:
 
 
 @pytest.mark.conformance("DaemonSet-RollingUpdate")
-def test_a_daemon_set_runs_everywhere_rolls_and_goes_back(kubectl: Program) -> None:
+def test_daemon_set_rolls_out_to_every_node_and_rolls_back(kubectl: Program) -> None:
     _apply(kubectl, _daemon_set())
     kubectl("rollout", "status", "ds/log", "--timeout=30s")
     everywhere = sorted(kubectl.out("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split())
@@ -37,7 +37,7 @@ def test_a_daemon_set_runs_everywhere_rolls_and_goes_back(kubectl: Program) -> N
     assert images == [IMAGE] * len(everywhere)
 
 
-def test_a_drain_waits_for_the_budget_and_leaves_daemons_alone(kubectl: Program) -> None:
+def test_drain_honours_the_budget_and_skips_daemon_sets(kubectl: Program) -> None:
     selector = {"matchLabels": {"app": "web"}}
     budget = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"}}
     _apply(

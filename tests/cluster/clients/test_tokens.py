@@ -42,7 +42,7 @@ def test_a_pod_talks_to_the_api_as_its_service_account(kubectl: Program, shared_
     assert user["username"] == f"system:serviceaccount:{kubectl.namespace}:robot"
 
 
-def test_a_token_made_by_hand_speaks_until_its_account_goes(kubectl: Program) -> None:
+def test_token_is_valid_until_its_account_is_deleted(kubectl: Program) -> None:
     kubectl("create", "serviceaccount", "robot")
     token = kubectl.out("create", "token", "robot", "--duration=10m")
     assert "gitVersion" in kubectl.out("get", "--raw", "/version", f"--token={token}")

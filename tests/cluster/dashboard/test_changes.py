@@ -22,7 +22,7 @@ def retype(page, old, new):
     area.fill(area.input_value().replace(old, new))
 
 
-def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login(shop, visit, people):
+def test_edit_form_keeps_text_across_conflicts_and_logins(shop, visit, people):
     shop.create(deployment("edited", replicas=0, containers=QUICK))
     tab = visit("member", "edit/shop/deployment/edited")
     page, area = tab.page, tab.page.get_by_label("YAML")
@@ -91,7 +91,7 @@ def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login
     shop.delete("Deployment", "edited")
 
 
-def test_each_question_is_answered_for_those_who_may_ask_it(shop, visit):
+def test_what_if_answers_according_to_permissions(shop, visit):
     pinned = deployment("supposed", replicas=1, containers=QUICK, nodeSelector={"kubernetes.io/hostname": "w1"})
     shop.create(pinned, service("supposed"))
     shop.backends_when("supposed", {pod["status"]["podIP"] for pod in shop.live_pods("supposed", 1)})
@@ -126,7 +126,7 @@ def test_each_question_is_answered_for_those_who_may_ask_it(shop, visit):
     shop.delete("Service", "supposed")
 
 
-def test_a_member_adds_a_source_and_sees_its_commit_drift_and_error(cluster, shop, visit, tmp_path):
+def test_added_source_shows_commit_drift_and_errors(cluster, shop, visit, tmp_path):
     with git_server(tmp_path, host="10.77.0.1", inside=cluster.inside) as repository:
         commit = repository.commit({"k8s/menu.yaml": config_map("sourced", soup="leek")}, HOSTILE)
         tab = visit("member", "sources")

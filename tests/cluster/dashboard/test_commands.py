@@ -23,7 +23,7 @@ def named(shop):
     shop.delete("Deployment", "named")
 
 
-def test_from_each_page_to_its_command_and_back(named, visit):
+def test_each_page_shows_a_command_that_links_back(named, visit):
     assert {each.stem for each in (STATIC_DIR / "pages").glob("*.js")} <= {each.partition("/")[0] for each in ADDRESSES}
     tab = visit("admin")
     for address in ADDRESSES:

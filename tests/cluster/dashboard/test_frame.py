@@ -37,7 +37,7 @@ PLANT_FAULTS = """async () => {
 }"""
 
 
-def test_the_checks_find_what_is_planted(cluster, visit):
+def test_page_checks_detect_injected_violations(cluster, visit):
     tab = visit("viewer")
     tab.page.evaluate(PLANT_FAULTS)
     faults = " ".join(tab.accessibility_faults())
@@ -46,7 +46,7 @@ def test_the_checks_find_what_is_planted(cluster, visit):
     tab.errors.clear()
 
 
-def test_each_sees_the_problems_of_what_he_may_read_as_text_and_while_they_last(cluster, shop, visit):
+def test_problems_are_live_escaped_and_filtered_by_permissions(cluster, shop, visit):
     admin, member, default = visit("admin"), visit("member"), Space(cluster.api, "default")
     broken = container(image=HOSTILE)
     shop.create(pod("frame-own", broken))
@@ -78,7 +78,7 @@ def test_each_sees_the_problems_of_what_he_may_read_as_text_and_while_they_last(
     expect(card(admin, "frame-foreign")).to_have_count(0)
 
 
-def test_a_stuck_rollout_is_rolled_back_from_the_first_page(cluster, shop, visit):
+def test_stuck_rollout_is_rolled_back_from_the_problems_page(cluster, shop, visit):
     shop.create(deployment("frame-stuck", replicas=1, containers=[container()]))
     shop.live_pods("frame-stuck", 1)
     nowhere = {"spec": {"nodeSelector": {"no": "such"}}}
@@ -93,7 +93,7 @@ def test_a_stuck_rollout_is_rolled_back_from_the_first_page(cluster, shop, visit
     shop.delete("Deployment", "frame-stuck")
 
 
-def test_the_keyboard_reaches_all_and_a_phone_too(cluster, visit):
+def test_navigation_works_by_keyboard_and_on_a_phone(cluster, visit):
     tab = visit("viewer")
     page, keyboard = tab.page, tab.page.keyboard
     keyboard.press("Tab")
@@ -123,7 +123,7 @@ def test_the_keyboard_reaches_all_and_a_phone_too(cluster, visit):
         expect(page.locator("main .notice")).to_be_visible()
 
 
-def test_a_long_table_draws_only_what_is_seen_and_still_finds_all(cluster, visit):
+def test_long_table_renders_visible_rows_and_searches_all(cluster, visit):
     tab = visit("viewer")
     page = tab.page
     page.evaluate(SHOW_LONG_TABLE)
@@ -140,7 +140,7 @@ def test_a_long_table_draws_only_what_is_seen_and_still_finds_all(cluster, visit
     expect(page.locator("td:first-child")).to_have_text([*(f"row-{n}" for n in range(4329, 4319, -1)), "row-432"])
 
 
-def test_a_long_table_keeps_its_place_when_its_rows_become_cards_and_rows_again(cluster, visit):
+def test_long_table_keeps_scroll_position_across_layouts(cluster, visit):
     tab = visit("viewer")
     page, scroller = tab.page, tab.page.locator(".scroller")
     page.evaluate(SHOW_LONG_TABLE)
@@ -157,7 +157,7 @@ def test_a_long_table_keeps_its_place_when_its_rows_become_cards_and_rows_again(
     expect(last).to_be_in_viewport()
 
 
-def test_the_end_key_finds_the_last_row_before_a_long_table_has_noticed_a_new_width(cluster, visit):
+def test_end_key_reaches_last_row_before_resize_is_handled(cluster, visit):
     tab = visit("viewer")
     tab.page.evaluate(SHOW_LONG_TABLE)
     tab.page.evaluate(NEXT_FRAMES)
@@ -167,7 +167,7 @@ def test_the_end_key_finds_the_last_row_before_a_long_table_has_noticed_a_new_wi
         expect(tab.page.get_by_role("cell", name="row-4999")).to_be_in_viewport()
 
 
-def test_seven_tabs_share_one_stream_which_outlives_the_tab_that_reads_it(cluster, shop, visit):
+def test_tabs_share_one_stream_that_survives_closing_its_owner(cluster, shop, visit):
     shop.create(config_map("frame-a", text="first"), config_map("frame-b", text="first"))
     leader = visit("member")
     readers = set()

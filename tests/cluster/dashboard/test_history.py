@@ -11,7 +11,7 @@ from tests.cluster.manifests import config_map
 MERGE = "application/merge-patch+json"
 
 
-def test_a_member_finds_a_change_and_a_deletion_and_takes_both_back(shop, visit):
+def test_member_reverts_a_change_and_restores_a_deleted_object(shop, visit):
     shop.create(config_map("history-menu", soup="leek"))
     tab = visit("member", "history/shop/configmap/history-menu")
     page, dialog = tab.page, tab.page.get_by_role("dialog")
@@ -80,7 +80,7 @@ def test_a_viewer_reads_the_timeline_without_secrets_and_cannot_revert(shop, vis
     expect(page.locator("main")).to_contain_text('cannot list resource "auditentries"')
 
 
-def test_an_administrator_searches_the_audit_log_and_brings_a_namespace_back(cluster, shop, visit):
+def test_admin_searches_the_audit_log_and_restores_a_namespace(cluster, shop, visit):
     namespace = "/api/v1/namespaces/history-gone"
     cluster.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "history-gone"}})
     roles = "/apis/rbac.authorization.k8s.io/v1/namespaces/history-gone/roles"

@@ -34,7 +34,7 @@ def on_a_terminal(cluster, *words):
         return shown.decode()
 
 
-def test_a_link_opens_its_object_once_and_a_new_login_keeps_the_page(cluster, shop, people, visit):
+def test_login_link_works_once_and_relogin_keeps_the_page(cluster, shop, people, visit):
     printed = on_a_terminal(
         cluster, "run", "login", "-n", "shop", f"--image={BUSYBOX}", "--restart=Never", "--", "true"
     )
@@ -59,7 +59,7 @@ def test_a_link_opens_its_object_once_and_a_new_login_keeps_the_page(cluster, sh
     expect(tab.page.get_by_role("searchbox").first).to_have_value("half a thou")
 
 
-def test_a_session_of_a_token_ends_with_its_account_and_a_logout_with_all_tabs(cluster, shop, people, visit):
+def test_token_session_ends_with_its_account_and_logout_covers_all_tabs(cluster, shop, people, visit):
     shop.create({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "login"}})
     token = cluster.api.request("POST", shop.path("ServiceAccount", "login", "token"), {})["status"]["token"]
     tab = visit.open(f"{visit.server()}/ui")
@@ -85,7 +85,7 @@ def test_a_session_of_a_token_ends_with_its_account_and_a_logout_with_all_tabs(c
     assert tab.page.evaluate(with_copy, key) == 401
 
 
-def test_a_certificate_logs_in_by_itself_but_not_for_another_site(cluster, people, visit):
+def test_certificate_logs_in_automatically_but_not_cross_origin(cluster, people, visit):
     user = yaml.safe_load((cluster.lab.folder / "member.kubeconfig").read_text())["users"][0]["user"]
     pem = {
         part: base64.b64decode(user[f"client-{name}-data"]) for part, name in (("cert", "certificate"), ("key", "key"))

@@ -31,7 +31,7 @@ def _open_every_page(tabs, addresses, header):
     assert not writing, str(writing)
 
 
-def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluster, shop, visit):
+def test_masters_page_for_admin_viewer_and_member(cluster, shop, visit):
     tab = visit("admin", "masters")
     page = tab.page
     shop.create(config_map("masters"))  # causes an fsync for the page to report
@@ -58,7 +58,7 @@ def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluste
     expect(visit("member", "masters").page.locator("main")).to_contain_text("permission to get /orchestr8/v1/status")
 
 
-def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_both(cluster, shop, visit):
+def test_header_reports_lost_master_and_quorum_and_session_survives(cluster, shop, visit):
     shop.create(manifests.deployment("lasting", replicas=1, containers=[manifests.container()]))
     pod = shop.live_pods("lasting", 1)[0]["metadata"]["name"]
     slowly = '{"spec": {"minReadySeconds": 590, "template": {"metadata": {"annotations": {"version": "2"}}}}}'

@@ -134,7 +134,7 @@ def two_kinds_of_gateway_api(cluster, people):
     cluster.cli("delete", "crd", *wanted)
 
 
-def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, till, visit, two_kinds_of_gateway_api):
+def test_gateways_tab_appears_when_its_kinds_are_served(cluster, till, visit, two_kinds_of_gateway_api):
     root = two_kinds_of_gateway_api
     main = gateway(name="shop/main")
     secure = {"name": "https", "protocol": "HTTPS", "port": 443, "tls": {"certificateRefs": [{"name": "till"}]}}
@@ -165,7 +165,7 @@ def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, ti
     assert cluster.api.get("/orchestr8/v1/gateway-certificates/default") == {"shop/till": None}
 
 
-def test_the_command_line_tells_the_same_peers(cluster, till):
+def test_cli_reports_the_same_peers(cluster, till):
     incoming, outgoing = cluster.cli("network", "reach", "svc/till", "-n", "shop").split("\nTO ")
     assert re.search(r"pod shop/cashier +1 +TCP 8080\n", incoming)
     assert re.search(r"pod shop/cashier +1 +blocked by ingress\n", outgoing)

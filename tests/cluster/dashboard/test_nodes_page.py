@@ -23,7 +23,7 @@ def button(tab, name):
     return tab.page.get_by_role("button", name=name, exact=True)
 
 
-def test_nodes_show_their_use_and_are_cordoned_and_drained(cluster, shop, visit):
+def test_nodes_show_usage_and_can_be_cordoned_and_drained(cluster, shop, visit):
     shop.create(deployment("nodes-held", replicas=1, containers=[container()], **ON_W2), pod("nodes-alone", **ON_W2))
     shop.create(BUDGET)
     silent = {

@@ -34,7 +34,7 @@ def add(tab, what, **fields):
     button(tab.page.get_by_role("dialog"), "Add").click()
 
 
-def test_channels_are_added_tested_and_told_what_status_lists(cluster, shop, visit):
+def test_channels_are_added_tested_and_notified_of_problems(cluster, shop, visit):
     shop.create(pod("notifications-waits", schedulerName="nobody"))
     status = shop.get("Pod", "notifications-waits") | {"status": {"phase": "Pending", "conditions": [WAITS]}}
     cluster.api.request("PUT", shop.path("Pod", "notifications-waits", "status"), status)

@@ -71,7 +71,7 @@ def test_custom_objects_are_found_created_edited_and_deleted(gadget, visit):
     expect(row(tab, "Objects", "changed")).to_have_count(0)
 
 
-def test_a_list_of_secrets_fetches_no_value_and_missing_rights_are_named(shop, visit):
+def test_secret_list_fetches_no_values_and_missing_permissions_are_shown(shop, visit):
     metadata = {"name": "listed", "annotations": {"kubectl.kubernetes.io/last-applied-configuration": "c2VzYW1l"}}
     shop.create({"kind": "Secret", "metadata": metadata, "data": {"word": "c2VzYW1l"}})
     for who in ("admin", "member"):

@@ -38,7 +38,7 @@ def _set_missing_image(people, shop, who):
     people[who].request("PATCH", shop.path("Deployment", "rolling"), change, media_type="application/merge-patch+json")
 
 
-def test_everybody_follows_a_rollout_and_who_may_restarts_scales_and_rolls_back(cluster, shop, people, visit):
+def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster, shop, people, visit):
     shop.create(manifests.deployment("rolling", replicas=1, containers=[manifests.container()]))
     viewer = visit("viewer", PAGE)
     expect(fact(viewer, "State")).to_have_text("Ready")
@@ -108,7 +108,7 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
     button(viewer.page, "Close").click()
 
 
-def test_other_kinds_have_their_pages_and_a_paused_deployment_is_resumed_first(shop, visit):
+def test_other_kinds_have_pages_and_rollback_requires_resume(shop, visit):
     paused = manifests.deployment("paused", replicas=0)
     paused["spec"]["paused"] = True
     job = {"template": {"spec": {"restartPolicy": "Never", "containers": [manifests.container("true")]}}}
@@ -191,7 +191,7 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     expect(tab.page.locator("main")).to_contain_text(f"Pod {name} was not found")
 
 
-def test_why_a_pod_waits_is_a_table_that_names_nodes_only_for_those_who_may_list_them(shop, visit):
+def test_why_tab_hides_node_names_without_list_permission(shop, visit):
     shop.create(manifests.pod("waiting", nodeSelector={"disk": "gold"}))
     viewer = visit("viewer", "pod/shop/waiting")
     expect(viewer.page.locator(".problem")).to_contain_text("cannot be scheduled")

@@ -11,7 +11,7 @@ from tests.cluster.faults.masters import FaultyMasters
 _HOUR_SECONDS = 3600
 
 
-def test_a_leader_whose_clock_is_an_hour_off_leads_on(masters: FaultyMasters) -> None:
+def test_leader_keeps_leading_with_an_hour_of_clock_skew(masters: FaultyMasters) -> None:
     with under_load(masters, "9a clock of the leader +1 h, -1 h") as load:
         leader = masters.leader()
         load.fault_begins()
@@ -25,7 +25,7 @@ def test_a_leader_whose_clock_is_an_hour_off_leads_on(masters: FaultyMasters) ->
 
 
 @pytest.mark.parametrize("offset", [_HOUR_SECONDS, -_HOUR_SECONDS], ids=["fast", "slow"])
-def test_a_follower_whose_clock_is_an_hour_off_starts_and_follows(masters: FaultyMasters, offset: int) -> None:
+def test_follower_starts_with_an_hour_of_clock_skew(masters: FaultyMasters, offset: int) -> None:
     """A restart opens new connections, so certificates are verified against the skewed clock."""
     with under_load(masters, f"9b clock of a starting follower {offset // _HOUR_SECONDS:+d} h") as load:
         leader = masters.leader()

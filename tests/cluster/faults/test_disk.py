@@ -13,7 +13,7 @@ from tests.cluster.space import Space
 _DELAY_MS = 500
 
 
-def test_a_slow_disk_of_a_follower_slows_nobody(masters: FaultyMasters) -> None:
+def test_slow_follower_disk_does_not_disrupt_the_cluster(masters: FaultyMasters) -> None:
     with under_load(masters, "7a follower fsync 500 ms") as load:
         leader = masters.leader()
         slow, _ = masters.others(leader)
@@ -25,7 +25,7 @@ def test_a_slow_disk_of_a_follower_slows_nobody(masters: FaultyMasters) -> None:
     assert not load.result.changes and load.result.terms == 0
 
 
-def test_a_slow_disk_of_the_leader_slows_writes_and_costs_no_leadership(masters: FaultyMasters) -> None:
+def test_slow_leader_disk_causes_no_election(masters: FaultyMasters) -> None:
     with under_load(masters, "7b leader fsync 500 ms") as load:
         leader = masters.leader()
         load.fault_begins()
@@ -37,7 +37,7 @@ def test_a_slow_disk_of_the_leader_slows_writes_and_costs_no_leadership(masters:
     assert not load.result.changes and load.result.terms == 0
 
 
-def test_a_leader_whose_disk_is_full_hands_over_stays_readable_and_comes_back(masters: FaultyMasters) -> None:
+def test_leader_with_full_disk_steps_down_serves_reads_and_recovers(masters: FaultyMasters) -> None:
     with under_load(masters, "6a leader's disk full") as load:
         leader = masters.leader()
         alone = masters.api.at(masters.lab[leader].ip)
@@ -54,7 +54,7 @@ def test_a_leader_whose_disk_is_full_hands_over_stays_readable_and_comes_back(ma
     assert len(load.result.changes) == 1
 
 
-def test_full_disks_everywhere_take_deletes_and_recover_alone(masters: FaultyMasters) -> None:
+def test_cluster_with_all_disks_full_accepts_deletes_and_recovers(masters: FaultyMasters) -> None:
     with under_load(masters, "6b all disks full") as load:
         load.here.create(config_map("spare"))
         load.fault_begins()
@@ -88,7 +88,7 @@ def _refusal(here: Space) -> int:
     return 0
 
 
-def test_a_follower_whose_fsync_fails_comes_back_with_a_fresh_copy(masters: FaultyMasters) -> None:
+def test_follower_resyncs_after_fsync_failure(masters: FaultyMasters) -> None:
     with under_load(masters, "7c follower fsync EIO once") as load:
         leader = masters.leader()
         failing = masters.others(leader)[0]
@@ -102,7 +102,7 @@ def test_a_follower_whose_fsync_fails_comes_back_with_a_fresh_copy(masters: Faul
     assert not load.result.changes and load.result.terms == 0
 
 
-def test_a_leader_whose_fsync_fails_is_replaced_and_comes_back_with_a_fresh_copy(masters: FaultyMasters) -> None:
+def test_leader_is_replaced_and_resyncs_after_fsync_failure(masters: FaultyMasters) -> None:
     with under_load(masters, "7d leader fsync EIO once") as load:
         leader = masters.leader()
         load.fault_begins()

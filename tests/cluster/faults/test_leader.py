@@ -9,7 +9,7 @@ from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import FaultyMasters
 
 
-def test_a_killed_leader_is_replaced_and_its_return_deposes_nobody(masters: FaultyMasters) -> None:
+def test_killed_leader_is_replaced_and_rejoins_without_an_election(masters: FaultyMasters) -> None:
     with under_load(masters, "1 leader killed") as load:
         leader = masters.leader()
         load.fault_begins()
@@ -21,7 +21,7 @@ def test_a_killed_leader_is_replaced_and_its_return_deposes_nobody(masters: Faul
     assert len(load.result.changes) == 1
 
 
-def test_a_frozen_leader_wakes_up_as_a_follower_that_acknowledged_nothing(masters: FaultyMasters) -> None:
+def test_frozen_leader_resumes_as_follower_without_stale_acknowledgements(masters: FaultyMasters) -> None:
     with under_load(masters, "2 leader frozen for 10 s") as load:
         leader = masters.leader()
         load.fault_begins()

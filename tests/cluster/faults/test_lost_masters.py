@@ -14,7 +14,7 @@ from tests.cluster.faults.masters import NAMES, WORKERS, FaultyMasters
 from tests.cluster.lab import Lab
 
 
-def test_a_removed_master_disturbs_nobody_when_it_comes_back_and_may_be_added_again(masters: FaultyMasters) -> None:
+def test_removed_master_is_rejected_and_can_be_added_again(masters: FaultyMasters) -> None:
     with under_load(masters, "30 removed master comes back") as load:
         leader = masters.leader()
         removed, stays = masters.others(leader)
@@ -36,7 +36,7 @@ def test_a_removed_master_disturbs_nobody_when_it_comes_back_and_may_be_added_ag
     assert not load.result.changes and load.result.terms == 0
 
 
-def test_a_survivor_founds_the_cluster_anew_and_the_others_come_back(
+def test_survivor_recovers_the_cluster_and_the_others_rejoin(
     lab_of: Callable[..., AbstractContextManager[Lab]],
 ) -> None:
     """The survivor was the leader, so it has every acknowledged write. Watches must relist."""

@@ -15,7 +15,7 @@ from tests.cluster.manifests import config_map
 _LINKS = [(a, b) for a in NAMES for b in NAMES if a < b]
 
 
-def test_the_majority_goes_on_without_a_leader_that_is_cut_off(masters: FaultyMasters) -> None:
+def test_majority_continues_without_an_isolated_leader(masters: FaultyMasters) -> None:
     with under_load(masters, "3a leader cut off") as load:
         leader = masters.leader()
         alone = masters.api.at(masters.lab[leader].ip)
@@ -38,7 +38,7 @@ def test_the_majority_goes_on_without_a_leader_that_is_cut_off(masters: FaultyMa
     assert "never" not in {obj["metadata"]["name"] for obj in load.listed}
 
 
-def test_nobody_notices_a_follower_that_is_cut_off(masters: FaultyMasters) -> None:
+def test_isolated_follower_causes_no_election(masters: FaultyMasters) -> None:
     with under_load(masters, "3b follower cut off") as load:
         leader = masters.leader()
         cut, _ = masters.others(leader)
@@ -52,7 +52,7 @@ def test_nobody_notices_a_follower_that_is_cut_off(masters: FaultyMasters) -> No
     assert not load.result.changes and load.result.terms == 0
 
 
-def test_lopsided_cables_leave_one_leader_and_no_storm(masters: FaultyMasters) -> None:
+def test_asymmetric_partitions_cause_no_election_storm(masters: FaultyMasters) -> None:
     """Apply three partitions in turn.
 
     First, a follower receives nothing from the leader. Next, two masters lose their link but both reach the third.
@@ -81,7 +81,7 @@ def test_lopsided_cables_leave_one_leader_and_no_storm(masters: FaultyMasters) -
     assert len(load.result.changes) <= 3
 
 
-def test_links_that_go_down_one_by_one_and_come_back_in_another_order(masters: FaultyMasters) -> None:
+def test_links_fail_and_recover_in_random_order(masters: FaultyMasters) -> None:
     rng = random.Random(7)
     seconds = 60.0 if REPORT in os.environ else 12.0
     with under_load(masters, f"5 swizzle, {seconds:g} s") as load:
@@ -101,7 +101,7 @@ def test_links_that_go_down_one_by_one_and_come_back_in_another_order(masters: F
         load.fault_ends(f"{dropped} packets dropped")
 
 
-def test_a_lossy_network_slows_writes_and_loses_none(masters: FaultyMasters) -> None:
+def test_packet_loss_does_not_lose_writes(masters: FaultyMasters) -> None:
     with under_load(masters, "5b a fifth of all packets lost") as load:
         load.fault_begins()
         for a, b in _LINKS:

@@ -38,7 +38,7 @@ def test_a_power_cut_of_all_masters_loses_nothing_acknowledged(masters: FaultyMa
         load.fault_ends("the disks of all three were put back to the moment of the cut")
 
 
-def test_a_power_cut_finds_out_disks_that_lie(lab_of: Callable[..., AbstractContextManager[Lab]]) -> None:
+def test_power_cut_loses_writes_when_fsync_is_a_no_op(lab_of: Callable[..., AbstractContextManager[Lab]]) -> None:
     """Show that the previous test can fail: if fsync does nothing, acknowledged writes are on no disk."""
     with lab_of(*NAMES) as lab, FaultyMasters(lab, workers=()) as masters:
         masters.start_masters()
@@ -56,7 +56,7 @@ def test_a_power_cut_finds_out_disks_that_lie(lab_of: Callable[..., AbstractCont
         assert len(lost) >= 100, f"only {len(lost)} of {len(acknowledged)} are on no disk: the cut takes too little"
 
 
-def test_the_power_cut_takes_what_was_not_synced_and_only_that(masters: FaultyMasters) -> None:
+def test_power_cut_discards_only_unsynced_data(masters: FaultyMasters) -> None:
     host, image = masters.lab["m1"], masters.images["m1"]
     masters.kill("m1", "master")
     process = host.popen([sys.executable, "-c", _WRITES], stdout=-1)

@@ -13,7 +13,7 @@ from tests.cluster.faults.shim import Shim
 _SYNC = "import os, sys; os.fsync(os.open(sys.argv[1], os.O_RDONLY))"
 
 
-def test_what_happened_in_an_earlier_test_is_no_evidence(tmp_path: Path) -> None:
+def test_faults_from_an_earlier_test_are_not_counted(tmp_path: Path) -> None:
     shim = Shim(tmp_path, "m1")
     shim.slow_fsync(1)
     subprocess.run([*shim.prefix, sys.executable, "-c", _SYNC, str(tmp_path)], check=True)

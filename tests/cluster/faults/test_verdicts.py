@@ -48,7 +48,7 @@ def _complaints(ops: list[Op], stored: Any, watches: Any) -> list[str]:
     ]
 
 
-def test_a_sound_run_has_no_complaints() -> None:
+def test_valid_history_has_no_violations() -> None:
     assert not _complaints(*_sound())
 
 
@@ -117,7 +117,7 @@ def _expire_a_watch(ops: list[Op], stored: Any, watches: Any) -> None:
         (_expire_a_watch, "had to start anew"),
     ],
 )
-def test_a_planted_fault_is_found(plant: Callable[[list[Op], Any, Any], None], expected: str) -> None:
+def test_injected_violation_is_detected(plant: Callable[[list[Op], Any, Any], None], expected: str) -> None:
     run = _sound()
     plant(*run)
     assert any(expected in complaint for complaint in _complaints(*run))
@@ -145,14 +145,14 @@ def test_only_leaders_that_came_after_the_fault_are_counted_as_changes() -> None
     assert verdicts.changes_of_leader(statuses, since=2) == [(4, "m2")]
 
 
-def test_a_gap_counts_to_the_ends_of_its_window() -> None:
+def test_gap_extends_to_the_window_boundaries() -> None:
     ops = [_op("a", "cas", at, at, "v", expected=0) for at in (9, 12, 13)]  # each ends a second later
     assert verdicts.longest_gap(ops, since=10, until=15) == 3
     assert verdicts.longest_gap(ops, since=13.5, until=20) == 6
     assert verdicts.longest_gap([], since=1, until=3) == 2
 
 
-def test_the_slowest_hundredth_is_of_writes_that_began_in_the_window() -> None:
+def test_p99_covers_writes_started_in_the_window() -> None:
     quick = [_op(f"a{at}", "cas", at, at, "v", expected=0) for at in range(1, 100)]
     slow = _op("b", "cas", 50, 200, "v", expected=0, ended=59.0)
     assert verdicts.p99(quick, since=0, until=100) == 1

@@ -32,7 +32,7 @@ _INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 _WITHOUT_WAY_BACK = "from orchestr8 import limits, __main__; limits.LEVEL_SETTLE_SECONDS = 0; __main__.main()"
 
 
-def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
+def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
     lab_of: Callable[..., AbstractContextManager[Lab]], tmp_path: Path
 ) -> None:
     old = previous.unpacked(tmp_path / "previous")
@@ -86,7 +86,7 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         assert "restored to" in _restore(cluster, *kept)
 
 
-def test_hosts_of_the_latest_release_are_upgraded_while_their_pods_keep_running(
+def test_upgrade_from_the_latest_release_keeps_pods_running(
     lab_of: Callable[..., AbstractContextManager[Lab]], tmp_path: Path
 ) -> None:
     old = previous.unpacked_latest(tmp_path / "latest")

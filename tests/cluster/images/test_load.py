@@ -29,9 +29,7 @@ def _layer_of(image: Image) -> str:
     return str(json.loads(image.manifest)["layers"][0]["digest"])
 
 
-def test_an_image_in_a_file_runs_on_every_node_and_each_part_was_sent_once_to_each(
-    cluster: Cluster, here: Space
-) -> None:
+def test_loaded_image_runs_on_every_node_and_blobs_are_sent_once(cluster: Cluster, here: Space) -> None:
     file, image = cluster.lab.folder / "oci.tar", server.layered("loaded")
     first, second = "by.hand/layers:1", "by.hand/docker:1"
     parts_bytes = archives.oci(file, image, first)
@@ -52,9 +50,7 @@ def test_an_image_in_a_file_runs_on_every_node_and_each_part_was_sent_once_to_ea
         assert master.run(_BLOBS).stdout == "", f"{master.name} keeps parts of images"
 
 
-def test_a_node_that_was_off_gets_the_image_when_it_comes_and_all_lose_it_when_it_is_removed(
-    cluster: Cluster, here: Space
-) -> None:
+def test_offline_node_gets_the_image_later_and_remove_clears_all_nodes(cluster: Cluster, here: Space) -> None:
     file, name = cluster.lab.folder / "late.tar", "by.hand/late:1"
     cluster.kill("w2", "worker")
     parts_bytes = archives.oci(file, server.layered("late"), name)

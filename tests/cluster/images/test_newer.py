@@ -16,7 +16,7 @@ from tests.cluster.space import Space
 _MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 
 
-def test_a_newer_image_is_told_and_nothing_is_changed(
+def test_newer_image_is_reported_but_not_applied(
     shared_cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     def move_tag(to: str) -> None:

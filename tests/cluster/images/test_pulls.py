@@ -16,7 +16,7 @@ from tests.cluster.manifests import pod
 from tests.cluster.space import Space
 
 
-def test_each_failure_is_told_in_its_own_words_while_other_pods_start(
+def test_each_pull_failure_is_reported_while_other_pods_start(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     settings.set(registries=[INSECURE], images={"pullProgressDeadlineSeconds": 2, "parallelPulls": 2})
@@ -48,7 +48,7 @@ def test_each_failure_is_told_in_its_own_words_while_other_pods_start(
     fails_with(here, "asks", "500 Internal Server Error")
 
 
-def test_a_full_disk_is_told_and_the_pull_succeeds_when_there_is_room(
+def test_pull_fails_on_a_full_disk_and_succeeds_once_space_is_free(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     settings.set(registries=[INSECURE])
@@ -63,7 +63,7 @@ def test_a_full_disk_is_told_and_the_pull_succeeds_when_there_is_room(
     here.pod_when("room", "runs when there is room", is_live)
 
 
-def test_a_pull_secret_opens_a_registry_to_its_pods_alone_and_stays_on_no_disk(
+def test_pull_secret_applies_only_to_its_pods_and_is_not_stored_on_disk(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     settings.set(registries=[INSECURE])
@@ -89,7 +89,7 @@ def test_a_pull_secret_opens_a_registry_to_its_pods_alone_and_stays_on_no_disk(
 
 
 @pytest.mark.conformance("Image Volume")
-def test_an_image_is_a_read_only_volume_for_who_may_pull_it(
+def test_image_volume_is_read_only_and_requires_pull_access(
     here: Space, registry: Registry, settings: Settings
 ) -> None:
     settings.set(registries=[INSECURE])
@@ -112,7 +112,7 @@ def test_an_image_is_a_read_only_volume_for_who_may_pull_it(
     fails_with(here, "volume-without", "private/busybox", "unauthorized")
 
 
-def test_registries_are_set_for_all_nodes_in_one_object_and_unset_again(
+def test_cluster_settings_configure_and_remove_registries_on_nodes(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     here.create(of_image("untrusted", f"{SECURE}/public/busybox:1"))
@@ -146,7 +146,7 @@ def test_registries_are_set_for_all_nodes_in_one_object_and_unset_again(
     cluster.api.request("DELETE", "/api/v1/namespaces/kube-system/secrets/mirror-login")
 
 
-def test_a_digest_names_the_image_with_or_without_a_tag(here: Space, registry: Registry, settings: Settings) -> None:
+def test_pull_by_digest_with_or_without_a_tag(here: Space, registry: Registry, settings: Settings) -> None:
     settings.set(registries=[INSECURE])
     name, digest = f"{PLAIN}/digest/busybox", server.digest_of("digest", "busybox")
     here.create(of_image("by-digest", f"{name}@{digest}"), of_image("by-both", f"{name}:other@{digest}"))
@@ -158,7 +158,7 @@ def test_a_digest_names_the_image_with_or_without_a_tag(here: Space, registry: R
     here.pod_when("no-name", "has no image's name", lambda pod: waiting(pod)[0] == "InvalidImageName")
 
 
-def test_many_pods_cost_one_pull_whose_progress_is_seen(
+def test_pods_share_one_pull_and_show_its_progress(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     settings.set(registries=[INSECURE])
@@ -181,7 +181,7 @@ def test_many_pods_cost_one_pull_whose_progress_is_seen(
     assert len(manifests) == 1
 
 
-def test_unused_images_go_but_none_in_use_or_loaded_by_hand(
+def test_image_gc_keeps_used_and_manually_pulled_images(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     settings.set(registries=[INSECURE])

@@ -76,7 +76,7 @@ def use_authority(cluster, authority):
     configure(cluster, ingress={"acme": {"directory": authority.directory, "caBundle": authority.trust}})
 
 
-def test_without_a_pool_a_host_moves_from_its_ingress_to_the_gateway_and_gets_a_certificate(gateways_on, here, kubectl):
+def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, here, kubectl):
     nodes = [worker.ip for worker in gateways_on.workers]
     here(*web("a"), *web("b"), ingress("old", ("moving.lab", "/", "a")))
     here(
@@ -104,7 +104,7 @@ def test_without_a_pool_a_host_moves_from_its_ingress_to_the_gateway_and_gets_a_
 
 
 @pytest.mark.conformance("HTTPRouteServiceTypes")
-def test_with_a_pool_each_gateway_has_an_address_and_reaches_every_type_of_service(gateways_on, here, kubectl):
+def test_gateways_get_pool_addresses_and_reach_every_service_type(gateways_on, here, kubectl):
     use_pools(gateways_on, POOL)
     port = {"name": "http", "port": 80, "targetPort": 8080}
     by_hand = {"manual": {}, "bare": {"clusterIP": "None"}}

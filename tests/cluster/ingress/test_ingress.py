@@ -47,7 +47,7 @@ def https_port_taken(host: Host) -> Iterator[None]:
             other.kill()
 
 
-def test_hosts_and_paths_lead_to_services_on_every_node(ingress_on: Cluster, kubectl: Program) -> None:
+def test_hosts_and_paths_route_to_services_on_every_node(ingress_on: Cluster, kubectl: Program) -> None:
     apply(
         kubectl,
         *web("a"),
@@ -67,7 +67,7 @@ def test_hosts_and_paths_lead_to_services_on_every_node(ingress_on: Cluster, kub
     assert [place["ip"] for place in places] == sorted(worker.ip for worker in ingress_on.workers)
 
 
-def test_certificates_are_chosen_by_the_servers_name(ingress_on: Cluster, kubectl: Program) -> None:
+def test_certificates_are_selected_by_sni(ingress_on: Cluster, kubectl: Program) -> None:
     apply(kubectl, *web("a"))
     for name in ("one", "two"):
         create_certificate(kubectl, name, f"{name}.lab")
@@ -78,7 +78,7 @@ def test_certificates_are_chosen_by_the_servers_name(ingress_on: Cluster, kubect
             asked_until(worker.ip, host, "/healthz", trust=trust)
 
 
-def test_status_tells_of_a_proxy_that_refuses_its_configuration(ingress_on: Cluster, kubectl: Program) -> None:
+def test_status_reports_a_proxy_that_rejects_its_configuration(ingress_on: Cluster, kubectl: Program) -> None:
     def refusals() -> list[dict[str, Any]]:
         return [each for each in ingress_on.status()["problems"] if each["reason"] == "ProxyRefusedConfiguration"]
 
@@ -120,7 +120,7 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
     assert asking.failures == [] and asking.count > 100
 
 
-def test_a_node_without_haproxy_serves_by_caddy_until_it_has_the_package(ingress_on: Cluster, kubectl: Program) -> None:
+def test_node_uses_caddy_until_haproxy_is_installed(ingress_on: Cluster, kubectl: Program) -> None:
     def served_by(program: str, lacking: list[str]) -> None:
         until(program, lambda: proxy_on(ingress_on, "w1"), holds=lambda it: it.get("name") == program and it["ready"])
         asked_until(w1.ip, "a.lab", "/healthz")
@@ -137,9 +137,7 @@ def test_a_node_without_haproxy_serves_by_caddy_until_it_has_the_package(ingress
 
 
 @pytest.mark.program("Pebble", "ran its main job", "as the ACME server: issues the certificate of an Ingress")
-def test_a_certificate_is_obtained_by_acme_kept_as_a_secret_and_served_by_every_node(
-    ingress_on: Cluster, kubectl: Program
-) -> None:
+def test_acme_certificate_is_stored_and_served_by_every_node(ingress_on: Cluster, kubectl: Program) -> None:
     now = dt.datetime.now(dt.UTC)
     with pebble(ingress_on, ingress_on.masters[2], AUTHORITY, now, names_are=ingress_on.workers[1].ip) as authority:
         acme = {"directory": authority.directory, "email": "ops@example.com", "caBundle": authority.trust}

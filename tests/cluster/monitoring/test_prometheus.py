@@ -82,7 +82,7 @@ def _data(here: Space, path: str) -> Object:
 
 
 @pytest.mark.program("Prometheus", "ran its main job", "in a pod: discovers and scrapes nodes, pods and masters")
-def test_it_finds_and_scrapes_nodes_pods_and_masters(cluster: Cluster, here: Space, prometheus: str) -> None:
+def test_discovers_and_scrapes_nodes_pods_and_masters(cluster: Cluster, here: Space, prometheus: str) -> None:
     wanted = {
         *(f"https://{worker.ip}:10250{path}" for worker in cluster.workers for path in PATHS),
         *(f"https://{master.ip}:{API_PORT}/metrics" for master in cluster.masters),
@@ -112,7 +112,7 @@ def test_it_finds_and_scrapes_nodes_pods_and_masters(cluster: Cluster, here: Spa
 
 
 @pytest.mark.program("Prometheus", "ran its main job", "answers the resource usage queries of kube-prometheus")
-def test_queries_as_those_of_kube_prometheus_have_answers(cluster: Cluster, here: Space, prometheus: str) -> None:
+def test_kube_prometheus_queries_return_data(cluster: Cluster, here: Space, prometheus: str) -> None:
     def answers(query: str, holds: Callable[[float], bool]) -> None:
         path = f"{prometheus}/query?{urlencode({'query': query})}"
         until(
@@ -149,9 +149,7 @@ def test_queries_as_those_of_kube_prometheus_have_answers(cluster: Cluster, here
 @pytest.mark.program(
     "Prometheus", "ran its main job", "evaluates the alert rules and the queries of the Grafana dashboard"
 )
-def test_the_rules_run_and_every_query_of_the_dashboard_has_data(
-    cluster: Cluster, here: Space, prometheus: str
-) -> None:
+def test_alert_rules_evaluate_and_dashboard_queries_return_data(cluster: Cluster, here: Space, prometheus: str) -> None:
     board = json.loads(cluster.cli("monitoring", "grafana"))
     queries = [target["expr"] for panel in board["panels"] for target in panel.get("targets", ())]
     queries = [each.replace("$namespace", ".+").replace("$__rate_interval", "1m") for each in queries]

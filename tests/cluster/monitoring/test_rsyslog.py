@@ -32,7 +32,7 @@ ruleset(name="pods") {{
 
 
 @pytest.mark.program("rsyslog", "ran its main job", "as a process on a node: collects a pod's logs with its labels")
-def test_it_collects_the_lines_of_a_pod_with_its_labels(cluster: Cluster, here: Space, tmp_path: Path) -> None:
+def test_collects_pod_logs_with_labels(cluster: Cluster, here: Space, tmp_path: Path) -> None:
     assert UNPACKED.exists(), "`make test-packages` unpacks it"
     (modules,) = UNPACKED.glob("lib/*/rsyslog")
     url, records = f"https://{cluster.masters[0].ip}:{API_PORT}", tmp_path / "records"

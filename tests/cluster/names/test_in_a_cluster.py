@@ -52,7 +52,7 @@ def fetch(cluster: Cluster, address: str) -> bool:
 
 
 @pytest.mark.conformance("DNS, cluster", "DNS, resolve the hostname", "DNS, resolve the subdomain", "DNS, services")
-def test_pods_find_services_pods_of_a_set_and_who_has_an_address(cluster: Cluster, pods: Space) -> None:
+def test_pods_resolve_service_statefulset_srv_and_ptr_records(cluster: Cluster, pods: Space) -> None:
     web, db_0, db_1 = pods.address("web"), _ip(pods, "db-0"), _ip(pods, "db-1")
 
     def answers(name: str, kind: str, wanted: set[str]) -> None:
@@ -68,13 +68,13 @@ def test_pods_find_services_pods_of_a_set_and_who_has_an_address(cluster: Cluste
     answers(f"outside.{KUBERNETES_NAMES}", "a", {f"web.{KUBERNETES_NAMES}", web})
 
 
-def test_a_pod_reaches_the_masters_by_their_service(cluster: Cluster, pods: Space) -> None:
+def test_pod_reaches_the_api_through_the_kubernetes_service(cluster: Cluster, pods: Space) -> None:
     script = "nc -w 2 10.96.0.1 443 </dev/null && echo reached"
     command = ("exec", "-n", pods.name, "client", "--", "sh", "-c", script)
     until("the API is reached", lambda: cluster.kubectl(*command, check=False), holds=lambda text: "reached" in text)
 
 
-def test_the_address_of_kube_dns_answers_pods_and_their_nodes(cluster: Cluster, pods: Space) -> None:
+def test_kube_dns_address_serves_pods_and_host_network_pods(cluster: Cluster, pods: Space) -> None:
     listed = ("get", "services", "-n", "kube-system", "-l", "k8s-app=kube-dns", "-o", "jsonpath={..clusterIP}")
     assert cluster.kubectl(*listed) == "10.96.0.10"
     assert "10.96.0.10" in look_up(cluster, "kube-dns.kube-system.svc.cluster.local")
@@ -89,7 +89,7 @@ def test_the_address_of_kube_dns_answers_pods_and_their_nodes(cluster: Cluster, 
     pods.delete("Pod", "on-host")
 
 
-def test_a_pods_resolv_conf_names_its_nodes_server(cluster: Cluster, pods: Space) -> None:
+def test_resolv_conf_points_to_the_node_local_server(cluster: Cluster, pods: Space) -> None:
     text = cluster.kubectl("exec", "-n", pods.name, "client", "--", "cat", "/etc/resolv.conf")
     lines = text.splitlines()
     assert lines[0] == "nameserver 169.254.1.1"
@@ -102,7 +102,7 @@ def policy(name: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
 
 
-def test_a_policy_is_in_force_on_running_and_on_new_pods_and_by_label(cluster: Cluster, pods: Space) -> None:
+def test_policy_applies_to_running_new_and_relabelled_pods(cluster: Cluster, pods: Space) -> None:
     web = _ip(pods, "web")
     assert fetch(cluster, web)
     pods.create(policy("deny", podSelector={"matchLabels": {"app": "web"}}))
@@ -122,9 +122,7 @@ def test_a_policy_is_in_force_on_running_and_on_new_pods_and_by_label(cluster: C
     assert not fetch(cluster, _ip(pods, "new"))
 
 
-def test_names_and_policies_hold_without_masters_and_after_a_restart_of_the_worker(
-    cluster: Cluster, pods: Space
-) -> None:
+def test_dns_and_policies_survive_worker_restart_without_masters(cluster: Cluster, pods: Space) -> None:
     """Run commands with Podman on the node, because kubectl needs a master."""
     assert {"deny", "friends"} <= {each["metadata"]["name"] for each in pods.objects("NetworkPolicy")}
     web, address = _ip(pods, "web"), pods.address("web")
@@ -147,14 +145,12 @@ def test_names_and_policies_hold_without_masters_and_after_a_restart_of_the_work
     assert "jump i_" in chains
 
 
-def test_when_policies_go_everybody_may_come_again(cluster: Cluster, pods: Space) -> None:
+def test_deleting_policies_allows_traffic_again(cluster: Cluster, pods: Space) -> None:
     cluster.kubectl("delete", "networkpolicy", "-n", pods.name, "--all")
     until("the client is let in", lambda: fetch(cluster, _ip(pods, "web")), holds=bool)
 
 
-def test_a_pod_that_runs_once_can_reach_the_service_by_its_name_from_its_first_moment(
-    cluster: Cluster, pods: Space
-) -> None:
+def test_new_pod_resolves_a_service_on_its_first_attempt(cluster: Cluster, pods: Space) -> None:
     script = f"nslookup -type=a web.{KUBERNETES_NAMES} | grep -q 'Address: {pods.address('web')}'"
     pods.create(pod("once", container(script), restartPolicy="Never"))
     done = pods.pod_when("once", "has ended", lambda pod: pod["status"].get("phase") in ("Succeeded", "Failed"))

@@ -132,7 +132,7 @@ def node(session_lab_of: MakeLab) -> Iterator[Node]:
 
 
 @pytest.mark.conformance("DNS, PQDN for services")
-def test_a_pod_finds_services_by_short_and_long_names_in_both_families(node: Node) -> None:
+def test_short_and_full_names_resolve_in_both_ip_families(node: Node) -> None:
     with node.served():
         for name in ("api", "api.default", "api.default.svc", "api.default.svc.cluster.local"):
             assert node.ask(name) == "10.96.0.5 fd00:96::5"
@@ -140,12 +140,12 @@ def test_a_pod_finds_services_by_short_and_long_names_in_both_families(node: Nod
         assert node.ask("nobody").startswith("failed: [Errno -")
 
 
-def test_an_answer_too_long_for_a_datagram_comes_over_tcp(node: Node) -> None:
+def test_large_response_falls_back_to_tcp(node: Node) -> None:
     with node.served():
         assert len(node.ask("many.default.svc.cluster.local").split()) == server.MANY
 
 
-def test_the_node_itself_may_ask_and_a_neighbour_may_not(node: Node) -> None:
+def test_node_can_query_but_a_neighbour_cannot(node: Node) -> None:
     with node.served():
         assert node.directly("udp", "api.default.svc.cluster.local").startswith("1 ")
         assert node.directly("tcp", "api.default.svc.cluster.local").startswith("1 ")
@@ -155,7 +155,7 @@ def test_the_node_itself_may_ask_and_a_neighbour_may_not(node: Node) -> None:
         node.w2.run(["ip", "route", "delete", f"{ADDRESS}/32"])
 
 
-def test_names_of_the_world_are_asked_once_and_a_dead_server_is_passed_over(node: Node) -> None:
+def test_external_names_are_cached_and_a_dead_upstream_is_skipped(node: Node) -> None:
     with node.upstream_server("10.77.0.200", "192.0.2.7") as program, node.served("10.77.0.199", "10.77.0.200"):
         assert node.ask("www.example.com") == "192.0.2.7"
         assert node.ask("www.example.com") == "192.0.2.7"
@@ -164,7 +164,7 @@ def test_names_of_the_world_are_asked_once_and_a_dead_server_is_passed_over(node
     assert questions.count("www.example.com A") == 1
 
 
-def test_a_question_in_the_gap_of_a_restart_is_answered_late_rather_than_refused(node: Node) -> None:
+def test_query_during_a_restart_is_delayed_not_refused(node: Node) -> None:
     node.pod.say("api.default.svc.cluster.local")
     time.sleep(0.5)  # let the query go out while no server is listening
     began = time.monotonic()

@@ -36,9 +36,7 @@ def names(host: Host, nodes: Nodes) -> list[str]:
 
 
 @pytest.mark.parametrize("command", ["iptables-nft", "iptables-legacy"])
-def test_pods_and_services_answer_beside_a_firewall_that_drops_what_it_does_not_know(
-    nodes: Nodes, command: str
-) -> None:
+def test_pods_and_services_work_behind_a_default_deny_firewall(nodes: Nodes, command: str) -> None:
     backends = (nodes.c.backend,)
     nodes.serve(
         ProxyPort(
@@ -68,7 +66,7 @@ def test_pods_and_services_answer_beside_a_firewall_that_drops_what_it_does_not_
     assert "ORCHESTR8" not in hosts[0].run([command, "-S"]).stdout
 
 
-def test_a_firewall_of_nft_is_told_with_the_commands_that_let_pods_through(nodes: Nodes) -> None:
+def test_nft_firewall_is_reported_with_working_fix_commands(nodes: Nodes) -> None:
     host = nodes.lab["w1"]
     own_rules = """
         table inet filter {

@@ -35,7 +35,7 @@ def answers(said: list[str]) -> bool:
     return bool(said) and not said[0].startswith(("error", "no answer"))
 
 
-def test_the_hosts_metadata_are_for_the_host_alone(nodes: Nodes) -> None:
+def test_metadata_address_is_reachable_only_from_the_host(nodes: Nodes) -> None:
     nodes.w1.sync_policies(PodPolicies())
     nodes.lab["w1"].run(["nft", "delete", "table", "inet", "o8policy"])
     assert answers(nodes.a.ask(METADATA)), "did not test: there is no way to it"
@@ -45,7 +45,7 @@ def test_the_hosts_metadata_are_for_the_host_alone(nodes: Nodes) -> None:
     assert answers(nodes.a.ask(nodes.w2.node_ip))
 
 
-def test_pods_reach_no_master_where_it_talks_to_nodes(nodes: Nodes) -> None:
+def test_pods_cannot_reach_the_masters_rpc_port(nodes: Nodes) -> None:
     w1, w2 = nodes.w1.node_ip, nodes.w2.node_ip
     nodes.w1.sync_policies(PodPolicies())
     assert answers(nodes.a.ask(w1)) and answers(nodes.a.ask(w2)) and answers(nodes.a.ask("169.254.1.1"))

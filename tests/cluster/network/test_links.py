@@ -17,7 +17,7 @@ def links_of(network: Network) -> list[str]:
 
 
 @pytest.mark.conformance("Networking, intra pod http", "Networking, intra pod udp")
-def test_pods_reach_pods_of_their_node_and_of_others_with_their_own_address(nodes: Nodes) -> None:
+def test_pods_reach_local_and_remote_pods_without_nat(nodes: Nodes) -> None:
     assert nodes.a.ask(nodes.b.ip) == ["b 10.70.1.5"]
     assert nodes.a.ask(nodes.c.ip) == ["c 10.70.1.5"]
     assert nodes.d.ask(nodes.b.ip, protocol="udp") == ["b 10.70.2.6"]
@@ -36,7 +36,7 @@ def test_nodes_reach_every_pod_and_pods_reach_every_node(nodes: Nodes) -> None:
     server.wait(timeout=5)
 
 
-def test_a_second_attach_of_the_same_pod_changes_nothing(nodes: Nodes) -> None:
+def test_attach_is_idempotent(nodes: Nodes) -> None:
     before = links_of(nodes.w1)
     nodes.w1.attach("uid-a", nodes.a.pid, [nodes.a.ip])
     assert links_of(nodes.w1) == before
@@ -52,7 +52,7 @@ def test_a_restarted_agent_finds_its_links_by_the_pods_uid(nodes: Nodes) -> None
         again.end()
 
 
-def test_a_sandbox_started_anew_gets_its_address_again_and_an_ended_one_leaves_no_link(nodes: Nodes) -> None:
+def test_recreated_sandbox_keeps_its_address_and_detach_removes_the_link(nodes: Nodes) -> None:
     first = Pod(nodes.lab["w1"], "e", "10.70.1.9")
     nodes.w1.attach("uid-e", first.pid, [first.ip])
     assert nodes.c.ask(first.ip) == ["e 10.70.2.5"]
@@ -68,7 +68,7 @@ def test_a_sandbox_started_anew_gets_its_address_again_and_an_ended_one_leaves_n
     assert "10.70.1.9" not in nodes.lab["w1"].run(["ip", "route"]).stdout
 
 
-def test_a_process_of_the_host_itself_is_never_touched(nodes: Nodes) -> None:
+def test_attach_rejects_host_processes_and_missing_pids(nodes: Nodes) -> None:
     with pytest.raises(RuntimeError, match="is in the host's network namespace"):
         nodes.w1.attach("uid-x", 1, ["10.70.1.99"])
     with pytest.raises(RuntimeError, match="no longer exists"):
@@ -76,7 +76,7 @@ def test_a_process_of_the_host_itself_is_never_touched(nodes: Nodes) -> None:
     assert "uid-x" not in nodes.w1.attached()
 
 
-def test_routes_follow_the_nodes_and_leave_those_of_others_alone(nodes: Nodes) -> None:
+def test_route_sync_follows_nodes_and_keeps_foreign_routes(nodes: Nodes) -> None:
     host = nodes.lab["w1"]
     w2 = NodeRoute(node="w2", node_ips=(nodes.w2.node_ip,), pod_cidrs=("10.70.2.0/24",))
     host.run(["ip", "route", "add", "10.99.0.0/24", "via", nodes.w2.node_ip])
@@ -97,7 +97,7 @@ def test_routes_follow_the_nodes_and_leave_those_of_others_alone(nodes: Nodes) -
     host.run(["ip", "route", "delete", "10.99.0.0/24"])
 
 
-def test_pods_of_both_families_reach_each_other_by_either(nodes: Nodes) -> None:
+def test_dual_stack_pods_reach_each_other_over_both_families(nodes: Nodes) -> None:
     lab = nodes.lab
     for name, ip in (("w1", "fd00:77::11"), ("w2", "fd00:77::12")):
         lab[name].run(["ip", "addr", "add", f"{ip}/64", "dev", "eth0", "nodad"])
@@ -125,7 +125,7 @@ def test_pods_of_both_families_reach_each_other_by_either(nodes: Nodes) -> None:
         pod.end()
 
 
-def test_an_address_that_no_pod_could_answer_is_refused(nodes: Nodes) -> None:
+def test_node_address_that_pods_cannot_reach_is_rejected(nodes: Nodes) -> None:
     with pytest.raises(RuntimeError, match=r"set worker\.address"):
         nodes.w1.open(["127.0.0.1"], ["10.70.1.0/24"], [SERVICE_CIDR])
     with pytest.raises(RuntimeError, match=r"correct worker\.address"):

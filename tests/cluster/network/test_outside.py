@@ -45,7 +45,7 @@ def _moves_to(nodes: Nodes, network: Network) -> None:
     until("the segment knows", lambda: _known(nodes), holds=lambda mac: mac == _mac(network), seconds=10)
 
 
-def test_the_node_that_announces_an_address_is_asked_for_it_and_answers(nodes: Nodes, vip: str) -> None:
+def test_announcing_node_answers_arp_and_serves_the_address(nodes: Nodes, vip: str) -> None:
     assert names(nodes.ask_from_outside(vip, 80)) <= {"no", "error"}, "nobody has the address"
     nodes.w1.outside([vip], [], True)
     until(
@@ -59,7 +59,7 @@ def test_the_node_that_announces_an_address_is_asked_for_it_and_answers(nodes: N
     assert vip not in shown, "it ends with the agent"
 
 
-def test_an_address_that_moves_is_known_at_once_to_who_used_it(nodes: Nodes, vip: str) -> None:
+def test_moved_address_updates_neighbour_caches_immediately(nodes: Nodes, vip: str) -> None:
     nodes.w1.outside([vip], [], True)
     until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     assert _known(nodes) == _mac(nodes.w1)
@@ -69,9 +69,7 @@ def test_an_address_that_moves_is_known_at_once_to_who_used_it(nodes: Nodes, vip
     assert names(nodes.ask_from_outside(vip, 80, count=10)) == {"a", "c"}
 
 
-def test_a_node_that_hears_no_master_gives_way_to_another_and_takes_it_back_only_when_told(
-    nodes: Nodes, vip: str
-) -> None:
+def test_disconnected_node_yields_its_address_until_reassigned(nodes: Nodes, vip: str) -> None:
     nodes.w1.outside([vip], [], True)
     until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     nodes.w1.outside([vip], [], False)
@@ -88,7 +86,7 @@ def test_a_node_that_hears_no_master_gives_way_to_another_and_takes_it_back_only
     _moves_to(nodes, nodes.w1)
 
 
-def test_a_node_that_starts_without_masters_asks_first_whether_another_has_the_address(nodes: Nodes, vip: str) -> None:
+def test_node_without_masters_probes_before_announcing(nodes: Nodes, vip: str) -> None:
     nodes.w2.outside([vip], [], True)
     nodes.lab.outside(["ip", "neigh", "flush", "to", vip])
     until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
@@ -105,7 +103,7 @@ def test_a_node_that_starts_without_masters_asks_first_whether_another_has_the_a
     assert _known(nodes) == _mac(nodes.w1)
 
 
-def test_a_health_check_port_tells_whether_the_node_has_endpoints(nodes: Nodes) -> None:
+def test_health_check_port_reports_local_endpoints(nodes: Nodes) -> None:
     def check(endpoints: int) -> list[object]:
         return [HealthCheck(port=32_000, namespace="default", service="web", endpoints=endpoints)]
 

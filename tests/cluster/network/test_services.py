@@ -42,7 +42,7 @@ def answered_by(program: str, *pods: Pod) -> Iterator[None]:
         yield
 
 
-def test_a_pod_reaches_all_endpoints_through_the_service_with_its_own_address(nodes: Nodes) -> None:
+def test_service_reaches_all_endpoints_and_preserves_the_source_ip(nodes: Nodes) -> None:
     nodes.serve(service(nodes.b, nodes.c, nodes.d))
     assert set(nodes.a.ask(WEB, 80, count=40)) == {"b 10.70.1.5", "c 10.70.1.5", "d 10.70.1.5"}
 
@@ -60,7 +60,7 @@ def test_a_node_reaches_the_service_although_it_has_no_default_route(nodes: Node
     assert set(nodes.w2.ask(WEB, 80, count=20)) == {"a 10.77.0.12", "c 10.77.0.12"}
 
 
-def test_several_ports_and_protocols_of_one_address_are_kept_apart(nodes: Nodes) -> None:
+def test_ports_and_protocols_of_one_address_route_independently(nodes: Nodes) -> None:
     nodes.serve(
         service(nodes.a, name="default/dns/tcp", port=53),
         service(nodes.c, name="default/dns/udp", port=53, protocol="udp"),
@@ -71,7 +71,7 @@ def test_several_ports_and_protocols_of_one_address_are_kept_apart(nodes: Nodes)
     assert names(nodes.b.ask(WEB, 9153, count=5)) == {"d"}
 
 
-def test_outside_reaches_a_node_port_on_every_node_and_the_answer_comes_back_the_same_way(nodes: Nodes) -> None:
+def test_node_port_is_reachable_on_every_node(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, nodes.c, node_port=30080))
     for network in nodes.networks:
         clients = set(nodes.ask_from_outside(network.node_ip, 30080, count=20))
@@ -81,7 +81,7 @@ def test_outside_reaches_a_node_port_on_every_node_and_the_answer_comes_back_the
     assert names(nodes.b.ask(nodes.w1.node_ip, 30080, count=20)) == {"a", "c"}
 
 
-def test_local_policy_keeps_the_clients_address_and_serves_only_where_a_backend_is(nodes: Nodes) -> None:
+def test_external_local_policy_preserves_source_ip_and_needs_a_local_backend(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, node_port=30080, external_local_only=True))
     assert nodes.ask_from_outside(nodes.w1.node_ip, 30080, count=3) == ["a 10.77.0.1"] * 3
     assert nodes.ask_from_outside(nodes.w2.node_ip, 30080) == ["no answer"]
@@ -96,7 +96,7 @@ def test_internal_local_policy_never_leaves_the_node(nodes: Nodes) -> None:
     assert names(nodes.ask_from_outside(nodes.w1.node_ip, 30080, count=20)) == {"a", "c"}
 
 
-def test_a_service_without_endpoints_refuses_at_once(nodes: Nodes) -> None:
+def test_service_without_endpoints_refuses_connections(nodes: Nodes) -> None:
     nodes.serve(service(node_port=30080), service(name="default/dns/udp", protocol="udp", port=53))
     refused = ["error Connection refused"]
     assert nodes.a.ask(WEB, 80) == refused
@@ -105,7 +105,7 @@ def test_a_service_without_endpoints_refuses_at_once(nodes: Nodes) -> None:
     assert nodes.a.ask(WEB, 53, protocol="udp") == refused
 
 
-def test_a_client_comes_back_to_the_same_backend_also_after_the_table_was_replaced(nodes: Nodes) -> None:
+def test_session_affinity_survives_table_updates(nodes: Nodes) -> None:
     sticky = service(nodes.a, nodes.c, nodes.d, affinity_seconds=600)
     nodes.serve(sticky)
     first = names(nodes.b.ask(WEB, 80, count=8))
@@ -121,7 +121,7 @@ def test_a_client_comes_back_to_the_same_backend_also_after_the_table_was_replac
     "Service, NodePort type, session affinity to ClientIP",
     "Service, NodePort type, session affinity to None",
 )
-def test_affinity_is_switched_on_and_off_for_the_services_address_and_its_node_port(nodes: Nodes) -> None:
+def test_affinity_can_be_toggled_for_cluster_ip_and_node_port(nodes: Nodes) -> None:
     for affinity_seconds, backends in ((600, 1), (0, 3), (600, 1)):
         nodes.serve(service(nodes.a, nodes.c, nodes.d, node_port=30080, affinity_seconds=affinity_seconds))
         assert len(names(nodes.b.ask(WEB, 80, count=40))) == backends
@@ -152,7 +152,7 @@ def test_connections_keep_their_backends_while_affinity_is_switched_on_and_off(n
             assert (len(clients[new]), len(set(clients[new]))) == (50, backend_count)
 
 
-def test_sctp_is_translated_both_ways_for_the_services_address_and_its_node_port(nodes: Nodes) -> None:
+def test_sctp_works_through_cluster_ip_and_node_port(nodes: Nodes) -> None:
     def ask(address: str, port: int, count: int) -> set[str]:
         return set(nodes.b.host.run(inside(nodes.b, "sctp.py", "ask", address, port, count)).stdout.splitlines())
 
@@ -164,7 +164,7 @@ def test_sctp_is_translated_both_ways_for_the_services_address_and_its_node_port
 
 
 @pytest.mark.conformance("Service, should serve endpoints on same port and different protocols.")
-def test_one_of_two_protocols_of_a_port_may_be_given_up(nodes: Nodes) -> None:
+def test_one_protocol_of_a_shared_port_can_be_removed(nodes: Nodes) -> None:
     both = {
         protocol: service(nodes.a, name=f"default/dns/{protocol}", protocol=protocol) for protocol in ("tcp", "udp")
     }
@@ -174,7 +174,7 @@ def test_one_of_two_protocols_of_a_port_may_be_given_up(nodes: Nodes) -> None:
             assert (names(nodes.b.ask(WEB, 80, protocol=protocol)) == {"a"}) is (protocol in served)
 
 
-def test_an_affine_client_moves_on_when_its_backend_is_gone(nodes: Nodes) -> None:
+def test_sticky_client_moves_when_its_backend_is_removed(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, nodes.c, affinity_seconds=600))
     (first,) = names(nodes.b.ask(WEB, 80))
     other = nodes.c if first == "a" else nodes.a
@@ -182,7 +182,7 @@ def test_an_affine_client_moves_on_when_its_backend_is_gone(nodes: Nodes) -> Non
     assert names(nodes.b.ask(WEB, 80, count=3)) == {other.name}
 
 
-def test_a_udp_flow_moves_to_a_live_backend_when_its_own_is_gone(nodes: Nodes) -> None:
+def test_udp_flow_moves_when_its_backend_is_removed(nodes: Nodes) -> None:
     def dns(*pods: Pod) -> ProxyPort:
         return service(*pods, name="default/dns/udp", protocol="udp", port=53, node_port=30053)
 
@@ -195,7 +195,7 @@ def test_a_udp_flow_moves_to_a_live_backend_when_its_own_is_gone(nodes: Nodes) -
         assert names(nodes.b.ask(address, port, protocol="udp", source_port=40_000)) == {"d"}
 
 
-def test_pods_reach_the_world_by_their_nodes_address(nodes: Nodes) -> None:
+def test_outbound_traffic_is_masqueraded_to_the_node_address(nodes: Nodes) -> None:
     nodes.serve()
     with subprocess.Popen(nodes.lab.outside_command(answering("world")), stdout=subprocess.PIPE) as world:
         wait_listening(world)
@@ -205,7 +205,7 @@ def test_pods_reach_the_world_by_their_nodes_address(nodes: Nodes) -> None:
         world.kill()
 
 
-def test_another_programs_table_stays_and_a_table_that_nft_refuses_changes_nothing(nodes: Nodes) -> None:
+def test_foreign_tables_are_kept_and_a_rejected_update_changes_nothing(nodes: Nodes) -> None:
     host = nodes.lab["w1"]
     host.run(["nft", "-f", "-"], input="table inet theirs {\n}\n")
     nodes.serve(service(nodes.c))
@@ -217,14 +217,14 @@ def test_another_programs_table_stays_and_a_table_that_nft_refuses_changes_nothi
     host.run(["nft", "delete", "table", "inet", "theirs"])
 
 
-def test_a_flushed_table_is_put_back_when_the_same_services_are_given_again(nodes: Nodes) -> None:
+def test_flushed_table_is_restored_by_the_next_sync(nodes: Nodes) -> None:
     nodes.serve(service(nodes.c))
     nodes.lab["w1"].run(["nft", "flush", "ruleset"])
     nodes.serve(service(nodes.c))
     assert names(nodes.a.ask(WEB, 80)) == {"c"}
 
 
-def test_only_what_somebody_broke_is_put_back(nodes: Nodes) -> None:
+def test_only_modified_chains_are_restored(nodes: Nodes) -> None:
     nodes.serve(service(nodes.c), service(nodes.d, name="default/other/80", cluster_ip="10.96.0.11"))
     host = nodes.lab["w1"]
     before = host.run(["nft", "-a", "list", "chain", "ip", "o8", "s_default/other/80"]).stdout
@@ -237,7 +237,7 @@ def test_only_what_somebody_broke_is_put_back(nodes: Nodes) -> None:
     assert host.run(["nft", "-a", "list", "chain", "ip", "o8", "s_default/other/80"]).stdout == before
 
 
-def test_external_addresses_lead_to_the_service_and_source_ranges_keep_others_out(nodes: Nodes) -> None:
+def test_external_ips_reach_the_service_and_source_ranges_are_enforced(nodes: Nodes) -> None:
     vip, guarded = "10.77.0.201", "10.77.0.202"
     port = service(nodes.a, nodes.c, external_ips=(vip,), restricted_ips=(guarded,), source_ranges=("10.77.0.11/32",))
     nodes.serve(port)
@@ -252,7 +252,7 @@ def test_external_addresses_lead_to_the_service_and_source_ranges_keep_others_ou
     assert nodes.w2.ask(guarded, 80) != ["a 10.77.0.12"]
 
 
-def test_a_pods_host_port_is_reached_on_the_node_and_sees_who_asks(nodes: Nodes) -> None:
+def test_host_port_reaches_the_pod_and_preserves_the_source_ip(nodes: Nodes) -> None:
     def on_host(**where: Any) -> ProxyPort:
         return service(nodes.a, name="default/a/uid/tcp", cluster_ip="", external_local_only=True, **where)
 
@@ -265,7 +265,7 @@ def test_a_pods_host_port_is_reached_on_the_node_and_sees_who_asks(nodes: Nodes)
     assert nodes.ask_from_outside(nodes.w1.node_ip, 8088) == ["error Connection refused"]
 
 
-def test_affinity_ends_when_the_client_stayed_away_for_the_time_that_was_set(nodes: Nodes) -> None:
+def test_affinity_expires_after_its_timeout(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, nodes.c, nodes.d, affinity_seconds=1))
     clients: set[str] = set()
     for _ in range(20):  # the chance of picking the same one of three backends every time is 1 in 10^9
@@ -291,7 +291,7 @@ table ip o8 {
 """
 
 
-def test_the_table_of_an_earlier_version_is_replaced_without_a_failed_request_and_its_clients_stay(
+def test_old_table_is_upgraded_without_failed_requests_or_lost_affinity(
     nodes: Nodes,
 ) -> None:
     host = nodes.lab["w1"]

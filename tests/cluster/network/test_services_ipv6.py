@@ -63,14 +63,14 @@ def test_pods_and_nodes_reach_a_service_by_its_ipv6_address(dual: Nodes) -> None
     assert names(dual.a.ask(WEB, 80, protocol="udp", source_port=40_001)) == {"d"}, "the old flow is forgotten"
 
 
-def test_outside_reaches_node_ports_and_keeps_its_address_where_the_policy_says_so(dual: Nodes) -> None:
+def test_node_port_works_and_local_policy_preserves_the_source_ip(dual: Nodes) -> None:
     serve(dual, "a", "c", node_port=30080)
     assert names(dual.ask_from_outside(NODES["w2"], 30080, count=20)) == {"a", "c"}
     serve(dual, "a", node_port=30080, external_local_only=True)
     assert dual.ask_from_outside(NODES["w1"], 30080, count=2) == ["a fd00:77::1"] * 2
 
 
-def test_a_client_comes_back_to_the_same_backend(dual: Nodes) -> None:
+def test_session_affinity_keeps_the_backend(dual: Nodes) -> None:
     serve(dual, "a", "c", "d", affinity_seconds=600)
     assert len(names(dual.b.ask(WEB, 80, count=10))) == 1
 

@@ -50,7 +50,7 @@ def test_a_collector_that_mounts_only_var_log_reads_every_container(cluster: Clu
     )
 
 
-def test_events_come_from_the_scheduler_and_the_kubelet_by_their_names(here: Space) -> None:
+def test_event_sources_are_default_scheduler_and_kubelet(here: Space) -> None:
     here.create(pod("told"))
     node = here.pod_when("told", "runs", is_live)["spec"]["nodeName"]
 

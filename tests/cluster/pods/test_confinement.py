@@ -134,7 +134,7 @@ NET_RAW, MKNOD, AUDIT_WRITE = 1 << 13, 1 << 27, 1 << 29
 
 
 @pytest.mark.conformance("Security Context, privileged=false.")
-def test_a_pod_that_asks_for_nothing_has_the_rights_that_containerd_gives(said: dict[str, str]) -> None:
+def test_default_pod_has_the_same_privileges_as_under_containerd(said: dict[str, str]) -> None:
     text = said["plain"]
     assert int(status(text, "CapEff"), 16) == int(status(text, "CapBnd"), 16) == DEFAULT_CAPABILITIES
     assert (status(text, "NoNewPrivs"), status(text, "Seccomp")) == ("0", "0")
@@ -143,7 +143,7 @@ def test_a_pod_that_asks_for_nothing_has_the_rights_that_containerd_gives(said: 
     assert "\nplain\n" in text and "\tplain\n" in text
 
 
-def test_hardened_defaults_confine_a_pod_that_asks_for_nothing(cluster: Cluster, here: Space) -> None:
+def test_hardened_defaults_restrict_a_default_pod(cluster: Cluster, here: Space) -> None:
     def choose(defaults: str) -> None:
         change = json.dumps({"spec": {"security": {"defaults": defaults}}})
         cluster.kubectl("patch", "clustersettings", "cluster", "--type=merge", "-p", change)
@@ -158,9 +158,7 @@ def test_hardened_defaults_confine_a_pod_that_asks_for_nothing(cluster: Cluster,
     assert (status(text, "NoNewPrivs"), status(text, "Seccomp"), text.split()[-1]) == ("1", "2", "4096")
 
 
-def test_setuid_programs_and_ping_work_for_an_ordinary_user_unless_the_pod_forbids_it(
-    cluster: Cluster, here: Space
-) -> None:
+def test_setuid_and_ping_work_unless_privilege_escalation_is_disabled(cluster: Cluster, here: Space) -> None:
     """Use a setuid copy of the machine's setpriv, because busybox drops setuid privileges."""
     folders = [name for name in ("usr", "lib", "lib64") if Path(f"/{name}").exists()]
     volumes = [
@@ -180,15 +178,15 @@ def test_setuid_programs_and_ping_work_for_an_ordinary_user_unless_the_pod_forbi
     assert output(cluster, here, "setuid", "forbidden").endswith("Operation not permitted\nrefused\n")
 
 
-def test_a_cpu_limit_below_the_kernels_least_gets_that(said: dict[str, str]) -> None:
+def test_cpu_limit_is_raised_to_the_kernel_minimum(said: dict[str, str]) -> None:
     assert said["least-cpu"].split()[0] == "1000"
 
 
-def test_a_container_may_open_as_many_files_as_the_node_can_give(said: dict[str, str]) -> None:
+def test_open_file_limit_is_the_node_maximum(said: dict[str, str]) -> None:
     assert said["open-files"].split() == [str(process_limits().rlimits["nofile"])] * 2
 
 
-def test_the_kernel_kills_first_what_asked_for_least_and_only_the_node_bounds_processes(
+def test_oom_score_follows_qos_class_and_pids_are_unlimited(
     cluster: Cluster, here: Space, said: dict[str, str]
 ) -> None:
     qos = {name: here.get("Pod", name)["status"]["qosClass"] for name in ("best-effort", "burstable", "guaranteed")}
@@ -203,9 +201,7 @@ def test_the_kernel_kills_first_what_asked_for_least_and_only_the_node_bounds_pr
     assert {said[name].split()[1] for name in qos} == {"max"}
 
 
-def test_a_pod_may_have_the_nodes_network_processes_and_ipc(
-    cluster: Cluster, here: Space, said: dict[str, str]
-) -> None:
+def test_host_network_pid_and_ipc(cluster: Cluster, here: Space, said: dict[str, str]) -> None:
     text, host = said["on-host"], cluster.workers[0]
     assert text.splitlines()[0] == host.run(["hostname"]).stdout.strip()
     assert "10.1.1.1\tdb" in text and "podman" in text, "it sees the node's processes"
@@ -216,19 +212,19 @@ def test_a_pod_may_have_the_nodes_network_processes_and_ipc(
     assert len(namespaces) == 4 and len(set(namespaces)) == 2, "its own are those of the node's first process"
 
 
-def test_containers_see_each_others_processes_only_when_asked(said: dict[str, str]) -> None:
+def test_process_namespace_is_shared_only_on_request(said: dict[str, str]) -> None:
     assert "sleep 30" in said["sees-others"] and "/pause" in said["sees-others"]
     assert "/pause" not in said["plain"]
 
 
 @pytest.mark.conformance("Security Context, runAsUser=65534", "Security Context, test RunAsGroup at container level")
-def test_processes_have_the_user_and_groups_asked_for(said: dict[str, str]) -> None:
+def test_processes_run_with_the_requested_user_and_groups(said: dict[str, str]) -> None:
     output = said["user"]
     assert "uid=1000" in output and "gid=1001" in output
     assert {"2000", "3000"} <= set(output.partition("groups=")[2].split()[0].replace("(", ",").split(","))
 
 
-def test_a_container_that_would_be_root_and_must_not_be_is_not_started(cluster: Cluster, here: Space) -> None:
+def test_run_as_non_root_blocks_a_root_container(cluster: Cluster, here: Space) -> None:
     here.create(pod("rooted", securityContext={"runAsNonRoot": True}))
     held = here.pod_when(
         "rooted",
@@ -244,7 +240,7 @@ def test_capabilities_are_added_and_dropped(said: dict[str, str]) -> None:
     assert status(said["powers"], "NoNewPrivs") == "0"
 
 
-def test_a_privileged_container_has_all_rights_and_devices(said: dict[str, str]) -> None:
+def test_privileged_container_has_all_capabilities_and_devices(said: dict[str, str]) -> None:
     text = said["privileged"]
     assert int(status(text, "CapEff"), 16) & ~(1 << 24) > DEFAULT_CAPABILITIES
     assert status(text, "Seccomp") == "0" and "\nfuse\n" in text
@@ -261,23 +257,23 @@ def test_a_container_gets_no_variables_from_podman(said: dict[str, str]) -> None
     assert said["own-variables"].split() == ["mine", "xterm"]
 
 
-def test_proc_is_shown_whole_when_asked(said: dict[str, str]) -> None:
+def test_proc_mount_can_be_unmasked(said: dict[str, str]) -> None:
     assert len(said["unmasked"].splitlines()) == 1
 
 
-def test_the_seccomp_profile_is_the_default_none_or_the_nodes_own(said: dict[str, str]) -> None:
+def test_seccomp_runtime_default_unconfined_and_localhost(said: dict[str, str]) -> None:
     assert status(said["unconfined"], "Seccomp") == "0"
     assert status(said["filtered"], "Seccomp") == "2"
     assert said["own-profile"].endswith("refused\n")
 
 
 @pytest.mark.conformance("Sysctl, test sysctls")
-def test_safe_kernel_parameters_are_set_for_the_pod_alone(cluster: Cluster, said: dict[str, str]) -> None:
+def test_safe_sysctls_apply_only_to_the_pod(cluster: Cluster, said: dict[str, str]) -> None:
     assert said["parameters"].split() == ["81", "1"]
     assert cluster.workers[0].run(["cat", "/proc/sys/net/ipv4/ip_unprivileged_port_start"]).stdout.strip() != "81"
 
 
-def test_ordinary_users_serve_low_ports_and_ping(cluster: Cluster, here: Space, said: dict[str, str]) -> None:
+def test_non_root_users_can_bind_low_ports_and_ping(cluster: Cluster, here: Space, said: dict[str, str]) -> None:
     """The lab's busybox can ping only as root, so the host's Python opens the socket that other pings use."""
     assert "bind ok" in said["low-port"].splitlines()
     host, uid = cluster.workers[0], here.get("Pod", "low-port")["metadata"]["uid"]
@@ -287,7 +283,7 @@ def test_ordinary_users_serve_low_ports_and_ping(cluster: Cluster, here: Space, 
 
 
 @pytest.mark.conformance("DNS, custom dnsConfig")
-def test_names_inside_a_pod(said: dict[str, str]) -> None:
+def test_hostname_hosts_file_and_dns_config(said: dict[str, str]) -> None:
     full = "first.db.node-pods.svc.cluster.local"
     lines = said["full-name"].splitlines()
     assert lines[0] == full and any(line.endswith(f"\t{full}\tfirst") for line in lines)
@@ -295,7 +291,7 @@ def test_names_inside_a_pod(said: dict[str, str]) -> None:
     assert said["other-name"] == "db.example.com\n"
 
 
-def test_a_container_is_stopped_with_its_own_signal(cluster: Cluster, here: Space) -> None:
+def test_custom_stop_signal_is_used(cluster: Cluster, here: Space) -> None:
     script = "trap 'exit 42' USR1; trap '' TERM; echo listens; while :; do sleep 0.1; done"
     lifecycle = {"stopSignal": "SIGUSR1"}
     here.create(pod("signalled", container(script, lifecycle=lifecycle), os={"name": "linux"}))
@@ -303,7 +299,7 @@ def test_a_container_is_stopped_with_its_own_signal(cluster: Cluster, here: Spac
     assert state_of(done)["terminated"]["exitCode"] == 42
 
 
-def test_an_apparmor_profile_that_cannot_be_had_holds_the_container_and_says_so(cluster: Cluster, here: Space) -> None:
+def test_missing_apparmor_profile_blocks_the_container_with_an_error(cluster: Cluster, here: Space) -> None:
     profile = {"appArmorProfile": {"type": "Localhost", "localhostProfile": "no-such-profile"}}
     here.create(pod("armored", container(securityContext=profile)))
     held = here.pod_when("armored", "is held", lambda pod: "apparmor" in str(state_of(pod)).lower())

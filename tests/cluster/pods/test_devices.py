@@ -71,7 +71,7 @@ def asks(script: str, **counts: int) -> dict[str, Any]:
     return container(script, resources={"limits": {f"example.com/{name}": count for name, count in counts.items()}})
 
 
-def test_a_pod_gets_the_device_file_and_the_cdi_device_that_it_asks_for(cluster: Cluster, here: Space) -> None:
+def test_pod_gets_the_requested_device_file_and_cdi_device(cluster: Cluster, here: Space) -> None:
     offered(cluster, fuse="2", gadget="2")
     script = "ls -l /dev/fuse /dev/gadget; exec 3<>/dev/fuse && echo opened; echo gadget $GADGET"
     here.create(pod("with-devices", asks(script, fuse=1, gadget=1), restartPolicy="Never"))
@@ -97,9 +97,7 @@ def test_the_scheduler_counts_devices_and_a_pod_waits_for_one(cluster: Cluster, 
     here.pod_when("waits", "has ended", has_ended)
 
 
-def test_a_claim_brings_the_device_that_it_selects_into_the_container_that_names_it(
-    cluster: Cluster, here: Space
-) -> None:
+def test_resource_claim_adds_the_selected_device_to_its_container(cluster: Cluster, here: Space) -> None:
     offered(cluster, gadget="2")
     first = exactly("r", "gadget.example.com", 'device.attributes["devices.orchestr8.io"].id == "one"')
     here.create(manifest("ResourceClaimTemplate", "first", {"spec": {"devices": {"requests": [first]}}}))

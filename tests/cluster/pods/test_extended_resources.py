@@ -27,7 +27,7 @@ def using(name: str, count: int, priority_class: str = "") -> Object:
 
 
 @pytest.mark.conformance("Scheduler, Preemption for critical pod")
-def test_an_advertised_resource_is_used_and_preempted_for(cluster: Cluster, here: Space) -> None:
+def test_extended_resource_is_scheduled_and_triggers_preemption(cluster: Cluster, here: Space) -> None:
     node = cluster.workers[0].name
     advertise(cluster, node, "3")
     here.create(using("holder", 2))

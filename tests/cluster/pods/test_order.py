@@ -34,7 +34,7 @@ def book(cluster: Cluster, name: str) -> tuple[Path, dict[str, Any]]:
 
 
 @pytest.mark.conformance("init-container-starts-app-restartnever-pod")
-def test_sidecars_start_before_the_job_and_stop_after_it_one_by_one_in_reverse(cluster: Cluster, here: Space) -> None:
+def test_sidecars_start_before_the_job_and_stop_in_reverse_order(cluster: Cluster, here: Space) -> None:
     folder, volume = book(cluster, "ordered")
     started = {"exec": {"command": ["test", "-e", "/book/ready"]}, "periodSeconds": 1}
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "sleep 1; touch /book/ready"]}}}
@@ -50,7 +50,7 @@ def test_sidecars_start_before_the_job_and_stop_after_it_one_by_one_in_reverse(c
     assert [state_of(done, name)["terminated"]["exitCode"] for name in ("first", "second")] == [0, 0]
 
 
-def test_a_deleted_pod_stops_its_sidecars_last_and_runs_their_hooks_at_once(cluster: Cluster, here: Space) -> None:
+def test_deletion_runs_sidecar_hooks_first_and_stops_sidecars_last(cluster: Cluster, here: Space) -> None:
     folder, volume = book(cluster, "deleted")
     hook = {"preStop": {"exec": {"command": ["sh", "-c", "echo hook >>/book/stops"]}}}
     main = container(
@@ -63,7 +63,7 @@ def test_a_deleted_pod_stops_its_sidecars_last_and_runs_their_hooks_at_once(clus
     assert (folder / "stops").read_text().split() == ["hook", "main", "proxy"]
 
 
-def test_a_sidecar_that_crashes_is_started_again_and_its_readiness_is_the_pods(cluster: Cluster, here: Space) -> None:
+def test_crashed_sidecar_restarts_and_gates_pod_readiness(cluster: Cluster, here: Space) -> None:
     _, volume = book(cluster, "crashing")
     script = "if mkdir /book/once; then exit 3; fi; sleep 1; touch /book/fit; while :; do sleep 0.1; done"
     fit = {"exec": {"command": ["test", "-e", "/book/fit"]}, "periodSeconds": 1}
@@ -91,7 +91,7 @@ def test_a_pod_past_its_deadline_is_stopped_and_failed(cluster: Cluster, here: S
     "Container Runtime, TerminationMessage, from log output of succeeding container",
     "Container Runtime, TerminationMessagePath, non-root user and non-default path",
 )
-def test_a_container_that_ends_says_why_by_its_file_or_its_log(cluster: Cluster, here: Space) -> None:
+def test_termination_message_comes_from_the_file_or_the_log(cluster: Cluster, here: Space) -> None:
     by_file = container("id -u >/dev/termination-log; exit 3", securityContext={"runAsUser": 1000})
     user = {"runAsUser": 1000}
     own_path = container(
@@ -113,7 +113,7 @@ def test_a_container_that_ends_says_why_by_its_file_or_its_log(cluster: Cluster,
     assert "message" not in state_of(done, "fifth")["terminated"]
 
 
-def test_a_grpc_probe_decides_on_readiness(cluster: Cluster, here: Space) -> None:
+def test_grpc_probe_determines_readiness(cluster: Cluster, here: Space) -> None:
     """The server sends the canned frames of a gRPC health response to every client."""
     settings, headers = r"\000\000\000\004\000\000\000\000\000", r"\000\000\001\001\004\000\000\000\001\210"
     message = r"\000\000\007\000\000\000\000\000\001\000\000\000\000\002\010\00"

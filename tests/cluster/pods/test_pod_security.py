@@ -29,7 +29,7 @@ def guarded(shared_cluster: Cluster) -> Iterator[Space]:
         yield made
 
 
-def test_only_what_is_safe_comes_in_and_runs(cluster: Cluster, guarded: Space) -> None:
+def test_restricted_namespace_admits_only_compliant_pods(cluster: Cluster, guarded: Space) -> None:
     for spec in ({"hostPID": True}, {"volumes": [{"name": "v", "hostPath": {"path": "/"}}]}, {}):
         with pytest.raises(Refused, match='violates PodSecurity "restricted:latest"'):
             guarded.create(pod("unsafe", **spec))
@@ -38,9 +38,7 @@ def test_only_what_is_safe_comes_in_and_runs(cluster: Cluster, guarded: Space) -
     assert cluster.kubectl("logs", "-n", guarded.name, "safe") == "1000\n"
 
 
-def test_a_deployment_gets_no_unsafe_pods_and_says_why_until_the_label_allows_them(
-    cluster: Cluster, guarded: Space
-) -> None:
+def test_deployment_reports_violations_until_the_label_is_relaxed(cluster: Cluster, guarded: Space) -> None:
     guarded.create(deployment("web", replicas=1))
     until(
         "the event says why",

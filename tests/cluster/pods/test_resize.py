@@ -52,7 +52,7 @@ def in_kernel(cluster: Cluster, pod: Object) -> tuple[int, int]:
 
 
 @pytest.mark.conformance("In-place Pod Resize, read and replace endpoints")
-def test_a_running_pod_gets_more_and_less_without_a_restart(cluster: Cluster, here: Space) -> None:
+def test_running_pod_is_resized_up_and_down_without_a_restart(cluster: Cluster, here: Space) -> None:
     here.create(pod("grows", container(FOR_EVER, resources=size("50m", "32Mi"))))
     small = here.pod_when("grows", "has what it asks for", has("50m", "32Mi"))
     assert in_kernel(cluster, small) == (32 * MIB, 50)
@@ -67,7 +67,7 @@ def test_a_running_pod_gets_more_and_less_without_a_restart(cluster: Cluster, he
     here.delete("Pod", "grows")
 
 
-def test_a_resource_may_need_a_restart_and_a_wish_too_large_is_told(cluster: Cluster, here: Space) -> None:
+def test_resize_policy_restarts_and_infeasible_resize_is_reported(cluster: Cluster, here: Space) -> None:
     policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
     here.create(pod("restarts", container(FOR_EVER, resources=size("20m", "32Mi"), resizePolicy=policy)))
     here.pod_when("restarts", "is ready", has("20m", "32Mi"))

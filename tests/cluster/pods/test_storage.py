@@ -47,5 +47,5 @@ def test_a_pod_that_writes_more_than_its_limit_is_evicted(
     assert PODS[name][2] in done["status"]["message"]
 
 
-def test_a_pod_that_keeps_its_limit_runs_on(cluster: Cluster, here: Space, written: None) -> None:
+def test_pod_within_its_limit_keeps_running(cluster: Cluster, here: Space, written: None) -> None:
     assert here.get("Pod", "modest")["status"]["phase"] == "Running"

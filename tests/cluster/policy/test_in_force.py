@@ -113,7 +113,7 @@ def web(nine: Nine) -> Iterator[str]:
     nine.networks["w1"].sync_services([])
 
 
-def test_a_policy_sees_the_pods_behind_a_service(nine: Nine, web: str) -> None:
+def test_policy_applies_to_the_pods_behind_a_service(nine: Nine, web: str) -> None:
     nine.apply(at(egress=(go(spaces(labels(ns="y"))),), policy_types=OUT))
     assert reaches(nine, "x/a", web, port=8000, expected=True)
     nine.apply(at(egress=(go(spaces(labels(ns="z"))),), policy_types=OUT))
@@ -126,7 +126,7 @@ def test_a_pod_reaches_itself_through_its_service_whatever_the_policies(nine: Ni
     assert not reaches(nine, "x/c", web, port=8001, expected=False)
 
 
-def test_a_connection_that_stands_goes_on_and_a_new_one_is_refused(nine: Nine) -> None:
+def test_established_connection_survives_and_new_ones_are_blocked(nine: Nine) -> None:
     nine.apply()
     server = nine.lab["w2"].popen([*inside(nine, "y/b"), sys.executable, "-c", STAND], stdout=subprocess.PIPE)
     assert server.stdout is not None
@@ -149,7 +149,7 @@ def test_a_connection_that_stands_goes_on_and_a_new_one_is_refused(nine: Nine) -
 
 
 @pytest.mark.parametrize("what", ["whole", "by what changed"])
-def test_nothing_gets_through_while_rules_are_loaded_again_and_again(nine: Nine, what: str) -> None:
+def test_no_traffic_leaks_during_repeated_rule_reloads(nine: Nine, what: str) -> None:
     """Send continuously from both an allowed and a denied pod."""
     only_y = at(ingress=(come(spaces(labels(ns="y"))),))
     nine.apply(only_y, at(name="q", ingress=(come(block("192.0.2.0/24")),)))
@@ -245,7 +245,7 @@ def loading(nine: Nine, node: str, texts: list[str]) -> Iterator[Callable[[], No
         stop.unlink()
 
 
-def test_rules_stay_in_force_when_the_agent_is_gone_and_are_taken_over_by_the_next(nine: Nine) -> None:
+def test_rules_outlive_the_agent_and_the_next_agent_adopts_them(nine: Nine) -> None:
     nine.apply(*DENY_ALL)
     nine.networks["w1"].end()
     assert not reaches(nine, "x/a", address(nine, "x/c"), expected=False)
@@ -279,7 +279,7 @@ def test_a_new_pod_has_its_rules_before_its_network(nine: Nine) -> None:
     assert nine.mismatches() == []
 
 
-def test_an_address_that_a_pod_made_up_opens_nothing(nine: Nine) -> None:
+def test_spoofed_source_address_does_not_bypass_egress_policy(nine: Nine) -> None:
     """Egress depends on the pod's link, so a pod gains nothing by using another source address."""
     other, w1 = "10.70.1.250", nine.lab["w1"]
     arguments = w1.run(["ip", "route", "get", address(nine, "x/a")]).stdout.split()
@@ -298,7 +298,7 @@ def test_an_address_that_a_pod_made_up_opens_nothing(nine: Nine) -> None:
 
 @settings(max_examples=40)
 @given(st.lists(anything, min_size=6, max_size=14))
-def test_nft_takes_whatever_random_policies_come_to(nine: Nine, objects: list[Any]) -> None:
+def test_nft_accepts_the_rules_for_random_policies(nine: Nine, objects: list[Any]) -> None:
     for name in NODES:
         nine.lab[name].run(
             ["nft", "-c", "-f", "-"], input=nft_table.replacement(policy_table(TwoNodes(*objects).policies(name)))

@@ -13,12 +13,12 @@ from tests.support.cluster.policy.truth_table import CASES, at
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_who_reaches_whom(nine: Nine, case: str) -> None:
+def test_connectivity_matches_the_policies(nine: Nine, case: str) -> None:
     nine.apply(*CASES[case])
     assert nine.mismatches() == []
 
 
-def test_the_table_notices_a_rule_that_is_missing(nine: Nine) -> None:
+def test_truth_table_detects_a_missing_rule(nine: Nine) -> None:
     nine.apply(at())
     nine.lab["w1"].run(["nft", "flush", "chain", "inet", "o8policy", "c_ingress"])
     assert any("got through" in line for line in nine.mismatches())

@@ -25,7 +25,7 @@ def restarts(pod: Object) -> list[int]:
     return [each["restartCount"] for each in statuses(pod).values()]
 
 
-def test_every_container_that_dies_of_its_memory_is_told_as_such(cluster: Cluster, here: Space) -> None:
+def test_every_oom_kill_is_reported(cluster: Cluster, here: Space) -> None:
     limits = {"limits": {"memory": "16Mi"}, "requests": {"cpu": "1m"}}
     greedy = [container("exec tail /dev/zero", name=f"g{index}", resources=limits) for index in range(6)]
     here.create(pod("greedy", *greedy, restartPolicy="Never", nodeName="w1"), pod("calm", nodeName="w1"))
@@ -38,9 +38,7 @@ def test_every_container_that_dies_of_its_memory_is_told_as_such(cluster: Cluste
         here.delete("Pod", name)
 
 
-def test_a_fork_bomb_is_held_by_its_own_bound_and_nobody_else_notices(
-    cluster: Cluster, here: Space, set_nodes: SetNodes
-) -> None:
+def test_pids_limit_contains_a_fork_bomb(cluster: Cluster, here: Space, set_nodes: SetNodes) -> None:
     w1 = cluster.lab["w1"]
     set_nodes(podPidsLimit=PIDS_LIMIT)
     here.create(pod("neighbour", nodeName="w1"))
@@ -87,9 +85,7 @@ def _log_kilobytes(cluster: Cluster, host: str, pod: Object) -> int:
     return int(listed.split()[0])
 
 
-def test_a_flood_of_log_lines_takes_no_more_room_than_its_files_may(
-    cluster: Cluster, here: Space, set_nodes: SetNodes
-) -> None:
+def test_log_flood_stays_within_the_rotation_limits(cluster: Cluster, here: Space, set_nodes: SetNodes) -> None:
     """Write about 200 MB at full speed. The retained lines must be in order and include the last one."""
     set_nodes(containerLogMaxSize="1Mi", containerLogMaxFiles=4)
     here.create(pod("calm", nodeName="w1"))
@@ -119,9 +115,7 @@ def test_a_flood_of_log_lines_takes_no_more_room_than_its_files_may(
         here.delete("Pod", name)
 
 
-def test_logs_are_whole_over_rotations_for_readers_followers_and_after_a_restart(
-    cluster: Cluster, here: Space, set_nodes: SetNodes
-) -> None:
+def test_logs_are_complete_across_rotations_and_a_restart(cluster: Cluster, here: Space, set_nodes: SetNodes) -> None:
     set_nodes(containerLogMaxSize="1Mi", containerLogMaxFiles=10)
     steps = 10
     says = f"for n in $(seq 0 {steps - 1}); do seq $((n * 5000 + 1)) $((n * 5000 + 5000)); sleep 0.6; done"

@@ -38,7 +38,7 @@ def failed(pod: Object) -> bool:
     return bool(pod["status"]["phase"] == "Failed")
 
 
-def test_memory_pressure_ends_the_pod_beyond_its_request_and_keeps_new_ones_off(
+def test_memory_pressure_evicts_pod_over_its_request_and_rejects_new_pods(
     cluster: Cluster, here: Space, set_nodes: SetNodes
 ) -> None:
     w1 = cluster.lab["w1"]
@@ -74,9 +74,7 @@ def test_memory_pressure_ends_the_pod_beyond_its_request_and_keeps_new_ones_off(
         here.delete("Pod", name)
 
 
-def test_the_kernel_limits_all_pods_together_and_follows_the_reserve(
-    cluster: Cluster, here: Space, set_nodes: SetNodes
-) -> None:
+def test_pods_cgroup_limit_follows_the_system_reserve(cluster: Cluster, here: Space, set_nodes: SetNodes) -> None:
     here.create(pod("inside", nodeName="w1"))
     container_id = here.pod_when("inside", "runs", is_live)["status"]["containerStatuses"][0]["containerID"]
     w1 = cluster.lab["w1"]
@@ -93,7 +91,7 @@ def test_the_kernel_limits_all_pods_together_and_follows_the_reserve(
     here.delete("Pod", "inside")
 
 
-def test_a_soft_threshold_of_processes_taints_and_ends_nobody_before_its_time(
+def test_soft_pid_threshold_taints_without_evicting_during_grace_period(
     cluster: Cluster, here: Space, set_nodes: SetNodes
 ) -> None:
     here.create(pod("was-there", nodeName="w1"))
@@ -133,7 +131,7 @@ def small_disk(cluster: Cluster) -> Iterator[Host]:
     cluster.wait_nodes()
 
 
-def test_a_full_disk_ends_the_pod_that_wrote_most_and_takes_pods_soon_after(
+def test_disk_pressure_evicts_the_largest_writer_and_recovers_quickly(
     cluster: Cluster, here: Space, set_nodes: SetNodes, small_disk: Host
 ) -> None:
     set_nodes(evictionHard={"imagefs.available": "0"})

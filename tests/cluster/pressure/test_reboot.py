@@ -85,7 +85,7 @@ def _ready(node: Object) -> bool:
     return any(each["type"] == "Ready" and each["status"] == "True" for each in node["status"]["conditions"])
 
 
-def test_a_plain_stop_of_the_worker_touches_no_pod(cluster: Cluster, here: Space) -> None:
+def test_stopping_the_worker_leaves_pods_running(cluster: Cluster, here: Space) -> None:
     w1 = cluster.lab["w1"]
     here.create(pod("stays", nodeName="w1", tolerations=STAYS))
     lives = here.pod_when("stays", "runs", is_live)

@@ -61,7 +61,7 @@ def _millis(text: str, container: str) -> int:
     return -1
 
 
-def test_pods_may_have_what_the_node_has_without_its_reserve(cluster: Cluster) -> None:
+def test_allocatable_is_capacity_minus_the_reserve(cluster: Cluster) -> None:
     status = cluster.api.get(f"{NODES}/w1")["status"]
     assert {"cpu", "memory", "ephemeral-storage", "pods"} < set(status["capacity"])
     assert any(name.startswith("hugepages-") for name in status["capacity"])

@@ -70,9 +70,7 @@ def _zeroed(content: bytes, place: int) -> bytes:
 
 
 @pytest.mark.parametrize("harm", [_torn, _flipped, _zeroed])
-def test_the_last_record_is_cut_off_wherever_it_is_harmed_and_nothing_before_it(
-    written: Path, tmp_path: Path, harm: Harm
-) -> None:
+def test_damage_to_the_last_record_truncates_only_that_record(written: Path, tmp_path: Path, harm: Harm) -> None:
     folder = shutil.copytree(written, tmp_path / "raft")
     file = max(folder.glob(f"{journal.PREFIX}*"))
     content = file.read_bytes()
@@ -91,7 +89,7 @@ def test_the_last_record_is_cut_off_wherever_it_is_harmed_and_nothing_before_it(
         assert logged == ([_CUT] if len(harmed) > begin else [])
 
 
-def test_harm_before_the_last_record_is_never_cut_away(written: Path, tmp_path: Path) -> None:
+def test_damage_before_the_last_record_is_never_truncated(written: Path, tmp_path: Path) -> None:
     folder = shutil.copytree(written, tmp_path / "raft")
     file = max(folder.glob(f"{journal.PREFIX}*"))
     content = file.read_bytes()
@@ -105,7 +103,7 @@ def test_harm_before_the_last_record_is_never_cut_away(written: Path, tmp_path: 
     assert file.read_bytes() == _flipped(content, begin - 1), "what is damaged is left as it is"
 
 
-def test_a_snapshot_that_is_harmed_at_any_byte_of_its_end_is_refused(written: Path, tmp_path: Path) -> None:
+def test_damaged_snapshot_is_rejected(written: Path, tmp_path: Path) -> None:
     folder = shutil.copytree(written, tmp_path / "raft")
     name = _write_snapshot(folder)
     file = folder / name
@@ -122,7 +120,7 @@ def test_a_snapshot_that_is_harmed_at_any_byte_of_its_end_is_refused(written: Pa
     assert not (folder / f"{name}.new").exists()
 
 
-def test_a_name_that_is_harmed_at_any_byte_is_refused(written: Path, tmp_path: Path) -> None:
+def test_damaged_identity_file_is_rejected(written: Path, tmp_path: Path) -> None:
     folder = shutil.copytree(written, tmp_path / "raft")
     content = (folder / IDENTITY).read_bytes()
     for harm in (_torn, _flipped, _zeroed):
@@ -219,14 +217,14 @@ DAMAGES: list[tuple[str, int, Callable[[Path], None]]] = [
 
 
 @pytest.mark.parametrize(("lives", "harm"), [case[1:] for case in DAMAGES], ids=[case[0] for case in DAMAGES])
-def test_a_master_with_damage_comes_back_as_a_new_member_with_a_fresh_copy(
+def test_damaged_master_rejoins_as_a_new_member_with_a_fresh_copy(
     cluster: Masters, lives: int, harm: Callable[[Path], None]
 ) -> None:
     said = _kept_while_one_is_away(cluster, harm, lives)
     assert "fresh copy" in said
 
 
-def test_a_single_master_with_damage_refuses_to_start_and_says_what_to_do(tmp_path: Path) -> None:
+def test_damaged_single_master_refuses_to_start(tmp_path: Path) -> None:
     with masters(tmp_path, size=1) as alone:
         alone.start()
         alone.leader().ask("put", request="one", name="one")

@@ -25,7 +25,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Masters:  # type: ignor
         ("before_forwarded_answer@10", "leader"),
     ],
 )
-def test_a_master_that_dies_there_takes_nothing_along(cluster: Masters, point: str, who: str) -> None:
+def test_crash_at_a_fault_point_loses_no_acknowledged_write(cluster: Masters, point: str, who: str) -> None:
     leader = cluster.leader()
     victim = leader if who == "leader" else cluster.followers()[0]
     witness = next(master for master in cluster.running.values() if master is not victim)

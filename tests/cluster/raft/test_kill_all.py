@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.cluster.raft.masters import masters, wait_for
 
 
-def test_after_killing_all_three_under_load_every_acknowledged_write_is_there(tmp_path: Path) -> None:
+def test_killing_all_masters_loses_no_acknowledged_write(tmp_path: Path) -> None:
     acknowledged: dict[str, int] = {}
     with masters(tmp_path) as cluster:
         for round_number in range(3):

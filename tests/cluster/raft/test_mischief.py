@@ -30,7 +30,7 @@ def test_repeated_replayed_and_reordered_messages_change_nothing(tmp_path: Path)
         cluster.assert_kept(acknowledged)
 
 
-def test_a_request_that_is_repeated_anywhere_is_answered_as_the_first_time(tmp_path: Path) -> None:
+def test_retried_request_gets_the_same_result_from_any_master(tmp_path: Path) -> None:
     with masters(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.cluster.raft.masters import Master, masters, wait_for
 
 
-def test_a_removed_master_that_comes_back_with_its_old_disk_is_refused_and_disturbs_nobody(tmp_path: Path) -> None:
+def test_removed_master_is_rejected_and_causes_no_election(tmp_path: Path) -> None:
     with masters(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()

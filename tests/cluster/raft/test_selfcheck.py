@@ -12,9 +12,7 @@ from tests.cluster.raft.strain import plant, state_of
 _INDEX = 1_000
 
 
-def test_a_master_with_another_state_stops_and_comes_back_with_the_majoritys(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_diverged_master_resyncs_to_the_majority_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("O8_TEST_AUDIT_SOON_SECONDS", "1")
     with masters(tmp_path) as cluster:
         for name, objects in (("m1", 50), ("m2", 50), ("m3", 51)):  # valid files, but m3 has a different state

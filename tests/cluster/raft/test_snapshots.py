@@ -36,7 +36,7 @@ def _told(gone: list[Master]) -> dict[str, int]:
     return {ack["ack"]: ack["revision"] for master in gone for ack in master.acks}
 
 
-def test_masters_that_are_killed_while_a_snapshot_is_written_lose_nothing(tmp_path: Path) -> None:
+def test_kill_during_a_snapshot_loses_nothing(tmp_path: Path) -> None:
     with masters(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()
@@ -52,9 +52,7 @@ def test_masters_that_are_killed_while_a_snapshot_is_written_lose_nothing(tmp_pa
 
 
 @pytest.mark.parametrize("victim", ["follower", "leader"])
-def test_a_follower_that_was_away_long_gets_a_snapshot_although_somebody_dies_meanwhile(
-    tmp_path: Path, victim: str
-) -> None:
+def test_lagging_follower_gets_a_snapshot_despite_a_crash(tmp_path: Path, victim: str) -> None:
     with masters(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()

@@ -11,7 +11,7 @@ _RANGES = "/apis/networking.k8s.io/v1/servicecidrs"
 _ADDRESS = "10.97.0.5"
 
 
-def test_it_answers_nodes_and_pods_and_its_range_stays_as_long_as_it_does(cluster: Cluster, here: Space) -> None:
+def test_service_in_an_added_cidr_is_reachable_and_blocks_its_deletion(cluster: Cluster, here: Space) -> None:
     def conditions() -> list[tuple[str, str]]:
         ranges = (each for each in cluster.api.items(_RANGES) if each["metadata"]["name"] == "more")
         return [(c["status"], c["reason"]) for each in ranges for c in each["status"].get("conditions", ())]

@@ -17,7 +17,7 @@ def _announced_by(space: Space, name: str, holds: set[str]) -> str:
     return announcer(mac)
 
 
-def test_an_address_of_the_pool_is_reached_on_the_segment_and_kubectl_shows_it(cluster: Cluster, web: Space) -> None:
+def test_pool_address_is_reachable_and_shown_by_kubectl(cluster: Cluster, web: Space) -> None:
     address = outside_address(web, "web")
     assert address.startswith("10.77.0.2")
     assert address in cluster.kubectl("get", "service", "-n", web.name, "web")
@@ -27,9 +27,7 @@ def test_an_address_of_the_pool_is_reached_on_the_segment_and_kubectl_shows_it(c
     assert {"AddressAssigned", "NodeAssigned"} <= web.events("web")
 
 
-def test_when_the_announcing_host_loses_power_another_takes_over_and_keeps_the_address(
-    cluster: Cluster, web: Space
-) -> None:
+def test_address_fails_over_when_its_node_loses_power(cluster: Cluster, web: Space) -> None:
     address = outside_address(web, "web")
     first = announcer(web.get("Service", "web"))
     (second,) = {"w1", "w2"} - {first}
@@ -42,9 +40,7 @@ def test_when_the_announcing_host_loses_power_another_takes_over_and_keeps_the_a
     assert announcer(web.get("Service", "web")) == second, "an address stays where it is"
 
 
-def test_a_node_that_is_cut_off_from_the_masters_alone_gives_way_and_only_one_answers(
-    cluster: Cluster, web: Space
-) -> None:
+def test_node_cut_off_from_the_masters_yields_its_address(cluster: Cluster, web: Space) -> None:
     address = outside_address(web, "web")
     first = announcer(web.get("Service", "web"))
     (second,) = {"w1", "w2"} - {first}
@@ -58,7 +54,7 @@ def test_a_node_that_is_cut_off_from_the_masters_alone_gives_way_and_only_one_an
         assert neighbour(cluster, address) == mac(cluster, second)
 
 
-def test_addresses_are_answered_while_all_masters_are_down(cluster: Cluster, web: Space) -> None:
+def test_addresses_are_served_while_all_masters_are_down(cluster: Cluster, web: Space) -> None:
     address = outside_address(web, "web")
     announcing = neighbour(cluster, address)
     for master in cluster.masters:
@@ -70,9 +66,7 @@ def test_addresses_are_answered_while_all_masters_are_down(cluster: Cluster, web
         assert neighbour(cluster, address) == announcing
 
 
-def test_with_local_policy_pods_see_the_clients_address_and_a_health_port_tells_where_they_are(
-    cluster: Cluster, web: Space
-) -> None:
+def test_local_policy_preserves_source_ip_and_serves_a_health_port(cluster: Cluster, web: Space) -> None:
     local = {**service("local", type="LoadBalancer", externalTrafficPolicy="Local")}
     local["spec"]["selector"] = {"app": "web"}
     web.create(local)
@@ -85,7 +79,7 @@ def test_with_local_policy_pods_see_the_clients_address_and_a_health_port_tells_
     web.delete("Service", "local")
 
 
-def test_source_ranges_keep_others_out_and_a_wished_address_is_given(cluster: Cluster, web: Space) -> None:
+def test_requested_address_is_assigned_and_source_ranges_are_enforced(cluster: Cluster, web: Space) -> None:
     guarded = service("guarded", type="LoadBalancer", loadBalancerIP="10.77.0.219")
     guarded["spec"] |= {"selector": {"app": "web"}, "loadBalancerSourceRanges": ["10.77.0.2/32"]}
     web.create(guarded)

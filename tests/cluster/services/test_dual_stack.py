@@ -14,7 +14,7 @@ _NODES = {"w1": "fd00:77::11", "w2": "fd00:77::12"}
 _RANGES = {"podCIDRv6": "fd00:70::/48", "serviceCIDRv6": "fd00:96::/112"}
 
 
-def test_services_of_a_cluster_with_both_families_are_reached_by_either(lab_of: MakeLab) -> None:
+def test_dual_stack_service_is_reachable_over_both_families(lab_of: MakeLab) -> None:
     with lab_of("m1", "w1", "w2", registry=True) as lab, Cluster(lab, ["m1"], ["w1", "w2"]) as cluster:
         registry.start(lab)
         lab.outside(["ip", "addr", "add", "fd00:77::1/64", "dev", "br0", "nodad"])

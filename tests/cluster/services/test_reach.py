@@ -10,7 +10,7 @@ from tests.cluster.space import Space
 from tests.cluster.traffic import answering
 
 
-def test_a_host_port_leads_to_the_pod_with_the_clients_own_address(cluster: Cluster, here: Space) -> None:
+def test_host_port_reaches_the_pod_and_preserves_the_source_ip(cluster: Cluster, here: Space) -> None:
     on_host = web_container(ports=[{"containerPort": 8080, "hostPort": 8090}])
     here.create(pod("on-host", on_host))
     node = here.pod_when("on-host", "runs", is_live)["spec"]["nodeName"]
@@ -24,9 +24,7 @@ def test_a_host_port_leads_to_the_pod_with_the_clients_own_address(cluster: Clus
     until("nobody answers", lambda: who(cluster, address), holds=lambda told: not told)
 
 
-def test_the_node_reaches_host_ports_at_its_localhost_and_the_pod_reaches_nothing_there(
-    cluster: Cluster, here: Space
-) -> None:
+def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Cluster, here: Space) -> None:
     host = cluster.workers[0]
     ports = [
         {"containerPort": 8080, "hostPort": 8092},
@@ -55,7 +53,7 @@ def test_the_node_reaches_host_ports_at_its_localhost_and_the_pod_reaches_nothin
     here.delete("Pod", "local")
 
 
-def test_a_host_ip_of_another_host_takes_nothing_that_is_sent_there(cluster: Cluster, here: Space) -> None:
+def test_foreign_host_ip_does_not_capture_traffic(cluster: Cluster, here: Space) -> None:
     own, other = cluster.workers
     ports = [{"containerPort": 8080, "hostPort": 8091, "hostIP": host.ip} for host in (other, own)]
     here.create(
@@ -70,9 +68,7 @@ def test_a_host_ip_of_another_host_takes_nothing_that_is_sent_there(cluster: Clu
     here.delete("Pod", "greedy")
 
 
-def test_traffic_prefers_its_own_node_then_its_zone_and_goes_anywhere_rather_than_nowhere(
-    cluster: Cluster, web: Space
-) -> None:
+def test_traffic_distribution_prefers_node_or_zone_and_falls_back(cluster: Cluster, web: Space) -> None:
     for worker in cluster.workers:
         zone = {"metadata": {"labels": {"topology.kubernetes.io/zone": f"zone-{worker.name}"}}}
         cluster.api.request("PATCH", f"{NODES}/{worker.name}", zone, media_type="application/merge-patch+json")
@@ -102,7 +98,7 @@ def test_traffic_prefers_its_own_node_then_its_zone_and_goes_anywhere_rather_tha
     web.delete("Service", "far")
 
 
-def test_a_service_without_selector_leads_where_its_user_says(cluster: Cluster, web: Space) -> None:
+def test_service_without_selector_uses_manual_endpoints(cluster: Cluster, web: Space) -> None:
     allowed = {"spec": {"network": {"externalIPRanges": ["10.77.0.230/32"]}}}
     cluster.api.request("PATCH", f"{SETTINGS}/cluster", allowed, media_type="application/merge-patch+json")
     named = service("named", externalIPs=["10.77.0.230"])

@@ -10,14 +10,14 @@ from tests.cluster.clients.programs import Program
 from tests.support.cluster.streams.attach import start
 
 
-def test_run_gives_a_container_what_is_piped_into_it_and_shows_its_output(kubectl: Program, cli: Program) -> None:
+def test_run_pipes_stdin_and_shows_output(kubectl: Program, cli: Program) -> None:
     words = ("run", "-i", "--rm", "--quiet", "--restart=Never", f"--image={IMAGE}", "upper", "--", "tr", "a-z", "A-Z")
     for program in (kubectl, cli):
         assert program(*words, stdin="many words\n").stdout.startswith("MANY WORDS\n")
         program("wait", "--for=delete", "pod/upper")
 
 
-def test_a_client_that_leaves_the_input_open_goes_when_its_own_ends(kubectl: Program, cli: Program) -> None:
+def test_leave_stdin_open_detaches_at_end_of_input(kubectl: Program, cli: Program) -> None:
     for program, name in ((kubectl, "first"), (cli, "second")):
         words = ("run", "-i", "--attach", "--leave-stdin-open", "--restart=OnFailure", f"--image={IMAGE}", name)
         program(*words, "--", "sh", "-c", "cat; echo closed", stdin="word\n")
@@ -25,7 +25,7 @@ def test_a_client_that_leaves_the_input_open_goes_when_its_own_ends(kubectl: Pro
         assert kubectl.out("get", "pod", name, "-o", "jsonpath={.status.phase}") == "Running"
 
 
-def test_run_ends_as_the_container_does(cli: Program) -> None:
+def test_run_exits_with_the_container_exit_code(cli: Program) -> None:
     once = ("run", "--rm", "--restart=Never", f"--image={IMAGE}")
     script = "echo first; sleep 1; echo last; exit 3"
     done = cli(*once, "--attach", "--command", "sum", "--", "sh", "-c", script, code=3)
@@ -35,7 +35,7 @@ def test_run_ends_as_the_container_does(cli: Program) -> None:
         assert terminal.ends() == 4
 
 
-def test_input_stays_open_from_client_to_client(kubectl: Program, cli: Program) -> None:
+def test_stdin_stays_open_between_clients(kubectl: Program, cli: Program) -> None:
     start(kubectl, "p", "while read line; do echo got $line; done; echo over", stdin=True)
     for program, word in ((kubectl, "one"), (cli, "two"), (kubectl, "three")):
         with program.running("attach", "-i", "p") as process:
@@ -46,7 +46,7 @@ def test_input_stays_open_from_client_to_client(kubectl: Program, cli: Program) 
     assert kubectl.out("logs", "p") == "got one\ngot two\ngot three"
 
 
-def test_a_terminal_is_joined_and_left(kubectl: Program, cli: Program) -> None:
+def test_attach_to_and_detach_from_a_terminal(kubectl: Program, cli: Program) -> None:
     script = 'stty -echo; while read line; do echo "<$line> $(stty size)"; [ $line = end ] && exit; done'
     start(kubectl, "p", script, stdin=True, tty=True)
     with kubectl.at_terminal("attach", "-it", "p") as terminal:

@@ -13,9 +13,7 @@ from tests.support.cluster.streams.attach import start
 
 
 @pytest.mark.parametrize("name", ["kubectl", "orchestr8"])
-def test_large_binary_files_and_folders_come_back_as_they_went(
-    name: str, kubectl: Program, cli: Program, tmp_path: Path
-) -> None:
+def test_cp_round_trips_large_files_and_directories(name: str, kubectl: Program, cli: Program, tmp_path: Path) -> None:
     program = kubectl if name == "kubectl" else cli
     start(kubectl, "p", RUNS)
     tree = tmp_path / "tree"
@@ -33,7 +31,7 @@ def test_large_binary_files_and_folders_come_back_as_they_went(
     assert (tmp_path / "one").read_bytes() == bytes(range(256)) * 7
 
 
-def test_what_cannot_be_copied_is_told(kubectl: Program, cli: Program, tmp_path: Path) -> None:
+def test_cp_reports_a_missing_source(kubectl: Program, cli: Program, tmp_path: Path) -> None:
     start(kubectl, "p", RUNS)
     assert "no such file" in cli("cp", str(tmp_path / "nothing"), "p:/tmp/", code=3).stderr.lower()
     assert "no such file" in cli("cp", "p:/nothing", str(tmp_path / "x"), code=1).stderr.lower()

@@ -15,9 +15,7 @@ _LOOK = "for p in /proc/[0-9]*; do tr '\\0' ' ' <$p/cmdline; echo; done; echo lo
 
 @pytest.mark.conformance("Ephemeral Container Creation")
 @pytest.mark.parametrize("name", ["kubectl", "orchestr8"])
-def test_an_ephemeral_container_sees_its_targets_processes_and_never_runs_again(
-    name: str, kubectl: Program, cli: Program
-) -> None:
+def test_ephemeral_container_sees_its_target_and_runs_once(name: str, kubectl: Program, cli: Program) -> None:
     start(kubectl, "p", f"{RUNS} # the target")
     program = kubectl if name == "kubectl" else cli
     words = ("debug", "-i", "p", f"--image={IMAGE}", "--target=main", "-c", "look", "--", "sh")
@@ -29,7 +27,7 @@ def test_an_ephemeral_container_sees_its_targets_processes_and_never_runs_again(
     assert "looked" in kubectl.out("logs", "p", "-c", "look")
 
 
-def test_a_shell_in_the_pods_network_at_a_terminal(kubectl: Program) -> None:
+def test_debug_shell_shares_the_pod_network(kubectl: Program) -> None:
     start(kubectl, "p", "mkdir /tmp/w; echo inside >/tmp/w/index.html; httpd -f -p 127.0.0.1:9090 -h /tmp/w")
     with kubectl.at_terminal("debug", "-it", "p", f"--image={IMAGE}", "-c", "shell", "--", "sh") as terminal:
         terminal.type("wget -q -O - http://127.0.0.1:9090/\r")
@@ -38,7 +36,7 @@ def test_a_shell_in_the_pods_network_at_a_terminal(kubectl: Program) -> None:
         assert terminal.ends() == 0
 
 
-def test_a_copy_of_the_pod_with_a_debugger(kubectl: Program, cli: Program) -> None:
+def test_debug_copies_the_pod(kubectl: Program, cli: Program) -> None:
     start(kubectl, "p", RUNS)
     words = (f"--image={IMAGE}", "-c", "look", "--", "sh", "-c", "echo here; sleep 600")
     kubectl("debug", "p", "--copy-to=copied", *words)
@@ -50,7 +48,7 @@ def test_a_copy_of_the_pod_with_a_debugger(kubectl: Program, cli: Program) -> No
         assert kubectl.out("logs", name, "-c", "look") == "here"
 
 
-def test_a_node_and_its_files(kubectl: Program, cli: Program) -> None:
+def test_debug_node_mounts_the_host_files(kubectl: Program, cli: Program) -> None:
     # Do not list the parent directory: the worker replaces files there while the pod starts, which makes ls fail.
     for program in (kubectl, cli):
         program("debug", "node/w1", f"--image={IMAGE}", "--", "ls", "/host/var/lib/orchestr8/worker/pki")

@@ -33,7 +33,7 @@ def sessions(host: Host, pod: Pod) -> list[str]:
     return [session for each in json.loads(listed) for session in each.get("ExecIDs") or ()]
 
 
-def test_a_client_that_is_killed_takes_its_commands_along(cluster: Cluster, kubectl: Program) -> None:
+def test_killing_the_client_kills_its_commands(cluster: Cluster, kubectl: Program) -> None:
     start(kubectl, "p", RUNS)
     host, pod = host_of(cluster, kubectl), json.loads(kubectl.out("get", "pod", "p", "-o", "json"))
     words = (("-i", "p", "--", "cat", "-"), ("p", "--", "sleep", "4321"))
@@ -54,7 +54,7 @@ def test_a_client_that_is_killed_takes_its_commands_along(cluster: Cluster, kube
     )
 
 
-def test_a_deleted_pod_ends_what_runs_in_it(cluster: Cluster, kubectl: Program) -> None:
+def test_deleting_the_pod_terminates_exec(cluster: Cluster, kubectl: Program) -> None:
     start(kubectl, "p", RUNS)
     with kubectl.running("exec", "p", "--", "sleep", "4322") as process:
         host = host_of(cluster, kubectl)
@@ -63,7 +63,7 @@ def test_a_deleted_pod_ends_what_runs_in_it(cluster: Cluster, kubectl: Program) 
         assert process.wait(GONE_SECONDS) != 0
 
 
-def test_a_worker_that_dies_ends_its_clients_with_a_clear_error(cluster: Cluster, kubectl: Program) -> None:
+def test_worker_death_fails_streams_with_a_clear_error(cluster: Cluster, kubectl: Program) -> None:
     start(kubectl, "p", RUNS)
     with kubectl.running("exec", "p", "--", "sleep", "4323") as process, kubectl.running("attach", "p") as attached:
         host = host_of(cluster, kubectl)

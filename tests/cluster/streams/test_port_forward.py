@@ -31,7 +31,7 @@ def check(program: Program) -> None:
         assert said_again(int(second.partition(" -> ")[0].rpartition(":")[2]), DATA) == DATA
 
 
-def test_kubectl_reaches_what_listens_on_the_pods_localhost(kubectl: Program) -> None:
+def test_kubectl_forwards_to_the_pod_localhost(kubectl: Program) -> None:
     start(kubectl)
     check(kubectl)
     with forwarding(kubectl, "service/s", ":80") as (port, _):
@@ -48,7 +48,7 @@ def test_any_master_forwards_and_runs_commands(cluster: Cluster, kubectl: Progra
             assert page(port) == b"hello\n"
 
 
-def test_older_kubectls_that_speak_spdy_alone_forward_and_run_commands(kubectl: Program) -> None:
+def test_port_forward_and_exec_work_over_spdy(kubectl: Program) -> None:
     start(kubectl)
     older = {"KUBECTL_PORT_FORWARD_WEBSOCKETS": "false", "KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false"}
     with forwarding(kubectl, "pod/p", ":9090", env=older) as (port, _):
@@ -58,7 +58,7 @@ def test_older_kubectls_that_speak_spdy_alone_forward_and_run_commands(kubectl: 
     assert done.stdout == "typed\n" and done.stderr.startswith("complaint\n")
 
 
-def test_our_own_verb_does_the_same(cli: Program, kubectl: Program) -> None:
+def test_cli_forwards_to_pods_and_services(cli: Program, kubectl: Program) -> None:
     start(kubectl)
     check(cli)
     with forwarding(cli, "svc/s", ":80") as (port, _):
@@ -67,7 +67,7 @@ def test_our_own_verb_does_the_same(cli: Program, kubectl: Program) -> None:
     assert "service s has no port 81" in stderr
 
 
-def test_a_port_where_nobody_listens_is_told(kubectl: Program, cli: Program) -> None:
+def test_forwarding_to_a_closed_port_reports_an_error(kubectl: Program, cli: Program) -> None:
     start(kubectl)
     for program in (kubectl, cli):
         with forwarding(program, "p", ":77") as (port, process):

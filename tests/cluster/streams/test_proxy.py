@@ -27,7 +27,7 @@ exec httpd -f -p 8080 -h /tmp/www
 
 
 @pytest.mark.conformance("Proxy through apiserver to a Service")
-def test_what_a_pod_serves_is_read_through_any_master(cluster: Cluster, kubectl: Program) -> None:
+def test_pod_and_service_proxy_work_through_any_master(cluster: Cluster, kubectl: Program) -> None:
     container = {
         "name": "main",
         "image": IMAGE,

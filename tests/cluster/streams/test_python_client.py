@@ -23,7 +23,7 @@ def api(kubectl: Program) -> Iterator[Any]:
         yield api_client
 
 
-def test_the_python_client_reaches_what_listens_on_the_pods_localhost(api: Any, kubectl: Program) -> None:
+def test_python_client_forwards_to_the_pod_localhost(api: Any, kubectl: Program) -> None:
     start(kubectl)
     core = client.CoreV1Api(api)
     threads = set(threading.enumerate())

@@ -111,7 +111,7 @@ def test_a_pod_waits_for_a_bundle_that_is_not_optional(here: Space) -> None:
 
 
 @pytest.mark.conformance("Mounting big number (>100) of ClusterTrustBundle volumes")
-def test_many_bundles_are_files_volumes_and_one_file(cluster: Cluster, here: Space) -> None:
+def test_many_bundles_mount_as_files_as_volumes_and_as_one_file(cluster: Cluster, here: Space) -> None:
     pems = [add_bundle(here, MANY, str(number)) for number in range(150)]
     apart = {f"v{number}": trusting(f"{number}.pem", name=f"example.com:many:{number}") for number in range(150)}
     files, joined = [each for (each,) in apart.values()], trusting(signerName=MANY, labelSelector={})
@@ -147,7 +147,7 @@ def sign_until_live(here: Space, authority: ca.Authority, *names: str) -> None:
     "Projected PodCertificate Custom Expiration",
     "Projected PodCertificate UserAnnotations",
 )
-def test_the_signer_learns_what_the_pod_asks_for(cluster: Cluster, here: Space) -> None:
+def test_signer_receives_the_requested_key_type_expiry_and_annotations(cluster: Cluster, here: Space) -> None:
     sources = [
         *own("plain"),
         *own("short", "ED25519", maxExpirationSeconds=3600, keyPath="key", certificateChainPath="chain"),
@@ -176,14 +176,14 @@ def test_the_signer_learns_what_the_pod_asks_for(cluster: Cluster, here: Space) 
 @pytest.mark.conformance(
     "Projected PodCertificate Expiration Maximum Validation", "Projected PodCertificate Expiration Minimum Validation"
 )
-def test_a_life_outside_the_bounds_is_refused(here: Space) -> None:
+def test_expiration_outside_the_bounds_is_rejected(here: Space) -> None:
     for seconds, bound in ((91 * 86_400 + 1, "<= 7862400"), (3_599, ">= 3600")):
         with pytest.raises(Refused, match=f"if provided, maxExpirationSeconds must be {bound}"):
             here.create(projecting("refused", v=own(maxExpirationSeconds=seconds)))
 
 
 @pytest.mark.conformance("Projected PodCertificate mTLS Connection")
-def test_two_pods_know_each_other_by_their_certificates(cluster: Cluster, here: Space) -> None:
+def test_two_pods_authenticate_each_other_with_mtls(cluster: Cluster, here: Space) -> None:
     authority = ca.create(dt.datetime.now(dt.UTC))
     image = push_on_busybox(cluster.lab, "openssl", with_libraries(Path("/usr/bin/openssl")))
     add_bundle(here, MESH, "root", authority)

@@ -24,7 +24,7 @@ from tests.cluster.volumes.objects import (
 )
 
 
-def test_data_outlive_their_pod_and_the_next_pod_is_placed_beside_them(cluster: Cluster, here: Space) -> None:
+def test_data_outlives_its_pod_and_the_next_pod_runs_on_that_node(cluster: Cluster, here: Space) -> None:
     here.create(claim("kept"))
     event_when(here, "kept", "WaitForFirstConsumer", "waiting for first consumer")
     here.create(user("writer", "kept", "echo precious > /data/f; ls -ld /data", restartPolicy="Never"))
@@ -123,7 +123,7 @@ def test_a_claim_in_use_is_kept_and_one_with_retain_keeps_its_data(cluster: Clus
     here.api.request("DELETE", "/apis/storage.k8s.io/v1/storageclasses/retaining")
 
 
-def test_no_node_promises_more_than_its_disk_has(cluster: Cluster, here: Space) -> None:
+def test_claim_larger_than_any_disk_is_unschedulable(cluster: Cluster, here: Space) -> None:
     here.create(claim("huge", "900Ti"), user("waits", "huge"))
     waiting_pod = here.pod_when("waits", "is told why it waits", lambda p: p["status"].get("conditions"))
     (condition,) = [each for each in waiting_pod["status"]["conditions"] if each["type"] == "PodScheduled"]
@@ -134,7 +134,7 @@ def test_no_node_promises_more_than_its_disk_has(cluster: Cluster, here: Space) 
     gone(here, "PersistentVolumeClaim", "huge")
 
 
-def test_a_pods_own_claim_comes_and_goes_with_it(cluster: Cluster, here: Space) -> None:
+def test_ephemeral_claim_is_created_and_deleted_with_its_pod(cluster: Cluster, here: Space) -> None:
     template = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}
     main = container("echo x > /scratch/f; cat /scratch/f", volumeMounts=[mount("scratch", "/scratch")])
     volume = {"name": "scratch", "ephemeral": {"volumeClaimTemplate": template}}
@@ -146,7 +146,7 @@ def test_a_pods_own_claim_comes_and_goes_with_it(cluster: Cluster, here: Space) 
     gone(here, "PersistentVolumeClaim", "brief-scratch")
 
 
-def test_a_volume_for_one_pod_alone_waits_for_the_first_pod_to_end(cluster: Cluster, here: Space) -> None:
+def test_read_write_once_pod_blocks_a_second_pod(cluster: Cluster, here: Space) -> None:
     here.create(claim("alone", accessModes=["ReadWriteOncePod"]), user("first", "alone"))
     first = runs(here, "first")
     here.create(user("second", "alone"), user("forced", "alone", nodeName=first["spec"]["nodeName"]))
@@ -159,7 +159,7 @@ def test_a_volume_for_one_pod_alone_waits_for_the_first_pod_to_end(cluster: Clus
     here.delete("PersistentVolumeClaim", "alone")
 
 
-def test_an_operators_own_volume_of_a_node_is_found_by_its_claim(cluster: Cluster, here: Space) -> None:
+def test_claim_binds_to_a_static_local_volume(cluster: Cluster, here: Space) -> None:
     worker = cluster.workers[1]
     worker.run(["sh", "-c", "mkdir -p /var/lib/disk1 && echo theirs > /var/lib/disk1/f"])
     term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [worker.name]}]}
@@ -197,7 +197,7 @@ def test_an_operators_own_volume_of_a_node_is_found_by_its_claim(cluster: Cluste
     assert worker.run(["cat", "/var/lib/disk1/f"]).stdout == "theirs\n", "an operator's data were deleted"
 
 
-def test_a_folder_that_is_lost_is_never_replaced_by_an_empty_one(cluster: Cluster, here: Space) -> None:
+def test_lost_directory_is_never_replaced_by_an_empty_one(cluster: Cluster, here: Space) -> None:
     here.create(claim("lost"), user("before", "lost", "echo x > /data/f", restartPolicy="Never"))
     assert output(cluster, here, "before") == []
     volume = volume_of(here, "lost")
@@ -216,7 +216,7 @@ def test_a_folder_that_is_lost_is_never_replaced_by_an_empty_one(cluster: Cluste
     gone(here, "PersistentVolumeClaim", "lost")
 
 
-def test_a_claim_grows_when_it_is_asked_to(cluster: Cluster, here: Space) -> None:
+def test_claim_can_be_expanded(cluster: Cluster, here: Space) -> None:
     here.create(claim("growing"), user("grows", "growing", "true", restartPolicy="Never"))
     here.pod_when("grows", "has ended", has_ended)
     here.patch("PersistentVolumeClaim", "growing", {"spec": {"resources": {"requests": {"storage": "32Mi"}}}})

@@ -84,9 +84,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
 
 
 @pytest.mark.parametrize("dies", ["target", "source"])
-def test_a_node_that_dies_in_the_middle_of_a_move_leaves_all_as_it_was(
-    dies: str, cluster: Cluster, here: Space
-) -> None:
+def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, cluster: Cluster, here: Space) -> None:
     name = f"torn-{dies}"
     fill = "dd if=/dev/urandom of=/data/big bs=1M count=150 2>/dev/null; md5sum /data/big > /data/sum; sync"
     here.create(claim(name, "1Gi"), user(f"fills-{dies}", name, fill, restartPolicy="Never"))

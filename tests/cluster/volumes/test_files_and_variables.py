@@ -343,7 +343,7 @@ def said(shared_cluster: Cluster, here: Space) -> Iterator[dict[str, list[str]]]
         param("root", "key-data-1=value-1", marks=conformance("Secrets, pod environment from source")),
     ],
 )
-def test_a_pod_finds(said: dict[str, list[str]], who: str, line: str) -> None:
+def test_pod_sees_the_expected_file_or_variable(said: dict[str, list[str]], who: str, line: str) -> None:
     assert line in said[who]
 
 
@@ -355,7 +355,7 @@ def test_a_pod_finds(said: dict[str, list[str]], who: str, line: str) -> None:
     "Projected Volume, multiple projections",
     "Secrets Volume, mapping multiple volume paths",
 )
-def test_many_volumes_of_one_object_and_many_objects_in_one_volume_do_not_disturb_each_other(
+def test_multiple_volumes_and_projections_do_not_conflict(
     said: dict[str, list[str]],
 ) -> None:
     for where in ("plain", "projected"):
@@ -367,7 +367,7 @@ def test_many_volumes_of_one_object_and_many_objects_in_one_volume_do_not_distur
 
 
 @pytest.mark.conformance("Kubelet, managed etc hosts")
-def test_the_hosts_file_names_the_pod_unless_it_brings_one_of_its_own(said: dict[str, list[str]]) -> None:
+def test_hosts_file_is_managed_unless_the_pod_mounts_its_own(said: dict[str, list[str]]) -> None:
     assert "hosts 1" in said["user"] and "hosts 0" in said["group"]
 
 
@@ -378,7 +378,7 @@ def variables(lines: list[str]) -> Mapping[str, str]:
 @pytest.mark.conformance(
     "ConfigMap, from environment field with various prefixes", "Secrets, pod environment from source (prefixes)"
 )
-def test_names_of_variables_may_begin_with_digits_and_signs(said: dict[str, list[str]]) -> None:
+def test_variable_names_may_start_with_digits_and_symbols(said: dict[str, list[str]]) -> None:
     names = {f"{prefix}{kind}-data-1" for prefix in PREFIXES for kind in ("map", "key")}
     assert names <= variables(said["root"]).keys()
 
@@ -390,7 +390,7 @@ def test_names_of_variables_may_begin_with_digits_and_signs(said: dict[str, list
     "DownwardAPI, environment for hostIPs",
     "DownwardAPI, environment for name, namespace and ip",
 )
-def test_variables_tell_a_pod_of_itself_and_its_node(here: Space, said: dict[str, list[str]]) -> None:
+def test_downward_api_variables_describe_the_pod_and_node(here: Space, said: dict[str, list[str]]) -> None:
     root_pod, environment = here.get("Pod", "root"), variables(said["root"])
     for part in ("metadata", "status"):
         for name in (name for name in environment if name.startswith(f"{part}.") and name != "status.hostIPs"):
@@ -406,7 +406,7 @@ def test_variables_tell_a_pod_of_itself_and_its_node(here: Space, said: dict[str
     "Projected Volume, DownwardAPI, CPU limit, node allocatable",
     "Projected Volume, DownwardAPI, memory limit, node allocatable",
 )
-def test_who_has_no_limits_is_told_what_the_node_has(cluster: Cluster, here: Space, said: dict[str, list[str]]) -> None:
+def test_missing_limits_default_to_node_allocatable(cluster: Cluster, here: Space, said: dict[str, list[str]]) -> None:
     node = cluster.api.get(f"{NODES}/{here.get('Pod', 'user')['spec']['nodeName']}")["status"]["allocatable"]
     for of, unit in SIZES.items():
         most = -(-quantity.nanos(node[of]) // quantity.nanos(unit))
@@ -427,7 +427,7 @@ def test_who_has_no_limits_is_told_what_the_node_has(cluster: Cluster, here: Spa
     "Projected Volume, Secrets, create, update delete",
     "Secrets Volume, create, update and delete",
 )
-def test_files_come_change_and_go_with_their_objects(cluster: Cluster, here: Space) -> None:
+def test_files_follow_object_creation_update_and_deletion(cluster: Cluster, here: Space) -> None:
     made = {"ConfigMap": config_map, "Secret": secret}
     here.create(*(make(name, **{"data-1": "old"}) for make in made.values() for name in ("changing", "going")))
     itself = [{"path": part, **field(f"metadata.{part}")} for part in ("labels", "annotations")]
@@ -467,7 +467,7 @@ def test_files_come_change_and_go_with_their_objects(cluster: Cluster, here: Spa
 
 
 @pytest.mark.conformance("VolumeSubpathEnvExpansion, subpath ready from failed state")
-def test_a_pod_with_an_impossible_sub_path_runs_once_it_is_mended(cluster: Cluster, here: Space) -> None:
+def test_pod_with_an_invalid_sub_path_runs_once_it_is_fixed(cluster: Cluster, here: Space) -> None:
     where = {"name": "WHERE", "valueFrom": field("metadata.annotations['where']")}
     main = container(env=[where], volumeMounts=[mount("scratch", "/here", subPathExpr="$(WHERE)")])
     made = pod("mended", main, volumes=[{"name": "scratch", "emptyDir": {}}])

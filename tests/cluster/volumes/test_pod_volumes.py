@@ -17,7 +17,7 @@ from tests.cluster.volumes.objects import ended, event_when, has_ended, inside, 
 @pytest.mark.conformance(
     "VolumeSubpathEnvExpansion, subpath expansion", "VolumeSubpathEnvExpansion, subpath test writes"
 )
-def test_volumes_have_the_contents_modes_and_owners_that_were_asked_for(cluster: Cluster, here: Space) -> None:
+def test_volumes_have_the_requested_contents_modes_and_owners(cluster: Cluster, here: Space) -> None:
     here.create(config_map("conf", a="1", b="2"), secret("key", word="hunter2", other="x"))
     volumes = [
         {"name": "disk", "emptyDir": {}},
@@ -98,7 +98,7 @@ def test_volumes_have_the_contents_modes_and_owners_that_were_asked_for(cluster:
     ended(here, "pod")
 
 
-def test_files_follow_their_objects_and_are_never_a_mixture(cluster: Cluster, here: Space) -> None:
+def test_files_are_updated_atomically(cluster: Cluster, here: Space) -> None:
     here.create(config_map("turning", a="0", b="0"), secret("turned", word="old"))
     watch = """
         while true; do
@@ -131,7 +131,7 @@ def test_files_follow_their_objects_and_are_never_a_mixture(cluster: Cluster, he
     ended(here, "watches")
 
 
-def test_a_folder_that_outgrows_its_limit_evicts_the_pod(cluster: Cluster, here: Space) -> None:
+def test_empty_dir_over_its_size_limit_evicts_the_pod(cluster: Cluster, here: Space) -> None:
     fill = "dd if=/dev/zero of=/scratch/big bs=1M count=8 2>/dev/null; " + FOR_EVER
     main = container(fill, volumeMounts=[mount("scratch", "/scratch")])
     here.create(pod("greedy", main, volumes=[{"name": "scratch", "emptyDir": {"sizeLimit": "2Mi"}}]))
@@ -141,7 +141,7 @@ def test_a_folder_that_outgrows_its_limit_evicts_the_pod(cluster: Cluster, here:
     ended(here, "greedy")
 
 
-def test_paths_of_the_host_are_checked_by_their_type(cluster: Cluster, here: Space) -> None:
+def test_host_path_type_is_checked(cluster: Cluster, here: Space) -> None:
     worker = cluster.workers[0]
     make = """
         mkdir -p /var/lib/lab/dir && cd /var/lib/lab && echo of-host > file && mknod block b 7 0
@@ -190,7 +190,7 @@ def test_paths_of_the_host_are_checked_by_their_type(cluster: Cluster, here: Spa
     ended(here, "of-host", *(f"wrong-{i}" for i in range(len(wrong))))
 
 
-def test_no_symlink_in_a_volume_leads_a_sub_path_out_of_it(cluster: Cluster, here: Space) -> None:
+def test_sub_path_cannot_escape_the_volume_through_a_symlink(cluster: Cluster, here: Space) -> None:
     plant = container(
         "ln -s / /v/root; ln -s ../../.. /v/up; ln -s real /v/fine; mkdir /v/real; echo ok > /v/real/f", name="plant"
     )
@@ -208,7 +208,7 @@ def test_no_symlink_in_a_volume_leads_a_sub_path_out_of_it(cluster: Cluster, her
     ended(here, "evil-root", "evil-up", "fine")
 
 
-def test_mounts_made_later_reach_those_who_ask_and_read_only_can_cover_them(cluster: Cluster, here: Space) -> None:
+def test_mount_propagation_and_recursive_read_only(cluster: Cluster, here: Space) -> None:
     worker = cluster.workers[0]
     worker.run(
         [
@@ -237,7 +237,7 @@ def test_mounts_made_later_reach_those_who_ask_and_read_only_can_cover_them(clus
     worker.run(["sh", "-c", "umount /run/lab/late /run/lab/early /run/lab"])
 
 
-def test_a_share_is_mounted_by_the_hosts_own_helper_and_let_go_with_the_pod(cluster: Cluster, here: Space) -> None:
+def test_nfs_is_mounted_by_the_host_helper_and_unmounted_with_the_pod(cluster: Cluster, here: Space) -> None:
     """The kernel may have no NFS client, so mount(8) calls a fake helper that records its arguments."""
     worker = cluster.workers[0]
     helper = '#!/bin/sh\necho "$@" > /run/nfs/called\nmount --bind /run/nfs/export "$2"\n'
@@ -263,7 +263,7 @@ def test_a_share_is_mounted_by_the_hosts_own_helper_and_let_go_with_the_pod(clus
     worker.run(["umount", "/usr/sbin"])
 
 
-def test_what_is_not_carried_out_is_named_and_keeps_the_pod_from_starting(cluster: Cluster, here: Space) -> None:
+def test_unsupported_volume_or_sysctl_is_reported_and_blocks_the_pod(cluster: Cluster, here: Space) -> None:
     disk = {"name": "v", "fc": {"wwids": ["1"]}}
     wanted = {"metadata": {"name": "refused"}, "spec": {"containers": [container()], "volumes": [disk]}}
     file = cluster.lab.folder / "refused.json"

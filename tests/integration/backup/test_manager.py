@@ -41,7 +41,7 @@ async def until(holds: Callable[[], object]) -> None:
             await trio.sleep(0.005)
 
 
-async def test_the_first_backup_is_made_by_itself_with_a_key_that_the_state_keeps(tmp_path: Path) -> None:
+async def test_first_backup_is_automatic_and_its_key_is_stored_in_the_cluster(tmp_path: Path) -> None:
     store = LocalStore()
     mine = keeper(tmp_path, store)
     async with at_work(mine):
@@ -56,9 +56,7 @@ async def test_the_first_backup_is_made_by_itself_with_a_key_that_the_state_keep
     assert verified.contents.ca_key_pem == build.authority().key_pem
 
 
-async def test_a_master_that_runs_another_build_makes_a_backup_at_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_new_build_triggers_an_immediate_backup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Expect the backup even if the version number is the same."""
     store = LocalStore()
     before = keeper(tmp_path, store)
@@ -72,7 +70,7 @@ async def test_a_master_that_runs_another_build_makes_a_backup_at_once(
     assert newest.header is not None and newest.header.reason == "upgrade"
 
 
-async def test_masters_agree_on_one_key_and_the_one_that_was_shown_wins(tmp_path: Path) -> None:
+async def test_masters_agree_on_an_existing_recovery_key(tmp_path: Path) -> None:
     state, names = with_kube_system(), ("m1", "m2", "m3")
     stores = {name: LocalStore(state, names) for name in names}
     for name, store in stores.items():
@@ -90,7 +88,7 @@ async def test_masters_agree_on_one_key_and_the_one_that_was_shown_wins(tmp_path
     assert all(recovery_keys.RESTORE in recovery_keys.master_features(state.view(), name) for name in names)
 
 
-async def test_a_spoilt_key_in_the_state_is_put_right(tmp_path: Path) -> None:
+async def test_corrupt_key_in_the_store_is_repaired(tmp_path: Path) -> None:
     store = LocalStore()
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
     spoilt = recovery_keys.publish_key(store.view(), KEY, "uid", build.NOW)
@@ -102,7 +100,7 @@ async def test_a_spoilt_key_in_the_state_is_put_right(tmp_path: Path) -> None:
         await until(lambda: recovery_keys.shared_key(store.view()) == KEY)
 
 
-async def test_a_key_file_that_cannot_be_read_is_set_aside_and_the_clusters_key_takes_its_place(tmp_path: Path) -> None:
+async def test_unreadable_key_file_is_set_aside_and_replaced(tmp_path: Path) -> None:
     store = LocalStore(members=("m1", "m2"))
     run(store.state, recovery_keys.publish_key(store.view(), KEY, "uid", build.NOW))
     file = tmp_path / "m1" / "pki" / recovery_keys.FILE
@@ -115,7 +113,7 @@ async def test_a_key_file_that_cannot_be_read_is_set_aside_and_the_clusters_key_
     assert file.with_name("recovery.key.unreadable").read_text() == "rubbish\n"
 
 
-async def test_a_disk_that_takes_no_key_is_no_reason_not_to_serve(
+async def test_failure_to_save_the_key_is_retried_without_crashing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tries = 0
@@ -136,7 +134,7 @@ async def test_a_disk_that_takes_no_key_is_no_reason_not_to_serve(
         nursery.cancel_scope.cancel()
 
 
-async def test_the_newest_are_kept_and_the_one_that_is_spared(tmp_path: Path) -> None:
+async def test_retention_keeps_the_newest_and_the_spared_backup(tmp_path: Path) -> None:
     store, clock = LocalStore(), FixedClock(build.NOW)
     mine = keeper(tmp_path, store, clock=clock, keep=3)
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
@@ -154,7 +152,7 @@ async def test_the_newest_are_kept_and_the_one_that_is_spared(tmp_path: Path) ->
         nursery.cancel_scope.cancel()
 
 
-async def test_a_backup_from_the_future_neither_drives_new_ones_out_nor_stands_for_them(tmp_path: Path) -> None:
+async def test_future_dated_backup_does_not_evict_or_replace_new_ones(tmp_path: Path) -> None:
     """The clock was once ahead, and has since been corrected."""
     clock = FixedClock(build.NOW + 400 * DAY)
     mine = keeper(tmp_path, LocalStore(), clock=clock, keep=1)
@@ -171,7 +169,7 @@ async def test_a_backup_from_the_future_neither_drives_new_ones_out_nor_stands_f
         nursery.cancel_scope.cancel()
 
 
-async def test_what_a_crash_left_of_a_backup_is_removed_by_the_next(tmp_path: Path) -> None:
+async def test_next_backup_removes_a_partial_file_left_by_a_crash(tmp_path: Path) -> None:
     mine = keeper(tmp_path, LocalStore())
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
     mine.folder.path.mkdir(parents=True)
@@ -184,7 +182,7 @@ async def test_what_a_crash_left_of_a_backup_is_removed_by_the_next(tmp_path: Pa
     assert not half.exists()
 
 
-async def test_a_backup_whose_key_is_gone_does_not_count_as_verified(tmp_path: Path) -> None:
+async def test_backup_with_a_missing_key_fails_verification(tmp_path: Path) -> None:
     mine = keeper(tmp_path, LocalStore())
     recovery_keys.save(tmp_path / "m1" / "pki", [OTHER_KEY])
     build.backup(mine.folder.path)
@@ -197,7 +195,7 @@ async def test_a_backup_whose_key_is_gone_does_not_count_as_verified(tmp_path: P
     assert "recovery key" in warning
 
 
-async def test_without_a_quorum_no_backup_claims_to_hold_everything(tmp_path: Path) -> None:
+async def test_backup_fails_without_a_quorum(tmp_path: Path) -> None:
     store = LocalStore()
     store.quorum = False
     mine = keeper(tmp_path, store)
@@ -206,7 +204,7 @@ async def test_without_a_quorum_no_backup_claims_to_hold_everything(tmp_path: Pa
     assert mine.folder.names() == []
 
 
-async def test_a_disk_that_is_full_is_a_warning_and_leaves_nothing_half_written(
+async def test_full_disk_warns_until_the_next_successful_backup(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(*_: object, **__: object) -> None:
@@ -227,7 +225,7 @@ async def test_a_disk_that_is_full_is_a_warning_and_leaves_nothing_half_written(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_backup_never_takes_the_room_that_the_log_may_need(
+async def test_backup_never_uses_the_space_reserved_for_the_log(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     free = [GIB]
@@ -248,7 +246,7 @@ async def test_a_backup_never_takes_the_room_that_the_log_may_need(
         nursery.cancel_scope.cancel()
 
 
-async def test_an_old_one_is_verified_and_damage_is_a_warning(tmp_path: Path) -> None:
+async def test_verification_warns_about_a_corrupt_backup(tmp_path: Path) -> None:
     store, clock = LocalStore(), FixedClock(build.NOW)
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
     mine = keeper(tmp_path, store, clock=clock)
@@ -269,7 +267,7 @@ async def test_an_old_one_is_verified_and_damage_is_a_warning(tmp_path: Path) ->
         nursery.cancel_scope.cancel()
 
 
-async def test_copies_follow_and_a_place_that_is_missing_is_a_warning_only(tmp_path: Path) -> None:
+async def test_backups_are_copied_and_a_missing_target_only_warns(tmp_path: Path) -> None:
     nas = tmp_path / "nas"
     nas.mkdir()
     targets = (f"file://{nas}", f"file://{tmp_path}/not-mounted")
@@ -285,7 +283,7 @@ async def test_copies_follow_and_a_place_that_is_missing_is_a_warning_only(tmp_p
         await until(lambda: len(list(nas.rglob("*.o8b"))) == 2)
 
 
-async def test_backups_may_be_switched_off_and_then_that_is_said(tmp_path: Path) -> None:
+async def test_disabled_backups_cause_a_warning(tmp_path: Path) -> None:
     mine = keeper(tmp_path, LocalStore(), enabled=False)
     async with at_work(mine):
         await until(lambda: mine.key_sync.keys)
@@ -298,7 +296,7 @@ def warnings(report: manager.BackupStatus, now: dt.datetime) -> list[str]:
     return [each.text() for each in manager.backup_problems(report, now)]
 
 
-async def test_status_and_metrics_tell_the_age_and_warn_after_26_hours(tmp_path: Path) -> None:
+async def test_status_and_metrics_report_the_age_and_warn_after_26_hours(tmp_path: Path) -> None:
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
     mine = keeper(tmp_path, LocalStore())
     async with trio.open_nursery() as nursery:
@@ -312,7 +310,7 @@ async def test_status_and_metrics_tell_the_age_and_warn_after_26_hours(tmp_path:
     assert "\norchestr8_backup_age_seconds 97200\n" in manager.metrics(mine.status, now)
 
 
-async def test_a_stopped_masters_state_is_backed_up_with_its_key_or_a_new_one(tmp_path: Path) -> None:
+async def test_stopped_master_is_backed_up_with_a_recovery_key(tmp_path: Path) -> None:
     mine = keeper(tmp_path, LocalStore())
     state = build.state()
     run(state, txn(put(config_map("more"))))

@@ -30,7 +30,7 @@ def settings_of(kubectl: Kubectl, folder: Path, port: int) -> str:
     return str(file)
 
 
-async def test_an_administrators_certificate_can_be_revoked_alone_and_for_good(tmp_path: Path) -> None:
+async def test_admin_certificate_is_revoked_individually_and_permanently(tmp_path: Path) -> None:
     api = Api()
     async with kubectl_for(api, tmp_path) as kubectl:
         config = settings_of(kubectl, tmp_path, kubectl.port)
@@ -54,7 +54,7 @@ async def test_an_administrators_certificate_can_be_revoked_alone_and_for_good(t
         assert [await may(file) for file in ("first", "second", "third")] == [False, False, True]
 
 
-async def test_without_its_master_nobody_is_made_an_administrator(tmp_path: Path) -> None:
+async def test_admin_kubeconfig_requires_a_running_local_master(tmp_path: Path) -> None:
     async with kubectl_for(Api(), tmp_path) as kubectl:
         config = settings_of(kubectl, tmp_path, 1)
         result = await run("kubeconfig", "--admin", "jo", "--config", config, "-o", str(tmp_path / "jo"))

@@ -120,9 +120,7 @@ def test_the_python_client_uses_the_proxy(proxied: Cli, backend: str) -> None:
 
 @pytest.mark.parametrize("scheme", SCHEMES)
 @pytest.mark.parametrize("login", ["", "jo:wrong-password@"])
-def test_a_refusal_names_the_proxy_and_is_not_bypassed(
-    cli: Cli, ports: dict[str, int], scheme: str, login: str
-) -> None:
+def test_proxy_rejection_is_reported_and_not_bypassed(cli: Cli, ports: dict[str, int], scheme: str, login: str) -> None:
     configure(cli.kubeconfig, {"proxy-url": f"{scheme}://{login}127.0.0.1:{ports[scheme]}"})
     result = cli("get pods")
     assert result.exit_code == 6 and cli.api.clients == set()
@@ -144,7 +142,7 @@ def test_an_untrusted_https_proxy_gets_no_password(cli: Cli, ports: dict[str, in
         *(("tls-server-name", name) for name in (".a", "a b", "a" * 64, "m1:6443")),
     ],
 )
-def test_an_invalid_setting_is_named(cli: Cli, field: str, value: str) -> None:
+def test_invalid_setting_error_names_the_field(cli: Cli, field: str, value: str) -> None:
     configure(cli.kubeconfig, {field: value})
     with pytest.raises(ConfigError, match=f"cluster.{field} must be"):
         load([cli.kubeconfig])

@@ -94,14 +94,14 @@ LINES = {
 }
 
 
-def test_every_verb_is_tried():
+def test_every_command_is_covered():
     assert set(LINES) == set(main.VERBS)
 
 
 # Commands leave their sockets open until the process exits, but here the process keeps running.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
 @pytest.mark.parametrize("refuses", [False, True], ids=["answers", "refusals"])
-def test_no_verb_passes_on_what_a_terminal_obeys(hostile, tmp_path, monkeypatch, refuses):
+def test_no_command_prints_untrusted_control_sequences(hostile, tmp_path, monkeypatch, refuses):
     hostile.refuses = refuses
     outputs = {}
     for verb, line in LINES.items():
@@ -112,7 +112,7 @@ def test_no_verb_passes_on_what_a_terminal_obeys(hostile, tmp_path, monkeypatch,
     assert len(heard) > (25 if refuses else 8), heard
 
 
-def test_a_pipe_gets_every_byte_of_a_log_and_json_that_needs_no_care(hostile, capfdbinary):
+def test_pipe_gets_raw_logs_and_escaped_json(hostile, capfdbinary):
     for line in ("logs web", "get pod web -o json"):
         with pytest.raises(SystemExit), pytest.MonkeyPatch.context() as patch:
             patch.setattr(sys, "argv", ["orchestr8", *line.split()])
@@ -125,14 +125,14 @@ def test_a_pipe_gets_every_byte_of_a_log_and_json_that_needs_no_care(hostile, ca
             assert json.loads(output)["metadata"]["name"] == f"web{HOSTILE}"
 
 
-def test_names_without_end_are_cut(monkeypatch):
+def test_very_long_names_are_truncated(monkeypatch):
     with terminal(monkeypatch) as got:
         terminal_text.guard_terminals()
         print("role/" + 30_000 * "x")
     assert b"".join(got).decode() == f"role/{195 * 'x'}...(30005 characters; redirect the output to see all)\n"
 
 
-def test_what_strangers_say_is_harmless_in_the_log_of_a_foreground_master(monkeypatch):
+def test_untrusted_text_is_sanitized_in_foreground_logs(monkeypatch):
     with terminal(monkeypatch) as got:
         terminal_text.guard_terminals()
         logs.configure(level="info", format="auto", journal=False, role="master")

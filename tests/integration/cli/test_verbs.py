@@ -47,32 +47,32 @@ def two_pods(api):
 # -- help ---------------------------------------------------------------------------------------------------
 
 
-def test_the_verbs_are_those_of_the_manual():
+def test_every_command_is_in_the_reference():
     page = (ROOT / "docs" / "reference" / "command-line.md").read_text()
     assert [verb for verb in VERBS if not re.search(rf"`(orchestr8 )?{verb}\b", page)] == []
 
 
 @pytest.mark.parametrize("verb", VERBS)
-def test_help_teaches_with_examples(verb):
+def test_help_has_examples(verb):
     result = CliRunner().invoke(main, [verb, "--help"])
     assert result.exit_code == 0
     assert "Example" in result.output
 
 
-def test_a_verb_that_is_not_there_gets_the_nearest():
+def test_unknown_command_suggests_the_closest_match():
     result = CliRunner().invoke(main, ["aply"])
     assert result.exit_code == 2
     assert "did you mean 'apply'?" in result.output
 
 
 @pytest.mark.parametrize(("words", "verb"), [("config view", "config"), ("auth reconcile -f x", "auth reconcile")])
-def test_a_verb_that_only_kubectl_has_says_how_to_run_it(words, verb):
+def test_kubectl_only_command_says_how_to_run_it(words, verb):
     result = CliRunner().invoke(main, words.split())
     assert result.exit_code == 2
     assert f"`orchestr8 kubectl {verb}`" in result.output
 
 
-def test_every_verb_of_kubectl_is_there_or_named():
+def test_every_kubectl_command_is_implemented_or_recognized():
     listed = subprocess.run([Path(sys.executable).with_name("kubectl"), "--help"], capture_output=True, text=True)
     verbs = re.findall(r"^  ([a-z-]+) {2,}[A-Z]", listed.stdout, re.MULTILINE)
     assert len(verbs) > 40
@@ -87,16 +87,16 @@ def test_get_shows_the_servers_columns(cli, two_pods):
     assert cli.ok("get pods").splitlines() == ["NAME    STATUS", "web-1   Running", "web-2   Pending"]
 
 
-def test_wide_adds_the_columns_that_the_server_marks(cli, two_pods):
+def test_wide_output_adds_the_low_priority_columns(cli, two_pods):
     assert cli.ok("get po -o wide").splitlines()[1].split() == ["web-1", "Running", "w1"]
 
 
-def test_names_are_for_scripts(cli, two_pods):
+def test_name_output_prints_kind_and_name(cli, two_pods):
     assert cli.ok("get pods -o name") == "pod/web-1\npod/web-2\n"
 
 
 @pytest.mark.parametrize("what", ["pod/web-1", "pods"])
-def test_who_manages_which_field_is_for_programs(cli, api, what):
+def test_managed_fields_are_hidden(cli, api, what):
     web_pod = pod("web-1")
     web_pod["metadata"]["managedFields"] = [{"manager": "me"}]
     api.put(f"{PODS}/web-1", web_pod)
@@ -117,20 +117,20 @@ def test_named_objects_share_one_table(cli, two_pods):
     assert len(cli.ok("get pods web-1 web-2").splitlines()) == 3
 
 
-def test_several_kinds_are_told_apart(cli, api, two_pods):
+def test_names_are_prefixed_when_listing_several_kinds(cli, api, two_pods):
     api.put(f"{DEPLOYMENTS}/web", {"kind": "Deployment", "metadata": {"name": "web", "namespace": "default"}})
     out = cli.ok("get pods,deploy")
     assert "pod/web-1" in out
     assert "deployment.apps/web" in out
 
 
-def test_an_empty_list_is_no_error_and_no_output(cli):
+def test_empty_list_succeeds_with_empty_stdout(cli):
     result = cli("get pods")
     assert (result.exit_code, result.stdout) == (0, "")
     assert "No resources found in default namespace." in result.stderr
 
 
-def test_a_watch_goes_on_from_the_lists_revision(cli, api, two_pods, monkeypatch):
+def test_watch_resumes_from_the_list_revision(cli, api, two_pods, monkeypatch):
     event = {"type": "MODIFIED", "object": api.table([api.objects[f"{PODS}/web-2"]])}
     answers = [json.dumps(event).encode() + b"\n", b'{"type":"ERROR","object":{"code":403,"message":"enough"}}\n']
     plain = api.answer
@@ -166,7 +166,7 @@ def test_a_watch_goes_on_from_the_lists_revision(cli, api, two_pods, monkeypatch
         (500, "InternalError", 1),
     ],
 )
-def test_each_refusal_has_its_exit_code(cli, api, code, reason, exit_code):
+def test_each_api_error_has_its_exit_code(cli, api, code, reason, exit_code):
     api.canned[("GET", f"{PODS}/web")] = (code, status(code, reason, "because"))
     result = cli("get pod web")
     assert result.exit_code == exit_code
@@ -178,13 +178,13 @@ def test_an_error_says_what_to_do_next(cli):
     assert "next:  list the existing objects: orchestr8 get pods -A" in cli("get pod nope").stderr
 
 
-def test_an_unknown_kind_gets_the_nearest(cli):
+def test_unknown_kind_suggests_the_closest_match(cli):
     result = cli("get deploymets")
     assert result.exit_code == 1
     assert "did you mean deployments" in result.stderr
 
 
-def test_every_master_that_does_not_answer_is_named(cli, tmp_path):
+def test_error_lists_every_unreachable_master(cli, tmp_path):
     write_kubeconfig(cli.kubeconfig, ["https://127.0.0.1:1", "https://127.0.0.1:2"])
     result = cli("get pods")
     assert result.exit_code == 6
@@ -196,7 +196,7 @@ def test_every_master_that_does_not_answer_is_named(cli, tmp_path):
     assert "next:  check on the masters: systemctl status orchestr8-master" in result.stderr
 
 
-def test_a_dead_master_is_passed_over(cli, two_pods):
+def test_unreachable_master_is_skipped(cli, two_pods):
     from orchestr8.client.access import load
 
     (alive,) = load([cli.kubeconfig]).servers
@@ -204,7 +204,7 @@ def test_a_dead_master_is_passed_over(cli, two_pods):
     assert "web-1" in cli.ok("get pods")
 
 
-def test_a_server_of_another_cluster_gets_nothing(cli, api):
+def test_no_request_is_sent_to_a_server_of_another_cluster(cli, api):
     from orchestr8.client.access import load
     from orchestr8.pki import ca, certificates, kubeconfig
     from tests.support.cli.api_server import NOW
@@ -217,7 +217,7 @@ def test_a_server_of_another_cluster_gets_nothing(cli, api):
     assert api.requests == []
 
 
-def test_a_write_without_an_answer_has_an_unknown_outcome(cli, api, two_pods):
+def test_write_without_a_response_has_an_unknown_outcome(cli, api, two_pods):
     api.hang_up_on.add(f"DELETE {PODS}/web-1")
     result = cli("delete pod web-1")
     assert result.exit_code == 8
@@ -228,7 +228,7 @@ def test_a_write_without_an_answer_has_an_unknown_outcome(cli, api, two_pods):
 # -- apply ------------------------------------------------------------------------------------------------------
 
 
-def test_apply_creates_then_leaves_alone_then_changes(cli, api):
+def test_apply_reports_created_unchanged_and_configured(cli, api):
     assert cli.ok("apply -f -", WEB) == "deployment.apps/web created\n"
     assert cli.ok("apply -f -", WEB) == "deployment.apps/web unchanged\n"
     assert cli.ok("apply -f -", WEB.replace("web:1", "web:2")) == "deployment.apps/web configured\n"
@@ -237,12 +237,12 @@ def test_apply_creates_then_leaves_alone_then_changes(cli, api):
     assert json.loads(live["metadata"]["annotations"][LAST_APPLIED])["spec"]["replicas"] == 3
 
 
-def test_apply_asks_the_server_to_be_strict(cli, api):
+def test_apply_requests_strict_field_validation(cli, api):
     cli.ok("apply --server-side --force-conflicts -f -", WEB)
     assert any("fieldValidation=Strict" in target for method, target, _ in api.requests if method == "PATCH")
 
 
-def test_a_dry_run_says_so(cli, api):
+def test_dry_run_is_marked_in_the_output(cli, api):
     assert cli.ok("apply --dry-run -f -", WEB) == "deployment.apps/web created (dry run)\n"
     assert any("dryRun=All" in target for _, target, _ in api.requests)
 
@@ -256,7 +256,7 @@ def test_one_bad_object_does_not_stop_the_others(cli, api, tmp_path):
     assert "deployment.apps/web created" in result.stdout
 
 
-def test_what_the_server_refuses_is_shown_with_file_line_and_field(cli, api, tmp_path):
+def test_validation_error_shows_file_line_and_field(cli, api, tmp_path):
     causes = [{"field": "spec.replicas", "message": "must be 0 or more", "reason": "FieldValueInvalid"}]
     refused = {**status(422, "Invalid", "Deployment web is invalid"), "details": {"causes": causes}}
     api.canned[("PATCH", f"{DEPLOYMENTS}/web")] = (422, refused)
@@ -268,7 +268,7 @@ def test_what_the_server_refuses_is_shown_with_file_line_and_field(cli, api, tmp
     assert "spec.replicas: must be 0 or more" in result.stderr
 
 
-def test_a_field_that_the_server_does_not_know_makes_the_manifest_invalid(cli, api, tmp_path):
+def test_unknown_field_makes_the_manifest_invalid(cli, api, tmp_path):
     api.canned[("PATCH", f"{DEPLOYMENTS}/web")] = (400, status(400, "BadRequest", 'unknown field "spec.replica"'))
     file = tmp_path / "web.yaml"
     file.write_text(WEB)
@@ -285,13 +285,13 @@ def test_delete_waits_until_the_object_is_gone(cli, api, two_pods):
     assert f"{PODS}/web-1" not in api.objects
 
 
-def test_delete_refuses_to_guess(cli):
+def test_delete_requires_a_name_selector_or_all(cli):
     result = cli("delete pods")
     assert result.exit_code == 1
     assert "-l LABELS, or with --all" in result.stderr
 
 
-def test_delete_takes_what_a_file_names(cli, api, tmp_path):
+def test_delete_removes_the_objects_in_a_file(cli, api, tmp_path):
     cli.ok("apply -f -", WEB)
     file = tmp_path / "web.yaml"
     file.write_text(WEB)
@@ -299,14 +299,14 @@ def test_delete_takes_what_a_file_names(cli, api, tmp_path):
     assert api.objects == {}
 
 
-def test_an_object_that_stays_ends_the_wait_with_its_own_code(cli, api, two_pods):
+def test_delete_timeout_has_its_own_exit_code(cli, api, two_pods):
     api.canned[("DELETE", f"{PODS}/web-1")] = (200, api.objects[f"{PODS}/web-1"])
     result = cli("delete pod web-1 --timeout 0s")
     assert result.exit_code == 7
     assert "orchestr8 describe pod/web-1" in result.stderr
 
 
-def test_scale_sets_the_wish(cli, api):
+def test_scale_sets_the_desired_replicas(cli, api):
     api.canned[("PATCH", f"{DEPLOYMENTS}/web/scale")] = (200, {})
     assert cli.ok("scale deploy/web --replicas 5") == "deployment.apps/web scaled to 5\n"
     assert api.requests[-1][2] == {"spec": {"replicas": 5}}
@@ -322,12 +322,12 @@ def test_scale_sets_the_wish(cli, api):
         ({"availableReplicas": 2}, "2 of 3 new replicas available"),
     ],
 )
-def test_a_rollout_says_where_it_is(cli, api, status_fields, words):
+def test_deployment_rollout_status_shows_progress(cli, api, status_fields, words):
     api.put(f"{DEPLOYMENTS}/web", deployment(**status_fields))
     assert words in cli.ok("rollout status deploy/web --no-watch")
 
 
-def test_a_rollout_past_its_deadline_fails_with_a_way_back(cli, api):
+def test_rollout_past_its_deadline_fails_and_suggests_undo(cli, api):
     condition = {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"}
     api.put(f"{DEPLOYMENTS}/web", deployment(updatedReplicas=1, conditions=[condition]))
     result = cli("rollout status deploy/web")
@@ -335,7 +335,7 @@ def test_a_rollout_past_its_deadline_fails_with_a_way_back(cli, api):
     assert "orchestr8 rollout undo deploy/web" in result.stderr
 
 
-def test_undo_goes_back_to_the_template_of_the_revision_before(cli, api):
+def test_undo_restores_the_previous_template(cli, api):
     owner = api.put(f"{DEPLOYMENTS}/web", deployment())["metadata"]["uid"]
     for revision in (1, 2):
         api.put(
@@ -387,7 +387,7 @@ def stateful_set(strategy=None, **status_fields):
         ({"rollingUpdate": {"partition": 2}}, {"updatedReplicas": 1}, "rolled out to partition 2"),
     ],
 )
-def test_a_rollout_of_a_stateful_set_says_where_it_is(cli, api, strategy, status_fields, words):
+def test_stateful_set_rollout_status_shows_progress(cli, api, strategy, status_fields, words):
     api.put(f"{STATEFUL_SETS}/db", stateful_set(strategy, **status_fields))
     assert words in cli.ok("rollout status sts/db --no-watch")
 
@@ -401,7 +401,7 @@ def test_a_rollout_of_a_stateful_set_says_where_it_is(cli, api, strategy, status
         ("OnDelete", 1, 3, "only when you delete them: 1 of 3 updated"),
     ],
 )
-def test_a_rollout_of_a_daemon_set_says_where_it_is(cli, api, strategy, updated, available, words):
+def test_daemon_set_rollout_status_shows_progress(cli, api, strategy, updated, available, words):
     api.put(
         "/apis/apps/v1/namespaces/default/daemonsets/log",
         {
@@ -419,7 +419,7 @@ def test_a_rollout_of_a_daemon_set_says_where_it_is(cli, api, strategy, updated,
     assert words in cli.ok("rollout status ds/log --no-watch")
 
 
-def test_undo_of_a_stateful_set_takes_the_template_of_its_controller_revision(cli, api):
+def test_stateful_set_undo_uses_the_controller_revision_template(cli, api):
     owner = api.put(f"{STATEFUL_SETS}/db", stateful_set())["metadata"]["uid"]
     for number in (1, 2):
         template = {
@@ -459,7 +459,7 @@ def test_logs_come_from_the_pods_container(cli, api):
     assert "container=c" in api.requests[-1][1]
 
 
-def test_logs_of_a_deployment_mark_each_pods_lines(cli, api):
+def test_deployment_logs_prefix_each_line_with_its_pod(cli, api):
     api.put(f"{DEPLOYMENTS}/web", deployment())
     for number in (1, 2):
         web_pod = pod(f"web-{number}", spec={"containers": [{"name": "c"}]})
@@ -469,7 +469,7 @@ def test_logs_of_a_deployment_mark_each_pods_lines(cli, api):
     assert sorted(cli.ok("logs deploy/web").splitlines()) == ["[web-1/c] line", "[web-2/c] line"]
 
 
-def test_why_prints_the_schedulers_words(cli, api):
+def test_why_prints_the_scheduler_explanation(cli, api):
     api.canned[("GET", "/orchestr8/v1/why/default/web-1")] = (200, {"text": "Pending: 0 of 5 nodes fit.\n"})
     assert cli.ok("why pod/web-1") == "Pending: 0 of 5 nodes fit.\n"
 
@@ -498,7 +498,7 @@ def test_status_shows_masters_nodes_and_pods(cli, api):
     assert "Pods: 3 Running" in out
 
 
-def test_status_answers_without_a_quorum_and_says_so(cli, api):
+def test_status_works_without_a_quorum_and_warns(cli, api):
     status = cluster_status(
         quorum=False, leader=None, ageSeconds=12.5, warnings=["no quorum: start the missing masters"]
     )
@@ -519,7 +519,7 @@ def test_version_shows_which_build_runs_on_which_host(cli, api):
     assert json.loads(cli.ok("version -o json"))["hosts"]["0.1.1+ga"] == ["m2", "w1"]
 
 
-def test_version_answers_without_a_cluster():
+def test_version_works_without_a_cluster():
     result = CliRunner().invoke(main, ["version"], env={"KUBECONFIG": "/nowhere"})
     assert result.exit_code == 0
     assert result.stdout.startswith("client: ")
@@ -545,7 +545,7 @@ def test_describe_shows_fields_conditions_and_events_but_no_secrets(cli, api):
     assert "  key: (not shown)" in out and "aGlkZGVu" not in out
 
 
-def test_describe_sends_a_terminal_nothing_that_it_obeys(cli, api):
+def test_describe_replaces_control_characters(cli, api):
     api.put(f"{PODS}/web-1", pod("web-1", status={"message": "\x1b]0;title\x07 and \x9b2J"}))
     event = {"metadata": {"name": "e"}, "type": "Warning", "reason": "Odd", "message": "\x1b[2Jgone"}
     api.put("/api/v1/namespaces/default/events/e", event)
@@ -554,7 +554,7 @@ def test_describe_sends_a_terminal_nothing_that_it_obeys(cli, api):
     assert not {"\x1b", "\x07", "\x9b"} & set(out)
 
 
-def test_describe_leaves_names_that_somebody_chose_as_they_are(cli, api):
+def test_describe_keeps_user_defined_keys_unchanged(cli, api):
     requests = {"cpu": "1", "example.com/gpu": "2"}
     container = {"name": "main", "resources": {"requests": requests}}
     shown = pod("web-1", spec={"containers": [container], "nodeSelector": {"disk": "ssd"}})
@@ -592,13 +592,13 @@ JOBS = "/apis/batch/v1/namespaces/default/jobs"
         ([{"type": "Failed", "status": "True", "message": "too long"}], "job sum has failed: too long"),
     ],
 )
-def test_describe_says_how_far_a_job_is(cli, api, conditions, words):
+def test_describe_shows_job_progress(cli, api, conditions, words):
     status = {"succeeded": 2, "active": 1, "conditions": conditions}
     api.put(f"{JOBS}/sum", {"kind": "Job", "metadata": {"name": "sum"}, "spec": {"completions": 5}, "status": status})
     assert f"State:      {words}\n" in cli.ok("describe job sum")
 
 
-def test_describe_says_when_a_cron_job_runs(cli, api):
+def test_describe_shows_the_cron_job_schedule(cli, api):
     status = {"active": [{"name": "a"}], "lastScheduleTime": "2026-01-01T03:00:00Z"}
     spec = {"schedule": "@daily", "suspend": True}
     api.put(
@@ -609,7 +609,7 @@ def test_describe_says_when_a_cron_job_runs(cli, api):
     assert state_line in cli.ok("describe cj tick")
 
 
-def test_apply_waits_for_the_end_of_a_job(cli, api):
+def test_apply_waits_for_a_job_to_finish(cli, api):
     manifest = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "sum"}, "spec": {}}
     for kind, code, expected in (
         ("Complete", 0, "job sum is complete"),
@@ -621,7 +621,7 @@ def test_apply_waits_for_the_end_of_a_job(cli, api):
         assert result.exit_code == code and expected in result.output
 
 
-def test_events_go_on_with_what_happens(cli, api, monkeypatch):
+def test_events_watch_streams_new_events(cli, api, monkeypatch):
     def event(name, kind="Normal"):
         of = {"kind": "Pod", "name": "a"}
         metadata = {"name": name, "namespace": "default", "creationTimestamp": "2000-01-01T00:00:00Z"}

@@ -52,7 +52,7 @@ def _by_the_library(text):
     return document
 
 
-def test_what_we_write_and_what_kubectl_makes_of_it_is_plain(tmp_path):
+def test_kubeconfigs_written_by_us_or_kubectl_use_the_fast_path(tmp_path):
     file = tmp_path / "config"
     file.write_text(kubeconfig.render(ca.create(NOW), certificates.admin(), ["https://a:1", "https://b:1"], NOW))
     ours = file.read_text()
@@ -65,7 +65,7 @@ def test_what_we_write_and_what_kubectl_makes_of_it_is_plain(tmp_path):
 
 @settings(max_examples=500)
 @given(_VALUES, st.lists(st.tuples(st.integers(0, 9), _LINES), max_size=2))
-def test_a_text_is_read_as_by_the_library_or_not_at_all(value, strays):
+def test_parser_agrees_with_the_library_or_falls_back(value, strays):
     lines = yaml_values.dump({"k": value}).splitlines()
     for position, line in strays:
         lines.insert(position, line)
@@ -80,11 +80,11 @@ def test_a_text_is_read_as_by_the_library_or_not_at_all(value, strays):
 @pytest.mark.parametrize(
     "text", ["", "k: a\n  b", "k: a\n- b", "k: 010", "k: no", "k:a", " k: a", "k:\n  l: a\n l: b", "k: a\n---\nk: b"]
 )
-def test_what_is_not_plain_is_left_to_the_library(text):
+def test_other_yaml_falls_back_to_the_library(text):
     with pytest.raises(plain_yaml.NotPlain):
         plain_yaml.read(text)
 
 
-def test_deep_nesting_is_left_to_the_library():
+def test_deep_nesting_falls_back_to_the_library():
     with pytest.raises(plain_yaml.NotPlain):
         plain_yaml.read("\n".join(f"{' ' * depth}k:" for depth in range(2_000)))

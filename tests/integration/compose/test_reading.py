@@ -62,7 +62,7 @@ def test_files_variables_and_services_are_chosen_as_by_docker(folder, env_file, 
     assert_read_alike(replace(PLAIN, **options), *chosen)
 
 
-def test_the_file_is_found_from_a_folder_below(folder, monkeypatch) -> None:
+def test_file_is_found_from_a_subdirectory(folder, monkeypatch) -> None:
     write({**FILES, ".env": "V=1"})
     monkeypatch.chdir("sub")
     assert assert_read_alike(PLAIN)["name"] == "shop"
@@ -114,7 +114,7 @@ def test_commands_are_split_as_by_docker(folder) -> None:
         ("include: [compose.yaml]", "includes itself"),
     ],
 )
-def test_what_docker_refuses_is_refused_with_its_key(folder, text: str, message: str) -> None:
+def test_files_that_docker_rejects_are_rejected_with_the_key(folder, text: str, message: str) -> None:
     write({"compose.yaml": text, "bad.env": "A=1\nPASSWORD='s3cret\n"})
     with pytest.raises(ManifestError, match=message):
         load(PLAIN)
@@ -122,7 +122,7 @@ def test_what_docker_refuses_is_refused_with_its_key(folder, text: str, message:
         docker.config(PLAIN)
 
 
-def test_what_grows_without_bound_is_refused(folder) -> None:
+def test_exponential_expansion_is_rejected(folder) -> None:
     aliases = "x-0: &a0 [a, a]\n" + "".join(f"x-{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
     write({"compose.yaml": aliases, "big.env": "A=a\n" + "A=$A$A\n" * 60})
     with pytest.raises(ManifestError, match="aliases"):
@@ -132,7 +132,7 @@ def test_what_grows_without_bound_is_refused(folder) -> None:
 
 
 @pytest.mark.parametrize(("mark", "encoding"), [(codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le")])
-def test_files_saved_on_windows_mean_the_same(folder, mark: bytes, encoding: str) -> None:
+def test_files_saved_on_windows_parse_identically(folder, mark: bytes, encoding: str) -> None:
     shutil.copytree(EVERYTHING, folder, dirs_exist_ok=True)
     before = load(PLAIN)
     for file in (*folder.rglob("*.yaml"), *folder.rglob("*.env")):
@@ -164,7 +164,7 @@ OURS = dict(_shapes(keys.FILE, ""))
 NOT_DONE = [path for path, shape in OURS.items() if isinstance(shape, shapes.UnsupportedKey)]
 
 
-def test_every_key_of_dockers_schema_is_read_or_named() -> None:
+def test_every_key_of_dockers_schema_is_supported_or_reported() -> None:
     schema = docker.schema()
     theirs = set(_paths_of_schema(schema, schema, ""))
     assert len(theirs) > 250
@@ -174,12 +174,12 @@ def test_every_key_of_dockers_schema_is_read_or_named() -> None:
     assert set(OURS) - theirs == {""}
 
 
-def test_the_old_way_to_name_what_is_external_is_read(folder) -> None:
+def test_legacy_external_name_syntax_is_supported(folder) -> None:
     write({"compose.yaml": one_service("volumes: ['data:/data']", "volumes: {data: {external: {name: old}}}")})
     assert assert_read_alike(PLAIN)["volumes"] == {"data": {"name": "old", "external": True}}
 
 
-def test_every_key_of_a_service_and_every_one_that_is_not_done_is_on_the_page() -> None:
+def test_every_service_key_and_unsupported_key_is_documented() -> None:
     page = Path(ROOT / "docs" / "reference" / "compose.md").read_text()
     names = {*keys.SERVICE, *(path.rpartition(".")[2] for path in NOT_DONE)}
     assert sorted(name for name in names if not re.search(rf"`{name}[`:.]", page)) == []

@@ -65,12 +65,12 @@ def check(items: list[str]) -> None:
     ] == []
 
 
-def test_each_word_is_what_it_is_for_kubectl():
+def test_scalars_are_parsed_as_kubectl_does():
     check(WORDS + TAGGED)
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_whatever_looks_like_a_number_is_what_it_is_for_kubectl(seed):
+def test_number_like_scalars_are_parsed_as_kubectl_does(seed):
     rng = random.Random(seed)
     words = ["".join(rng.choices("00112789+-._eExXoObBfF:", k=rng.randint(1, 7))) for _ in range(1500)]
     check([word for word in words if word != "-" and not word.endswith(":")])
@@ -89,11 +89,11 @@ def test_whatever_looks_like_a_number_is_what_it_is_for_kubectl(seed):
         "spec: >-\n  a\n  b\n",
     ],
 )
-def test_what_is_made_of_words_is_the_same_too(text):
+def test_merge_keys_map_keys_and_string_styles_match_kubectl(text):
     assert by_us(_HEAD + text) == by_kubectl(_HEAD + text)
 
 
-def test_text_that_we_write_is_text_for_kubectl():
+def test_strings_that_we_dump_stay_strings_for_kubectl():
     wanted = {
         "apiVersion": "x.io/v1",
         "kind": "Thing",

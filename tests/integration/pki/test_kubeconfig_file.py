@@ -74,7 +74,7 @@ def kubectl(path: Path, *words: str) -> str:
 
 
 @pytest.mark.parametrize("text", [KIND, INDENTED, BARE, COMMENT, JSON, WINDOWS, ""])
-def test_kubectl_finds_everything_that_was_there_and_keeps_its_current_context(text: str, tmp_path: Path) -> None:
+def test_merge_keeps_existing_entries_and_the_current_context(text: str, tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(text)
     file.chmod(0o640)
@@ -92,7 +92,7 @@ def test_kubectl_finds_everything_that_was_there_and_keeps_its_current_context(t
         assert file.stat().st_mode & 0o777 == 0o640 and added.others_read
 
 
-def test_comments_and_lines_of_others_stay(tmp_path: Path) -> None:
+def test_merge_keeps_comments_and_existing_lines(tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(KIND)
     kubeconfig.merge_into_file(file, ours())
@@ -100,7 +100,7 @@ def test_comments_and_lines_of_others_stay(tmp_path: Path) -> None:
     assert [line for line in KIND.splitlines() if line not in lines] == []
 
 
-def test_a_second_time_renews_ours_and_keeps_what_the_user_chose(tmp_path: Path) -> None:
+def test_second_merge_renews_our_entry_and_keeps_user_choices(tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(KIND)
     kubeconfig.merge_into_file(file, ours())
@@ -116,7 +116,7 @@ def test_a_second_time_renews_ours_and_keeps_what_the_user_chose(tmp_path: Path)
     assert next(each for each in after["contexts"] if each["name"] == "orchestr8")["context"]["namespace"] == "team"
 
 
-def test_another_cluster_and_another_person_get_names_of_their_own(tmp_path: Path) -> None:
+def test_other_clusters_and_users_get_distinct_context_names(tmp_path: Path) -> None:
     file = tmp_path / "config"
     kubeconfig.merge_into_file(file, ours())
     assert kubeconfig.merge_into_file(file, ours(authority=OTHER)).context == "orchestr8-2"
@@ -125,7 +125,7 @@ def test_another_cluster_and_another_person_get_names_of_their_own(tmp_path: Pat
     assert len(yaml.safe_load(file.read_text())["contexts"]) == 3
 
 
-def test_the_context_is_switched_only_from_a_cluster_that_this_one_has_replaced(tmp_path: Path) -> None:
+def test_context_switches_only_from_a_cluster_that_was_replaced(tmp_path: Path) -> None:
     file = tmp_path / "config"
     kubeconfig.merge_into_file(file, ours())
     elsewhere = kubeconfig.document(ca.create(NOW), certificates.admin(), ["https://10.9.9.9:6443"], NOW)
@@ -136,7 +136,7 @@ def test_the_context_is_switched_only_from_a_cluster_that_this_one_has_replaced(
 
 
 @pytest.mark.parametrize("text", ["", BARE])
-def test_the_current_context_of_a_later_file_stays(text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_current_context_of_a_later_file_is_kept(text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first, second = tmp_path / "config", tmp_path / "second"
     first.write_text(text)
     second.write_text(KIND)
@@ -145,7 +145,7 @@ def test_the_current_context_of_a_later_file_stays(text: str, tmp_path: Path, mo
     assert subprocess.check_output(["kubectl", "config", "current-context"], text=True) == "kind-kind\n"
 
 
-def test_another_persons_file_gets_no_key_but_an_existing_key_is_renewed(tmp_path: Path) -> None:
+def test_foreign_file_gets_no_new_key_but_an_existing_one_is_renewed(tmp_path: Path) -> None:
     file = tmp_path / "jo.yaml"
     kubeconfig.merge_into_file(file, ours(certificates.viewer("jo")))
     before = file.read_text()
@@ -165,7 +165,7 @@ def test_under_sudo_the_invoking_users_kubeconfig_is_their_own(monkeypatch: pyte
 
 
 @pytest.mark.parametrize("text", ["- a list", "clusters: {a: b}", "a: b: c", "{clusters: [}", "a: 1\n---\nb: 2\n"])
-def test_what_is_no_kubeconfig_is_left_alone(text: str, tmp_path: Path) -> None:
+def test_invalid_kubeconfig_is_left_unchanged(text: str, tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(text)
     with pytest.raises(ConfigError, match="was not changed"):
@@ -173,7 +173,7 @@ def test_what_is_no_kubeconfig_is_left_alone(text: str, tmp_path: Path) -> None:
     assert file.read_text() == text
 
 
-def test_a_file_of_our_cluster_alone_is_forgotten_and_no_other(tmp_path: Path) -> None:
+def test_removal_deletes_the_file_only_if_it_has_no_other_cluster(tmp_path: Path) -> None:
     alone, shared, theirs = (tmp_path / name for name in ("alone", "config", "theirs"))
     shared.write_text(KIND)
     theirs.write_text(KIND)
@@ -186,7 +186,7 @@ def test_a_file_of_our_cluster_alone_is_forgotten_and_no_other(tmp_path: Path) -
     assert not alone.exists() and shared.exists() and theirs.read_text() == KIND
 
 
-def test_a_link_stays_a_link(tmp_path: Path) -> None:
+def test_symlink_is_preserved(tmp_path: Path) -> None:
     file, link = tmp_path / "dotfiles", tmp_path / "config"
     file.write_text(KIND)
     link.symlink_to(file)
@@ -194,7 +194,7 @@ def test_a_link_stays_a_link(tmp_path: Path) -> None:
     assert link.is_symlink() and "orchestr8" in file.read_text()
 
 
-def test_of_several_paths_the_first_that_is_there_is_written_else_the_last(tmp_path: Path) -> None:
+def test_default_path_is_the_first_existing_file_or_else_the_last(tmp_path: Path) -> None:
     a, b = tmp_path / "a", tmp_path / "b"
     assert kubeconfig.default_path(f"{a}:{b}", tmp_path) == b
     b.touch()
@@ -204,7 +204,7 @@ def test_of_several_paths_the_first_that_is_there_is_written_else_the_last(tmp_p
     assert kubeconfig.default_path("", tmp_path) == tmp_path / ".kube" / "config"
 
 
-def test_however_a_file_is_written_nothing_of_it_is_lost() -> None:
+def test_merge_loses_nothing_in_any_yaml_style() -> None:
     rng = random.Random(8)
     own = ours()
     # keep it short: it is parsed many times

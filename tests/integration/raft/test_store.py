@@ -40,7 +40,7 @@ def followers(cluster: Cluster) -> list[str]:
 
 
 # -- writing -------------------------------------------------------------------------------------------------------
-async def test_a_write_on_any_master_is_seen_there_at_once_and_on_all_soon(autojump_clock: MockClock) -> None:
+async def test_write_is_visible_locally_at_once_and_on_all_masters_soon(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for place, name in enumerate(cluster.members, start=1):
             assert await cluster.propose(name, put(f"on-{name}")) == place
@@ -48,7 +48,7 @@ async def test_a_write_on_any_master_is_seen_there_at_once_and_on_all_soon(autoj
         await cluster.converge()
 
 
-async def test_a_refused_transaction_raises_what_the_state_machine_said(autojump_clock: MockClock) -> None:
+async def test_rejected_transaction_raises_the_state_machine_error(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.propose("m1", put("a"))
         for name in cluster.members:
@@ -58,7 +58,7 @@ async def test_a_refused_transaction_raises_what_the_state_machine_said(autojump
                 await cluster.propose(name, Txn(f"e-{name}", (Compare(Key("ConfigMap", "default", "a"), 0),), ()))
 
 
-async def test_writes_that_come_together_share_an_entry_and_a_disk_write(autojump_clock: MockClock) -> None:
+async def test_concurrent_writes_share_log_entries_and_disk_writes(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await cluster.converge()
@@ -72,7 +72,7 @@ async def test_writes_that_come_together_share_an_entry_and_a_disk_write(autojum
         assert cluster.disks[leader].appends - before <= 8
 
 
-async def test_a_write_during_the_loss_of_the_leader_succeeds_and_the_client_hears_nothing_of_it(
+async def test_writes_survive_a_leader_failure_transparently(
     autojump_clock: MockClock,
 ) -> None:
     async with running() as cluster:
@@ -88,7 +88,7 @@ async def test_a_write_during_the_loss_of_the_leader_succeeds_and_the_client_hea
         assert cluster.stores[survivor].revision == 21, "each was applied once"
 
 
-async def test_without_a_majority_a_write_ends_with_the_callers_deadline_and_says_what_is_known(
+async def test_write_without_a_majority_fails_by_the_deadline_with_its_outcome(
     autojump_clock: MockClock,
 ) -> None:
     async with running() as cluster:
@@ -103,7 +103,7 @@ async def test_without_a_majority_a_write_ends_with_the_callers_deadline_and_say
             await cluster.propose(others[1], put("nobody leads"), seconds=2.0)
 
 
-async def test_a_master_knows_how_old_its_state_may_be_whether_it_followed_or_led(autojump_clock: MockClock) -> None:
+async def test_leader_and_followers_report_time_since_last_contact(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await cluster.converge()
@@ -121,7 +121,7 @@ async def test_a_master_knows_how_old_its_state_may_be_whether_it_followed_or_le
         assert cluster.stores[leader].status().last_contact_seconds is None, "it has heard nobody since it started"
 
 
-async def test_the_same_request_sent_again_is_applied_once(autojump_clock: MockClock) -> None:
+async def test_retried_request_is_applied_once(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         first = await cluster.propose("m1", put("a", "x", request_id="same"))
         await cluster.kill(await cluster.wait_leader())
@@ -129,7 +129,7 @@ async def test_the_same_request_sent_again_is_applied_once(autojump_clock: MockC
         assert again == first
 
 
-async def test_above_the_bound_of_proposals_the_answer_is_immediate(autojump_clock: MockClock) -> None:
+async def test_proposals_above_the_limit_are_rejected_immediately(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         cluster.network.isolate(leader, cluster.members)
@@ -150,14 +150,14 @@ async def test_above_the_bound_of_proposals_the_answer_is_immediate(autojump_clo
         assert refused == [began] * 5
 
 
-async def test_a_transaction_that_is_too_large_is_refused_before_it_travels(autojump_clock: MockClock) -> None:
+async def test_oversized_transaction_is_rejected_before_sending(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         body = b'{"metadata":{"name":"a","namespace":"n"},"data":{"x":"%s"}}' % (b"x" * limits.TXN_BYTES)
         with pytest.raises(LimitExceeded):
             await cluster.propose("m1", Txn("big", (), (Put(Key("ConfigMap", "n", "a"), body),)))
 
 
-async def test_a_single_master_acknowledges_only_what_is_safe_on_its_disk(autojump_clock: MockClock) -> None:
+async def test_single_master_acknowledges_only_durable_writes(autojump_clock: MockClock) -> None:
     async with running(size=1) as cluster:
         for number in range(20):
             await cluster.propose("m1", put(f"n{number}"))
@@ -168,7 +168,7 @@ async def test_a_single_master_acknowledges_only_what_is_safe_on_its_disk(autoju
         assert all(has(cluster, "m1", f"n{number}") for number in range(20))
 
 
-async def test_after_a_power_cut_of_all_masters_every_acknowledged_write_is_there(autojump_clock: MockClock) -> None:
+async def test_acknowledged_writes_survive_a_power_cut_of_all_masters(autojump_clock: MockClock) -> None:
     async with running(seed=5) as cluster:
         acknowledged = []
 
@@ -190,7 +190,7 @@ async def test_after_a_power_cut_of_all_masters_every_acknowledged_write_is_ther
         assert all(has(cluster, "m1", name) for name in acknowledged)
 
 
-async def test_users_writes_wait_for_a_restore_and_its_swap_only_counts_meanwhile(autojump_clock: MockClock) -> None:
+async def test_restore_pauses_user_writes_and_swaps_only_while_paused(autojump_clock: MockClock) -> None:
     async with running() as cluster, trio.open_nursery() as nursery:
         await cluster.propose("m1", put("first"))
         restoring, writing = cluster.stores[followers(cluster)[0]], followers(cluster)[1]
@@ -212,7 +212,7 @@ async def test_users_writes_wait_for_a_restore_and_its_swap_only_counts_meanwhil
             await restoring.propose(SwapState("2", id, 1, ""))
 
 
-async def test_a_restore_whose_master_died_lets_writes_go_on(autojump_clock: MockClock) -> None:
+async def test_writes_resume_if_the_restoring_master_dies(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.propose("m1", put("first"))
         await cluster.stores[followers(cluster)[0]].write_pauses.begin(f"{PAUSING}1")
@@ -221,7 +221,7 @@ async def test_a_restore_whose_master_died_lets_writes_go_on(autojump_clock: Moc
 
 
 # -- reading -------------------------------------------------------------------------------------------------------
-async def test_a_read_barrier_on_any_master_shows_what_was_acknowledged_on_another(autojump_clock: MockClock) -> None:
+async def test_read_barrier_sees_writes_acknowledged_on_another_master(autojump_clock: MockClock) -> None:
     async with running(delay_seconds=(0.001, 0.05)) as cluster:
         for number in range(12):
             writer, reader = f"m{number % 3 + 1}", f"m{(number + 1) % 3 + 1}"
@@ -231,7 +231,7 @@ async def test_a_read_barrier_on_any_master_shows_what_was_acknowledged_on_anoth
             assert has(cluster, reader, f"n{number}")
 
 
-async def test_a_leader_that_was_cut_off_confirms_no_read(autojump_clock: MockClock) -> None:
+async def test_partitioned_leader_confirms_no_read(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         cluster.network.isolate(leader, cluster.members)
@@ -239,7 +239,7 @@ async def test_a_leader_that_was_cut_off_confirms_no_read(autojump_clock: MockCl
             await cluster.stores[leader].read_barrier()
 
 
-async def test_a_watch_sees_every_change_once_in_order_through_a_change_of_leader(autojump_clock: MockClock) -> None:
+async def test_watch_sees_every_change_once_in_order_across_a_failover(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
         watcher = followers(cluster)[0]
@@ -264,7 +264,7 @@ async def test_a_watch_sees_every_change_once_in_order_through_a_change_of_leade
         assert seen == list(range(1, 21))
 
 
-async def test_a_watch_from_a_forgotten_revision_is_expired(
+async def test_watch_from_a_compacted_revision_expires(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with running() as cluster:
@@ -279,7 +279,7 @@ async def test_a_watch_from_a_forgotten_revision_is_expired(
 
 
 # -- leadership ------------------------------------------------------------------------------------------------------
-async def test_leader_only_work_ends_with_the_tenure_and_its_late_writes_are_refused(autojump_clock: MockClock) -> None:
+async def test_leader_only_work_stops_with_the_term_and_late_writes_are_rejected(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         events: list[tuple[str, str, int]] = []
         tenures: dict[str, Leadership] = {}
@@ -317,7 +317,7 @@ async def test_leader_only_work_ends_with_the_tenure_and_its_late_writes_are_ref
             nursery.cancel_scope.cancel()
 
 
-async def test_a_planned_hand_over_costs_writers_little_time(autojump_clock: MockClock) -> None:
+async def test_leadership_transfer_barely_delays_writes(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         writer = followers(cluster)[0]
@@ -338,7 +338,7 @@ async def test_a_planned_hand_over_costs_writers_little_time(autojump_clock: Moc
         assert max(later - earlier for earlier, later in itertools.pairwise(times)) < 0.2
 
 
-async def test_when_the_leaders_process_dies_the_next_write_succeeds_within_a_second(autojump_clock: MockClock) -> None:
+async def test_writes_resume_within_a_second_of_a_leader_crash(autojump_clock: MockClock) -> None:
     for seed in range(5):
         async with running(seed=seed) as cluster:
             leader = await cluster.wait_leader()
@@ -350,7 +350,7 @@ async def test_when_the_leaders_process_dies_the_next_write_succeeds_within_a_se
             assert trio.current_time() - began < 1.0
 
 
-async def test_a_hand_over_without_anybody_to_take_over_keeps_the_leader(autojump_clock: MockClock) -> None:
+async def test_leadership_transfer_fails_without_a_live_follower(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await cluster.kill(*followers(cluster))
@@ -358,7 +358,7 @@ async def test_a_hand_over_without_anybody_to_take_over_keeps_the_leader(autojum
 
 
 # -- disks and snapshots ---------------------------------------------------------------------------------------------
-async def test_row_22_a_full_disk_acknowledges_nothing_and_heals_by_itself(autojump_clock: MockClock) -> None:
+async def test_row_22_full_disk_acknowledges_nothing_and_recovers(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await cluster.propose(leader, put("before"))
@@ -374,7 +374,7 @@ async def test_row_22_a_full_disk_acknowledges_nothing_and_heals_by_itself(autoj
         assert cluster.stores[leader].status().disk_error == ""
 
 
-async def test_an_only_master_whose_disk_hangs_answers_reads_and_keeps_no_writes_that_were_given_up(
+async def test_single_master_with_a_hung_disk_serves_reads_and_drops_abandoned_writes(
     autojump_clock: MockClock,
 ) -> None:
     async with running(size=1) as cluster:
@@ -389,7 +389,7 @@ async def test_an_only_master_whose_disk_hangs_answers_reads_and_keeps_no_writes
             assert await cluster.stores["m1"].read_barrier() == 1
 
 
-async def test_a_master_that_was_away_for_long_gets_the_snapshot(
+async def test_master_that_fell_far_behind_gets_a_snapshot(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "LOG_ENTRIES_BEFORE_SNAPSHOT", 40)
@@ -420,7 +420,7 @@ async def test_a_master_that_was_away_for_long_gets_the_snapshot(
 @pytest.mark.parametrize(
     ("roles", "identity"), [([NODES], "system:node:m2"), ([MASTERS], "system:master:m9"), ([], "")]
 )
-async def test_only_members_may_speak(roles: list[str], identity: str, autojump_clock: MockClock) -> None:
+async def test_only_members_can_use_raft_methods(roles: list[str], identity: str, autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         stranger = cluster.network.host("stranger", roles, "stranger:1", identity)
@@ -437,7 +437,7 @@ async def test_only_members_may_speak(roles: list[str], identity: str, autojump_
         assert cluster.stores[leader].status().term == term
 
 
-async def test_a_member_that_others_do_not_know_is_refused_and_harms_nobody(autojump_clock: MockClock) -> None:
+async def test_unknown_member_is_rejected_without_disruption(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.kill("m3")
         members, cluster.members = cluster.members, {**cluster.members, "m4": "m4:7443"}
@@ -450,7 +450,7 @@ async def test_a_member_that_others_do_not_know_is_refused_and_harms_nobody(auto
         await cluster.propose("m1", put("a"))
 
 
-async def test_settings_that_do_not_name_this_master_are_refused(autojump_clock: MockClock) -> None:
+async def test_settings_that_omit_this_master_are_rejected(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         host = cluster.network.host("x", [MASTERS], "x:1")
         with pytest.raises(ConfigError, match="not among the members"):
@@ -469,7 +469,7 @@ async def test_an_idle_store_writes_nothing(autojump_clock: MockClock) -> None:
         assert {name: disk.appends for name, disk in cluster.disks.items()} == before
 
 
-async def test_a_master_with_much_to_apply_sends_heartbeats_in_between(
+async def test_large_backlog_is_applied_in_bounded_steps(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with running() as cluster:
@@ -490,7 +490,7 @@ async def test_a_master_with_much_to_apply_sends_heartbeats_in_between(
         assert all(has(cluster, leader, f"n{number}") for number in range(60))
 
 
-async def test_a_slow_watcher_holds_one_batch_and_is_expired_when_the_history_went_on(
+async def test_slow_watcher_holds_one_batch_and_expires_when_history_moves_on(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "WATCH_BUFFER_CHANGES", 4)

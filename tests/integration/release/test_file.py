@@ -23,7 +23,7 @@ def release(tmp_path: Path) -> Path:
     return small_release(tmp_path / "release", "0.2.0")
 
 
-def test_a_file_says_what_it_is_and_unpacks_with_itself_inside(release, tmp_path):
+def test_release_has_a_manifest_and_unpacks_with_a_copy_of_itself(release, tmp_path):
     loaded = file.load(release, [keys.SigningKey.generate().public_key(), *TRUSTED])
     assert loaded.manifest == file.read_manifest(release)
     assert (loaded.manifest.version, loaded.manifest.upgrades_from) == ("0.2.0", "0.1.0")
@@ -35,7 +35,7 @@ def test_a_file_says_what_it_is_and_unpacks_with_itself_inside(release, tmp_path
     assert (folder / tree.FILE).read_bytes() == signed
 
 
-def test_no_byte_can_be_changed_cut_off_or_added(release):
+def test_modified_truncated_or_extended_file_is_rejected(release):
     whole = release.read_bytes()
     changed = [whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :] for at in range(len(whole))]
     for content in [*changed, *(whole[:at] for at in range(0, len(whole), 97)), whole[:-1], whole + b"\0"]:
@@ -44,12 +44,12 @@ def test_no_byte_can_be_changed_cut_off_or_added(release):
 
 
 @pytest.mark.parametrize("trusted", [[], [keys.SigningKey.generate().public_key()]], ids=["no key", "another key"])
-def test_the_key_inside_a_file_does_not_vouch_for_it(release, trusted):
+def test_embedded_key_is_not_trusted(release, trusted):
     with pytest.raises(BadRelease, match=r"not signed by a trusted key.*/etc/orchestr8/trusted-keys/"):
         file.load(release, trusted)
 
 
-def test_other_files_are_named_for_what_they_are(release):
+def test_text_mode_copy_and_non_release_file_get_specific_errors(release):
     release.write_bytes(release.read_bytes().replace(b"\n", b"\r\n"))
     with pytest.raises(BadRelease, match="copied as text"):
         file.read_manifest(release)
@@ -59,7 +59,7 @@ def test_other_files_are_named_for_what_they_are(release):
 
 
 @pytest.mark.parametrize("version", ["../x", "0.1/..", "current", "0.1+$(id)", "0.1\n", ""])
-def test_a_version_is_fit_to_name_a_folder(tmp_path, version):
+def test_version_must_be_a_safe_directory_name(tmp_path, version):
     with pytest.raises(BadRelease, match="version"):
         small_release(tmp_path / "release", version)
 
@@ -91,7 +91,7 @@ def _archive_of(*members: tuple[str, bytes]) -> Tarball:
         Tarball(b"no gzip", 0),
     ],
 )
-def test_an_odd_archive_is_refused_and_writes_nothing_outside(tmp_path, packed, monkeypatch):
+def test_malicious_archive_is_rejected_and_writes_nothing_outside(tmp_path, packed, monkeypatch):
     monkeypatch.setattr(archive, "MAX_FILES", 3)
     (folder := tmp_path / "tree").mkdir()
     with pytest.raises(BadRelease):
@@ -100,18 +100,18 @@ def test_an_odd_archive_is_refused_and_writes_nothing_outside(tmp_path, packed, 
     assert all(path.stat().st_size == 0 and not path.is_symlink() for path in folder.iterdir())
 
 
-def test_nothing_in_an_archive_tells_when_or_by_which_python_it_was_packed():
+def test_archive_has_no_timestamp_or_platform_metadata():
     head = bytes.fromhex("1f8b 0800 00000000 00ff")  # no file name, timestamp or operating system
     part = pack_part({"a": Entry(b"b")})
     assert join_parts([part]).content.split(head)[0::2] == [b"", archive.compressed(bytes(1024))[len(head) :]]
 
 
-def test_no_file_gets_more_rights_than_to_be_read_and_run(tmp_path):
+def test_unpacked_permissions_are_limited_to_755(tmp_path):
     archive.unpack(_archive_of(("a", tarfile.REGTYPE)), tmp_path)
     assert (tmp_path / "a").stat().st_mode & 0o7777 == 0o755
 
 
-def test_keys_are_those_of_openssl(tmp_path):
+def test_keys_are_compatible_with_openssl(tmp_path):
     private, trusted = tmp_path / "private.pem", tmp_path / "trusted"
     assert keys.trusted_keys(trusted) == []
     trusted.mkdir()
@@ -128,5 +128,5 @@ def test_keys_are_those_of_openssl(tmp_path):
         keys.SigningKey.read(trusted / "theirs.pem")
 
 
-def test_a_clone_has_no_tree():
+def test_source_checkout_has_no_release_tree():
     assert (tree.running_tree(), tree.running_file()) == (None, None)

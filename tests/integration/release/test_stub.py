@@ -33,7 +33,7 @@ def cached(tmp_path: Path) -> list[str]:
     return sorted(name.partition("-")[0] for name in os.listdir(tmp_path / "a cache/orchestr8"))
 
 
-def test_it_unpacks_once_and_passes_its_words_on(run, tmp_path):
+def test_stub_unpacks_once_and_passes_its_arguments_through(run, tmp_path):
     release = small_release(tmp_path / "a release", "0.2.0")
     done = run(release, "a  b", "$c")
     assert done.stdout == "0.2.0 a  b $c\n"
@@ -46,7 +46,7 @@ def test_it_unpacks_once_and_passes_its_words_on(run, tmp_path):
     assert run(release).returncode == 7
 
 
-def test_a_tree_that_it_has_not_put_there_is_not_run(run, tmp_path):
+def test_foreign_tree_in_the_cache_is_not_run(run, tmp_path):
     release = small_release(tmp_path / "release", "0.2.0")
     run(release)
     (tree,) = (tmp_path / "a cache/orchestr8").iterdir()
@@ -63,7 +63,7 @@ def test_the_cache_keeps_three_versions(run, tmp_path):
     assert cached(tmp_path) == ["0.3", "0.4", "0.5"]
 
 
-def test_what_cannot_run_says_why_and_leaves_nothing(run, tmp_path):
+def test_unrunnable_file_reports_why_and_leaves_no_cache_entry(run, tmp_path):
     release = small_release(tmp_path / "release", "0.2.0")
     with release.open("rb") as piped:
         said = {"from a pipe": run(stdin=piped)}

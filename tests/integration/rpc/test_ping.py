@@ -22,7 +22,7 @@ trio.run(twice)
 
 
 @pytest.mark.parametrize("ip", ["127.0.0.1", "::1"])
-async def test_a_kernel_answers_whatever_runs_on_it(ip: str) -> None:
+async def test_loopback_is_reachable(ip: str) -> None:
     assert await is_reachable(ip)
 
 
@@ -34,14 +34,14 @@ async def test_a_kernel_answers_whatever_runs_on_it(ip: str) -> None:
         (["169.254.169.254", "127.0.0.1", "::1", "host.example.com"], ""),
     ],
 )
-def test_a_node_is_looked_for_only_where_another_host_can_be(reported: list[str], ip: str) -> None:
+def test_node_is_never_probed_at_a_loopback_or_link_local_address(reported: list[str], ip: str) -> None:
     """An address that a node reports must not point other hosts at their own services or at cloud metadata."""
     addresses = tuple(NodeAddress(type="InternalIP", address=each) for each in reported)
     outside = NodeAddress(type="ExternalIP", address="192.0.2.9")
     assert reachable_address(Node(status=NodeStatus(addresses=(outside, *addresses)))) == ip
 
 
-def test_a_host_that_cannot_be_reached_does_not_answer() -> None:
+def test_unroutable_host_or_socket_failure_counts_as_unreachable() -> None:
     """Probe from a network namespace without links, the second time without being able to open a socket."""
     done = subprocess.run(["unshare", "--net", sys.executable, "-c", ALONE], capture_output=True, text=True, check=True)
     assert done.stdout == "False False\n"

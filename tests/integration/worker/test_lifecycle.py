@@ -23,14 +23,14 @@ def systemctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str) -> Pat
 @pytest.mark.parametrize(
     ("says", "stops"), [("stopping", True), ("running", False), ("degraded", False), ("offline", False)]
 )
-async def test_systemd_says_whether_the_host_shuts_down(
+async def test_systemd_reports_whether_the_host_is_shutting_down(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str, stops: bool
 ) -> None:
     systemd = systemctl(tmp_path, monkeypatch, says)
     assert await lifecycle.is_host_shutting_down(tmp_path / "run", systemd) is stops
 
 
-async def test_without_systemd_a_mark_says_it(tmp_path: Path) -> None:
+async def test_marker_file_signals_shutdown_without_systemd(tmp_path: Path) -> None:
     nowhere = tmp_path / "none"
     assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere)
     lifecycle.mark_shutdown(tmp_path)
@@ -39,12 +39,14 @@ async def test_without_systemd_a_mark_says_it(tmp_path: Path) -> None:
         assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere), "the mark of the last boot is forgotten"
 
 
-async def test_a_systemd_that_does_not_answer_stops_no_pods(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unavailable_systemctl_does_not_count_as_shutdown(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "empty"))
     assert not await lifecycle.is_host_shutting_down(tmp_path / "run", tmp_path)
 
 
-def test_a_second_worker_is_refused_and_the_first_is_known_by_its_pid(tmp_path: Path) -> None:
+def test_lock_rejects_a_second_worker_and_records_the_pid(tmp_path: Path) -> None:
     assert lifecycle.running_pid(tmp_path) == 0
     with lifecycle.worker_lock(tmp_path):
         assert lifecycle.running_pid(tmp_path) == os.getpid()

@@ -85,14 +85,14 @@ RIGHT = {
 
 
 @pytest.mark.parametrize("what", WRONG)
-def test_it_finds(what: str) -> None:
+def test_invalid_history_is_rejected(what: str) -> None:
     verdict = check(WRONG[what])
     assert verdict.outcome == "violated"
     assert "> [" in verdict.story and verdict.key == "k"
 
 
 @pytest.mark.parametrize("what", RIGHT)
-def test_it_accepts(what: str) -> None:
+def test_valid_history_is_accepted(what: str) -> None:
     assert check(RIGHT[what]).holds, check(RIGHT[what]).story
 
 
@@ -101,7 +101,7 @@ def test_one_bad_key_among_good_ones_is_found() -> None:
     assert check(good + WRONG["a stale read"]).key == "k"
 
 
-def test_a_search_that_does_not_end_is_no_pass() -> None:
+def test_search_that_hits_the_step_limit_does_not_pass() -> None:
     many = [write(-2, -1, "first", 1)] + [op("cas", 0, value=f"v{number}", expected=number) for number in range(1, 40)]
     verdict = check([*many, read(50, 51, "other", 99)], steps_max=1_000)
     assert verdict.outcome == "gave up"
@@ -149,7 +149,7 @@ def test_every_history_of_a_real_register_is_accepted(seed: int, calls: int) -> 
 
 @settings(max_examples=100, deadline=None)
 @given(st.integers(0, 10**9))
-def test_a_read_from_the_past_is_found_in_a_long_history(seed: int) -> None:
+def test_stale_read_is_detected_in_a_long_history(seed: int) -> None:
     ops = register_history(Random(seed), 60)
     end = max(op.ended for op in ops if op.ended < math.inf)
     late = [write(end + 1, end + 2, "last", 1_000), read(end + 3, end + 4, "last", 1_000)]
@@ -159,6 +159,6 @@ def test_a_read_from_the_past_is_found_in_a_long_history(seed: int) -> None:
         assert check([*ops, *late, read(end + 5, end + 6, old.value, old.revision or 0)]).outcome == "violated"
 
 
-def test_histories_travel_as_lines() -> None:
+def test_history_round_trips_through_json_lines() -> None:
     ops = WRONG["a double apply of an unanswered write"]
     assert load(dump(ops)) == ops

@@ -128,7 +128,7 @@ async def restore(world: World, kept: State) -> None:
     await put_in_place(world.stores()[0], dump, saved, NameGenerator(world.random), tell)
 
 
-async def test_both_are_trusted_until_the_old_one_is_dropped(autojump_clock: MockClock) -> None:
+async def test_both_cas_are_trusted_until_the_old_one_is_dropped(autojump_clock: MockClock) -> None:
     async with world_of(1) as world:
         await with_pods(world)
         lasting = {"name": "robot", "annotations": {"kubernetes.io/service-account.name": "default"}}
@@ -172,7 +172,7 @@ async def test_both_are_trusted_until_the_old_one_is_dropped(autojump_clock: Moc
 
 
 @pytest.mark.parametrize("step", [Step.TRUST, Step.SIGN, Step.SERVE])
-async def test_a_leader_that_dies_at_any_step_does_not_stop_it(autojump_clock: MockClock, step: Step) -> None:
+async def test_rotation_survives_a_leader_crash_at_any_step(autojump_clock: MockClock, step: Step) -> None:
     """At the TRUST step, the leader crashes while it holds the only copy of the new key."""
     async with world_of(2, workers=1) as world:
         await until(lambda: any(each.is_ready for each in world.stores()[0].view().list(Node)))
@@ -194,7 +194,7 @@ async def test_a_leader_that_dies_at_any_step_does_not_stop_it(autojump_clock: M
         assert newest != authority().fingerprint and (newest == first) == (step != Step.TRUST)
 
 
-async def test_the_old_ca_waits_for_every_host_that_is_not_shut_out(autojump_clock: MockClock) -> None:
+async def test_rotation_waits_for_every_host_that_is_not_excluded(autojump_clock: MockClock) -> None:
     async with world_of(3) as world:
         await with_pods(world)
         await world.workers["w1"].kill()
@@ -213,7 +213,7 @@ async def test_the_old_ca_waits_for_every_host_that_is_not_shut_out(autojump_clo
         assert (await rotation_when(world, lambda each: each["finished"]))["shutOut"] == ["w2"]
 
 
-async def test_a_master_without_the_new_key_fetches_it_and_a_second_rotation_follows(autojump_clock: MockClock) -> None:
+async def test_master_fetches_a_missing_key_and_a_second_rotation_succeeds(autojump_clock: MockClock) -> None:
     async with world_of(4, workers=0) as world:
         await until(lambda: world.stores()[0].view().get(ConfigMap, "kube-system", "kube-root-ca.crt"))
         await done(world, "POST", f"{CERTIFICATES}/rotate")
@@ -251,7 +251,7 @@ async def test_a_restored_backup_undoes_neither_a_rotation_nor_a_revocation(auto
         }
 
 
-async def test_a_node_of_an_older_version_is_named_and_nothing_starts(
+async def test_rotation_is_rejected_while_a_node_runs_an_older_version(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(agent, "NodeTrust", lambda *_: type("Without", (), {"service": RpcService()}))
@@ -262,7 +262,7 @@ async def test_a_node_of_an_older_version_is_named_and_nothing_starts(
         assert trust_record.read(world.stores()[0].view()).rotation is None
 
 
-async def test_a_persons_access_ends_at_once_and_a_new_certificate_works(autojump_clock: MockClock) -> None:
+async def test_revocation_is_immediate_and_a_new_certificate_works(autojump_clock: MockClock) -> None:
     async with world_of(7, workers=1) as world:
         await with_pods(world)
         await done(world, "POST", f"{RBAC}/clusterrolebindings", binding("shared", "jo", "ann"))

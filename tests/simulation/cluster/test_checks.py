@@ -34,7 +34,7 @@ async def test_a_pod_that_runs_twice_is_found(autojump_clock: MockClock) -> None
         assert await checks.no_pod_on_two_nodes(world)
 
 
-async def test_a_number_of_a_stateful_set_that_runs_twice_is_found(autojump_clock: MockClock) -> None:
+async def test_duplicate_stateful_set_ordinal_is_found(autojump_clock: MockClock) -> None:
     async with world_of(1) as world:
         client = Client(world)
         await client.create(stateful_set(checks.ORDERED, 1))
@@ -51,7 +51,7 @@ async def test_a_number_of_a_stateful_set_that_runs_twice_is_found(autojump_cloc
         assert await checks.no_name_twice(world)
 
 
-async def test_an_address_that_two_pods_have_is_found(autojump_clock: MockClock) -> None:
+async def test_duplicate_pod_ip_is_found(autojump_clock: MockClock) -> None:
     async with world_of(1) as world:
         client = Client(world)
         await client.create(deployment("web", 4))
@@ -105,7 +105,7 @@ async def test_a_container_without_a_pod_is_found(autojump_clock: MockClock) -> 
         assert [line for line in await checks.converged(world) if "which no pod owns" in line]
 
 
-async def test_a_violation_tells_how_to_replay_it(autojump_clock: MockClock) -> None:
+async def test_violation_includes_the_replay_command(autojump_clock: MockClock) -> None:
     async with world_of(7) as world:
         with pytest.raises(Violation, match=r"python -m tests\.simulation cluster 7 --story"):
             _raise(world, ["something is wrong"])

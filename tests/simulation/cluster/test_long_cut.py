@@ -14,7 +14,7 @@ from tests.simulation.cluster.world import world_of
 _CUT_SECONDS = 600.0
 
 
-async def test_ten_minutes_alone(autojump_clock: MockClock) -> None:
+async def test_worker_survives_a_ten_minute_partition(autojump_clock: MockClock) -> None:
     async with world_of(5, workers=3) as world:
         client = Client(world)
         for wanted in (deployment("web", 3), service("web"), stateful_set(checks.ORDERED, 3)):

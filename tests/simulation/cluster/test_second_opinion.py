@@ -25,7 +25,7 @@ async def _call(step: Callable[[], Awaitable[None] | None]) -> None:
         await waits
 
 
-async def test_starved_and_killed_workers_keep_their_pods_until_the_power_goes(
+async def test_starved_or_killed_worker_keeps_its_pods_until_power_loss(
     autojump_clock: MockClock,
 ) -> None:
     async with world_of(7, workers=3) as world:

@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parents[3]
 SEEDS = int(os.environ.get("O8_CLUSTER_SEEDS", "6"))
 
 
-def test_clusters_come_through() -> None:
+def test_cluster_invariants_hold_under_random_faults() -> None:
     all_found = parallel.Found()
     for findings in parallel.run_many("cluster", range(SEEDS), parallel.cores()):
         all_found.add(findings)
@@ -26,7 +26,7 @@ def test_clusters_come_through() -> None:
     assert not figures["faults: gave up"], "some histories were too tangled to be judged"
 
 
-def test_one_seed_gives_one_life_in_every_process() -> None:
+def test_cluster_simulation_is_deterministic_across_processes() -> None:
     """Different string hash seeds show that nothing depends on set iteration order."""
     assert _life(seed=3, hash_seed="1") == _life(seed=3, hash_seed="2")
 

@@ -88,7 +88,7 @@ async def upgrading(masters: int = 3, older: tuple[str, ...] = ()) -> AsyncItera
         nursery.cancel_scope.cancel()
 
 
-async def test_it_ends_although_the_leader_dies_for_good_and_its_pods_stay(autojump_clock: MockClock) -> None:
+async def test_upgrade_survives_leader_loss_without_restarting_pods(autojump_clock: MockClock) -> None:
     async with upgrading(masters=5) as cluster:
         world = cluster.world
         await Client(world).create(stateful_set(checks.ORDERED, 2))
@@ -109,7 +109,7 @@ async def test_it_ends_although_the_leader_dies_for_good_and_its_pods_stay(autoj
         assert pods == {pod.metadata.uid: pod.status.container_statuses for pod in world.stores()[0].view().list(Pod)}
 
 
-async def test_a_single_master_confirms_itself_pauses_and_goes_back(autojump_clock: MockClock) -> None:
+async def test_single_master_upgrade_resumes_pauses_and_rolls_back(autojump_clock: MockClock) -> None:
     async with upgrading(masters=1) as cluster:
         cluster.hosts["w2"].is_full = True
         await cluster.start()
@@ -131,7 +131,7 @@ async def test_a_single_master_confirms_itself_pauses_and_goes_back(autojump_clo
         assert [host.history for host in cluster.hosts.values()] == [[OLD, NEW, OLD], [OLD, NEW, OLD], [OLD]]
 
 
-async def test_older_hosts_strangers_and_bad_parameters_change_nothing(autojump_clock: MockClock) -> None:
+async def test_upgrade_rejects_old_hosts_unauthorised_users_and_bad_parameters(autojump_clock: MockClock) -> None:
     async with upgrading(older=("m1", "w2")) as cluster:
         for answer in (await cluster.ask("GET", "hosts"), await cluster.start()):
             assert answer["byHand"] == ["m1", "w2"]

@@ -12,7 +12,7 @@ from tests.simulation.raft.disk import SimDisk
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_two_that_join_at_once_take_one_copy_each(autojump_clock: MockClock, seed: int) -> None:
+async def test_masters_that_join_concurrently_each_sync_once(autojump_clock: MockClock, seed: int) -> None:
     """The first to join still lists the other as invited. That must not make the other discard its data."""
     async with running(size=1, seed=seed) as cluster:
         leader = cluster.stores[await cluster.wait_leader()]
@@ -29,7 +29,7 @@ async def test_two_that_join_at_once_take_one_copy_each(autojump_clock: MockCloc
         assert not leader.status().stale_disks
 
 
-async def test_what_a_replaced_master_acknowledges_does_not_count_for_its_successor(autojump_clock: MockClock) -> None:
+async def test_acks_of_a_replaced_master_do_not_promote_its_successor(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         name = await cluster.wait_leader()
         leader = cluster.stores[name]
@@ -42,7 +42,7 @@ async def test_what_a_replaced_master_acknowledges_does_not_count_for_its_succes
         assert leader.members().learners == (replaced,)
 
 
-async def test_one_that_lags_behind_does_not_remind_a_successor_of_its_former_log(autojump_clock: MockClock) -> None:
+async def test_lagging_master_does_not_mark_a_new_incarnation_as_stale(autojump_clock: MockClock) -> None:
     async with running(size=5) as cluster:
         lost = await cluster.wait_leader()
         await cluster.propose(lost, put("before"))

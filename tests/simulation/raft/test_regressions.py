@@ -43,7 +43,7 @@ def small_logs(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("small_logs")
-async def test_a_full_disk_refuses_a_snapshot_and_does_not_end_the_master(autojump_clock: MockClock) -> None:
+async def test_full_disk_during_snapshot_transfer_does_not_crash_the_master(autojump_clock: MockClock) -> None:
     """Store seed 49: ENOSPC while receiving a snapshot propagated through the RPC server and crashed the master."""
     async with running() as cluster:
         leader = await cluster.wait_leader()
@@ -61,7 +61,7 @@ async def test_a_full_disk_refuses_a_snapshot_and_does_not_end_the_master(autoju
         assert cluster.stores[behind].revision == 40
 
 
-def test_a_master_that_has_not_come_yet_is_not_promoted() -> None:
+def test_invited_master_is_not_promoted_before_it_joins() -> None:
     """Store seed 54: the only remaining master promoted an invited member as soon as it was reachable.
 
     That member had acknowledged nothing, so the master permanently lost the quorum that it needed to admit it.
@@ -79,7 +79,7 @@ def test_a_master_that_has_not_come_yet_is_not_promoted() -> None:
         apply_change(come, PromoteMember("m2"), ReplicationState("m1", frozenset({"m2"}), {}))
 
 
-async def test_a_write_at_a_removed_master_says_that_it_cannot_be_done_here(autojump_clock: MockClock) -> None:
+async def test_write_to_a_removed_master_fails_as_unavailable(autojump_clock: MockClock) -> None:
     """Store seed 68: the leader's Forbidden error for the removed master was passed on to the client."""
     async with running() as cluster:
         leader = await cluster.wait_leader()
@@ -90,7 +90,7 @@ async def test_a_write_at_a_removed_master_says_that_it_cannot_be_done_here(auto
                 await cluster.stores[gone].propose(put(f"w{number}"))
 
 
-async def test_the_only_voter_sleeps_while_it_cannot_write(
+async def test_sole_voter_does_not_spin_on_a_full_disk(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Store seed 300: a sole voter with learners busy-looped while its journal was not synced.
@@ -118,7 +118,7 @@ async def test_the_only_voter_sleeps_while_it_cannot_write(
         await cluster.converge()
 
 
-async def test_a_message_that_comes_after_the_disk_failed_does_not_matter(
+async def test_message_after_a_failed_fsync_does_not_crash_the_master(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Store seed 432: a peer's message triggered another round while the master was handling a failed fsync.
@@ -143,7 +143,7 @@ async def test_a_message_that_comes_after_the_disk_failed_does_not_matter(
         await cluster.converge()
 
 
-def test_who_is_removed_by_what_may_yet_be_overruled_is_listened_to() -> None:
+def test_member_is_accepted_until_its_removal_is_committed() -> None:
     """Replica seed 1752: a partitioned leader had removed a master only in its own log.
 
     That master was then elected, and the old leader rejected it for its entire term.
@@ -157,7 +157,7 @@ def test_who_is_removed_by_what_may_yet_be_overruled_is_listened_to() -> None:
     assert members_to_contact(own, now).voters == ("a", "b", "c")
 
 
-def test_a_voter_campaigns_until_its_removal_is_sure() -> None:
+def test_voter_may_campaign_until_its_removal_is_committed() -> None:
     """Replica seed 1881: one of two voters was removed, and the other lost that entry in a crash.
 
     The remaining voter needed the vote of the removed one, which had the longer log but no longer acted as a voter.
@@ -174,7 +174,7 @@ def test_a_voter_campaigns_until_its_removal_is_sure() -> None:
 
 
 @pytest.mark.parametrize(("yes", "leads"), [("d", False), ("b", False), ("bd", True)])
-def test_a_voter_on_its_way_out_does_not_count_itself(yes: str, leads: bool) -> None:
+def test_voter_being_demoted_does_not_count_its_own_vote(yes: str, leads: bool) -> None:
     """Replica seed 12292: two leaders were active at the same time.
 
     Of three voters, c was demoted. b and d committed that change, and b then removed d and continued alone. c did not
@@ -208,7 +208,7 @@ def test_a_voter_on_its_way_out_does_not_count_itself(yes: str, leads: bool) -> 
     assert replica.leads is leads
 
 
-def test_the_word_of_a_former_self_is_not_taken_for_that_of_who_replaced_it() -> None:
+def test_ack_from_a_previous_incarnation_is_ignored() -> None:
     """A master that was replaced while the cluster was being re-created was still connected.
 
     Its acknowledgement was credited to its successor, which was promoted with an empty log and then reported as having
@@ -235,7 +235,7 @@ def test_the_word_of_a_former_self_is_not_taken_for_that_of_who_replaced_it() ->
     assert replica.core.match_index("c") == replica.journal.last_index
 
 
-async def test_two_empty_masters_found_no_second_cluster_while_the_third_answers(autojump_clock: MockClock) -> None:
+async def test_two_empty_masters_do_not_bootstrap_while_the_third_responds(autojump_clock: MockClock) -> None:
     """Store seed 11: the two empty masters formed a majority without asking the master that had the data."""
     async with running() as cluster:
         await cluster.wait_leader()

@@ -30,7 +30,7 @@ def _writes(cluster: Cluster, name: str) -> int:
 
 
 @pytest.mark.parametrize("seed", range(8))
-async def test_one_that_forgot_what_it_acknowledged_helps_nobody_who_lacks_it(
+async def test_rolled_back_master_does_not_elect_a_leader_that_lacks_writes(
     autojump_clock: MockClock, seed: int
 ) -> None:
     async with running(seed=seed) as cluster:
@@ -65,7 +65,7 @@ async def test_one_that_forgot_what_it_acknowledged_helps_nobody_who_lacks_it(
             assert (stale_disk.name, stale_disk.is_behind) == (old, False)
 
 
-async def test_a_log_with_writes_that_the_others_lost_is_kept_whole(autojump_clock: MockClock) -> None:
+async def test_log_with_writes_lost_by_the_majority_is_preserved(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await _write(cluster, await cluster.wait_leader(), 0, 5)
         newest, *old = cluster.members

@@ -18,7 +18,7 @@ from tests.simulation.raft.stores import run
 SEEDS = int(os.environ.get("O8_STORE_SEEDS", "40"))
 
 
-def test_clients_see_one_store() -> None:
+def test_store_is_linearizable_under_random_faults() -> None:
     all_found = parallel.Found()
     for findings in parallel.run_many("store", range(SEEDS), parallel.cores()):
         all_found.add(findings)
@@ -31,7 +31,7 @@ def test_clients_see_one_store() -> None:
     assert len(hit) >= 8, f"only {hit} of the fault points were reached"
 
 
-def test_a_seed_gives_the_same_life_in_every_process() -> None:
+def test_store_simulation_is_deterministic_across_processes() -> None:
     script = "from tests.simulation.raft.stores import run; print(run(3).trace)"
     traces = {
         subprocess.run(
@@ -61,7 +61,7 @@ BROKEN = [
 
 
 @pytest.mark.parametrize(("owner", "name", "broken", "words"), BROKEN, ids=[case[1] for case in BROKEN])
-def test_a_broken_promise_is_noticed(
+def test_store_simulation_detects_an_injected_bug(
     monkeypatch: pytest.MonkeyPatch, owner: type, name: str, broken: Callable[..., object], words: str
 ) -> None:
     monkeypatch.setattr(owner, name, broken)

@@ -66,19 +66,19 @@ def search(world: type[World], faults: Faults | None, first: int, what: str) -> 
 
 
 @pytest.mark.parametrize(("world", "faults", "first", "what"), CASES, ids=[case[0].__name__ for case in CASES])
-def test_without_the_protection_a_history_fails(
+def test_replica_simulation_detects_an_injected_bug(
     world: type[World], faults: Faults | None, first: int, what: str
 ) -> None:
     assert search(world, faults, first, what), "the simulation does not notice any more"
 
 
 @pytest.mark.parametrize("faults", [_VOTES, _POWER_CUTS, _LOSSES], ids=["votes", "power cuts", "losses"])
-def test_with_all_protections_the_same_faults_do_no_harm(faults: Faults) -> None:
+def test_correct_replica_survives_the_same_faults(faults: Faults) -> None:
     for seed in range(12):
         run(seed, World, faults)
 
 
-def test_a_failure_tells_the_story_and_how_to_replay_it() -> None:
+def test_failure_includes_the_event_log_and_replay_command() -> None:
     with pytest.raises(AssertionError) as caught:
         run(0, broken.WithTwoClaims)
     story = "\n".join(caught.value.__notes__)

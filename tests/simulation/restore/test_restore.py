@@ -25,7 +25,7 @@ def test_a_restore_is_complete_or_has_changed_nothing(seed: int) -> None:
     assert len(seen.acknowledged) >= 20
 
 
-def test_the_seeds_hold_restores_of_both_ends_and_many_deaths() -> None:
+def test_seeds_cover_both_outcomes_and_many_crashes() -> None:
     lives = [life(seed) for seed in range(12)]
     assert {seen.complete for seen in lives} == {True, False}
     assert sum(seen.kills for seen in lives) >= 12
@@ -64,6 +64,8 @@ AFTER = limits.RESTORE_REVISIONS + 7
         (Seen("done"), {"old": 1, "x": 3}, AFTER, "nobody wrote"),
     ],
 )
-def test_the_judge_finds(seen: Seen, restored: dict[str, int], revision: int, complaint: str) -> None:
+def test_checker_detects_an_inconsistent_restore(
+    seen: Seen, restored: dict[str, int], revision: int, complaint: str
+) -> None:
     with pytest.raises(Violation, match=complaint):
         judge(seen, restored, {"old": 1}, revision)

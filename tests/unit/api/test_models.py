@@ -129,6 +129,6 @@ def test_required_fields_are_written_even_when_empty() -> None:
     assert msgspec.json.encode(EventSource()) == b"{}"
 
 
-def test_no_kind_joins_a_feature_level_that_was_released() -> None:
+def test_no_kind_is_added_to_a_released_feature_level() -> None:
     """A released master at that level would reject what the other masters apply. A new kind needs a new ``level``."""
     assert Counter(kind.level for kind in kinds.KINDS if kind.level <= 1) == {0: 16, 1: 38}

@@ -40,7 +40,7 @@ def differences(where: str, ours: dict[str, Any], theirs: dict[str, Any]) -> lis
 
 
 @pytest.mark.parametrize(("group", "version"), openapi.group_versions())
-def test_fields_merge_as_kubernetes_schemas_say(group: str, version: str) -> None:
+def test_merge_annotations_match_the_kubernetes_schemas(group: str, version: str) -> None:
     mismatches: list[str] = []
     for name, schema in openapi.document(group, version)["components"]["schemas"].items():
         if name.startswith(OURS):
@@ -62,7 +62,7 @@ def test_fields_merge_as_kubernetes_schemas_say(group: str, version: str) -> Non
     assert not mismatches, "\n".join(mismatches)
 
 
-def test_a_wrong_note_is_noticed() -> None:
+def test_wrong_annotation_is_detected() -> None:
     theirs = official()["io.k8s.api.core.v1.PodSpec"]["properties"]["volumes"]
     assert differences("PodSpec.volumes", {**theirs, "x-kubernetes-patch-strategy": "merge"}, theirs) == [
         "PodSpec.volumes: strategy is 'merge' here, in Kubernetes 'merge,retainKeys'"

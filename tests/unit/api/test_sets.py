@@ -126,7 +126,7 @@ def test_defaults(kind: str, fields: dict[str, Any], expected: dict[str, Any]) -
         ("DaemonSet", "spec.template.spec.restartPolicy", "Never", "spec.template.spec.restartPolicy", "Unsupported"),
     ],
 )
-def test_what_is_refused(kind: str, path: str, value: Any, field: str, message: str) -> None:
+def test_validation_error_names_the_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
     (cause,) = validate_create(changed(kind, path, value))
     assert cause.field == field
     assert message in cause.message
@@ -136,7 +136,7 @@ def test_what_is_refused(kind: str, path: str, value: Any, field: str, message: 
     ("kind", "path", "value"),
     [("DaemonSet", "spec.selector.matchLabels", {"app": "web", "tier": "x"}), ("RuntimeClass", "handler", "runc")],
 )
-def test_what_may_not_change(kind: str, path: str, value: Any) -> None:
+def test_immutable_fields_cannot_change(kind: str, path: str, value: Any) -> None:
     assert path.startswith(tuple(cause.field for cause in validate_update(good(kind), changed(kind, path, value))))
 
 
@@ -193,7 +193,7 @@ def test_what_may_not_change(kind: str, path: str, value: Any) -> None:
         ),
     ],
 )
-def test_what_tables_show(kind: str, fields: dict[str, Any], expected: dict[str, Cell]) -> None:
+def test_table_columns(kind: str, fields: dict[str, Any], expected: dict[str, Cell]) -> None:
     cells = kinds.by_name(kind).row(codec.from_builtins(kind, {"metadata": {"name": "x"}, **fields}), NOW)
     shown = dict(zip((column.name for column in kinds.by_name(kind).columns), cells, strict=True))
     assert {name: shown[name] for name in expected} == expected

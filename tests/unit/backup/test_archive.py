@@ -26,7 +26,7 @@ def scratch(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("scratch") / "damaged.o8b"
 
 
-def test_what_was_written_is_what_is_read(path: Path) -> None:
+def test_archive_round_trips(path: Path) -> None:
     verified, state = archive.load(path, [OTHER_KEY, KEY])
     assert (verified.header, verified.contents) == (build.header(build.state()), build.contents())
     assert (verified.digest, verified.objects) == (build.state().digest(), 4)
@@ -34,20 +34,20 @@ def test_what_was_written_is_what_is_read(path: Path) -> None:
     assert list(archive.chunks(path, [KEY])) == list(build.state().dump_for_backup())
 
 
-def test_the_file_is_named_after_time_and_revision_and_readable_by_its_owner_only(path: Path) -> None:
+def test_file_is_private_and_named_after_time_and_revision(path: Path) -> None:
     assert path.name == "orchestr8-20261124T123005Z-r4.o8b"
     assert directory.is_name(path.name) and directory.made_at(path.name) == build.NOW
     assert path.stat().st_mode & 0o777 == 0o600
 
 
-def test_the_header_is_read_without_a_key_and_no_secret_is_in_the_clear(path: Path) -> None:
+def test_header_is_readable_without_a_key_and_secrets_are_encrypted(path: Path) -> None:
     assert archive.check(path) == archive.read_header(path) == build.header(build.state())
     content = path.read_bytes()
     for secret in (build.authority().key_pem[60:100], b"ConfigMap", KEY.secret, KEY.text().encode()):
         assert secret not in content
 
 
-def test_another_key_does_not_open_it_and_is_told_from_a_damaged_file(path: Path) -> None:
+def test_wrong_key_is_distinguished_from_corruption(path: Path) -> None:
     with pytest.raises(BadRequest, match=KEY.id):
         archive.verify(path, [OTHER_KEY])
     with pytest.raises(BadRequest):
@@ -62,7 +62,7 @@ def test_two_backups_of_the_same_state_share_no_ciphertext(tmp_path: Path, path:
 
 @settings(max_examples=300, deadline=None)
 @given(st.floats(0, 1, exclude_max=True), st.integers(1, 255))
-def test_a_flipped_byte_anywhere_is_refused(path: Path, scratch: Path, place: float, flip: int) -> None:
+def test_any_flipped_byte_is_rejected(path: Path, scratch: Path, place: float, flip: int) -> None:
     content = bytearray(path.read_bytes())
     content[int(place * len(content))] ^= flip
     scratch.write_bytes(content)
@@ -72,28 +72,28 @@ def test_a_flipped_byte_anywhere_is_refused(path: Path, scratch: Path, place: fl
 
 @settings(max_examples=100, deadline=None)
 @given(st.floats(0, 1, exclude_max=True))
-def test_a_file_that_was_cut_off_is_refused(path: Path, scratch: Path, place: float) -> None:
+def test_truncated_file_is_rejected(path: Path, scratch: Path, place: float) -> None:
     content = path.read_bytes()
     scratch.write_bytes(content[: int(place * len(content))])
     with pytest.raises(CorruptState):
         archive.verify(scratch, [KEY])
 
 
-def test_bytes_behind_the_end_are_refused(path: Path, scratch: Path) -> None:
+def test_trailing_bytes_are_rejected(path: Path, scratch: Path) -> None:
     scratch.write_bytes(path.read_bytes() + b"x")
     with pytest.raises(CorruptState):
         archive.verify(scratch, [KEY])
 
 
 @given(st.binary(max_size=300))
-def test_foreign_bytes_are_refused(scratch: Path, content: bytes) -> None:
+def test_arbitrary_bytes_are_rejected(scratch: Path, content: bytes) -> None:
     for front in (b"", encryption.MAGIC, encryption.MAGIC + b"\0\0\0\x02{}"):
         scratch.write_bytes(front + content)
         with pytest.raises(CorruptState):
             archive.verify(scratch, [KEY])
 
 
-def test_a_changed_header_does_not_open_even_with_a_checksum_that_fits(path: Path, scratch: Path) -> None:
+def test_modified_header_is_rejected_despite_a_valid_checksum(path: Path, scratch: Path) -> None:
     """An attacker who can write the file must not be able to pass one backup off as another."""
     content = path.read_bytes()[:-32].replace(b'"master":"m1"', b'"master":"m2"')
     scratch.write_bytes(resealed(content))
@@ -129,7 +129,7 @@ def small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("small_segments")
 @pytest.mark.parametrize("length", [0, 1, 99, 100, 101, 200, 250, 1000])
-def test_any_length_is_read_as_it_was_written(scratch: Path, length: int) -> None:
+def test_data_of_any_length_round_trips(scratch: Path, length: int) -> None:
     data = random.Random(length).randbytes(length)
     for cut in (1, 7, 100, 400):
         pieces = [data[place : place + cut] for place in range(0, length, cut)]
@@ -138,7 +138,7 @@ def test_any_length_is_read_as_it_was_written(scratch: Path, length: int) -> Non
 
 @pytest.mark.usefixtures("small_segments")
 @pytest.mark.parametrize("harm", ["swapped", "lost", "doubled", "last lost", "last twice", "of another file"])
-def test_segments_out_of_their_places_do_not_open(scratch: Path, harm: str) -> None:
+def test_reordered_missing_or_foreign_segments_are_rejected(scratch: Path, harm: str) -> None:
     front, *segments, _ = parts([bytes(450)])
     assert len(segments) == 5
     match harm:
@@ -159,13 +159,13 @@ def test_segments_out_of_their_places_do_not_open(scratch: Path, harm: str) -> N
 
 
 @pytest.mark.usefixtures("small_segments")
-def test_the_wrong_secret_opens_nothing(scratch: Path) -> None:
+def test_wrong_secret_fails_to_decrypt(scratch: Path) -> None:
     scratch.write_bytes(b"".join(parts([bytes(450)])))
     with scratch.open("rb") as source, pytest.raises(CorruptState):
         list(encryption.unseal(OTHER_KEY.secret, b"s" * 32, source, "x"))
 
 
-def test_every_error_says_what_to_do(path: Path, scratch: Path) -> None:
+def test_errors_for_truncated_files_name_the_problem(path: Path, scratch: Path) -> None:
     said = []
     for content in (b"", path.read_bytes()[:100], path.read_bytes()[:-40]):
         scratch.write_bytes(content)
@@ -175,7 +175,7 @@ def test_every_error_says_what_to_do(path: Path, scratch: Path) -> None:
     assert all(re.search("damaged|no backup", text) for text in said)
 
 
-def test_a_disk_that_fills_up_leaves_nothing(tmp_path: Path) -> None:
+def test_full_disk_leaves_no_partial_file(tmp_path: Path) -> None:
     def chunks() -> object:
         yield b"x" * 1000
         raise OSError(28, "No space left on device")

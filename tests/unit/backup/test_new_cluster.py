@@ -76,7 +76,7 @@ async def test_an_empty_host_becomes_the_only_voter_of_the_same_cluster(tmp_path
     assert not (folder / "restore-new").exists()
 
 
-async def test_a_new_address_takes_the_place_of_the_old_one(tmp_path: Path) -> None:
+async def test_new_address_replaces_the_old_one(tmp_path: Path) -> None:
     done = await begin(backup(tmp_path), tmp_path / "a", "m2", "10.9.9.9:7443")
     assert done.members["m2"] == "10.9.9.9:7443" and done.members["m1"] == "10.0.0.1:7443"
     done = await begin(backup(tmp_path), tmp_path / "b", "fresh", "10.0.0.3:7443")
@@ -85,7 +85,7 @@ async def test_a_new_address_takes_the_place_of_the_old_one(tmp_path: Path) -> N
         await begin(backup(tmp_path), tmp_path / "c", "other")
 
 
-async def test_every_beginning_has_an_epoch_above_all_before(tmp_path: Path) -> None:
+async def test_each_restore_gets_a_higher_epoch(tmp_path: Path) -> None:
     await begin(backup(tmp_path), tmp_path / "a")
     first = await members_of(tmp_path / "a")
     await begin(backup(tmp_path, epoch=first.epoch), tmp_path / "b")
@@ -93,7 +93,7 @@ async def test_every_beginning_has_an_epoch_above_all_before(tmp_path: Path) -> 
     assert 0 < first.epoch < second.epoch
 
 
-async def test_data_that_is_there_is_kept_aside_and_only_when_asked(tmp_path: Path) -> None:
+async def test_existing_data_requires_force_and_is_set_aside(tmp_path: Path) -> None:
     folder = tmp_path / "master"
     (folder / "raft").mkdir(parents=True)
     (folder / "raft" / "wal-1").write_bytes(b"old log")
@@ -108,7 +108,7 @@ async def test_data_that_is_there_is_kept_aside_and_only_when_asked(tmp_path: Pa
 
 
 @pytest.mark.parametrize("harm", ["damaged", "wrong key", "unknown name"])
-async def test_what_cannot_be_restored_leaves_the_folder_as_it_was(tmp_path: Path, harm: str) -> None:
+async def test_unrestorable_backup_leaves_the_directory_unchanged(tmp_path: Path, harm: str) -> None:
     folder, file, name = tmp_path / "master", backup(tmp_path), "m2"
     (folder / "raft").mkdir(parents=True)
     (folder / "raft" / "wal-1").write_bytes(b"old log")
@@ -129,7 +129,7 @@ async def test_what_cannot_be_restored_leaves_the_folder_as_it_was(tmp_path: Pat
 
 
 @pytest.mark.parametrize("step", range(5))
-async def test_a_disk_that_fails_at_any_rename_leaves_the_folder_as_it_was(
+async def test_failure_at_any_rename_leaves_the_directory_unchanged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int
 ) -> None:
     folder, file = tmp_path / "master", backup(tmp_path)
@@ -162,7 +162,7 @@ class PowerCut(BaseException):
 
 
 @pytest.mark.parametrize("step", range(4))
-async def test_a_host_that_was_cut_off_in_the_middle_has_no_ca_until_the_command_is_repeated(
+async def test_interrupted_restore_leaves_no_ca_until_it_is_repeated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int
 ) -> None:
     folder, file = tmp_path / "master", backup(tmp_path)

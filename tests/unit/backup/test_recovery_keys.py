@@ -19,14 +19,14 @@ def test_the_printed_key_has_fourteen_groups_and_is_not_in_its_repr() -> None:
 
 
 @given(st.binary(min_size=32, max_size=32))
-def test_what_is_printed_is_read_however_it_is_typed(secret: bytes) -> None:
+def test_key_parsing_ignores_case_and_separators(secret: bytes) -> None:
     text = recovery_keys.RecoveryKey(secret).text()
     for typed in (text, text.lower(), text.replace("-", ""), text.replace("-", " "), f"  {text}\n"):
         assert recovery_keys.parse(typed).secret == secret
 
 
 @given(st.integers(4, 72), st.sampled_from("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"))
-def test_a_typing_error_is_found(place: int, letter: str) -> None:
+def test_typo_in_a_key_is_detected(place: int, letter: str) -> None:
     text = KEY.text()
     if text[place] in ("-", letter):
         return
@@ -37,13 +37,13 @@ def test_a_typing_error_is_found(place: int, letter: str) -> None:
 @pytest.mark.parametrize(
     "text", ["", "O8R", "O8R-ABCD", KEY.text()[:-5], KEY.text() + "-ABCD", "hello", "O8R-" + "!" * 56]
 )
-def test_what_is_no_key_is_refused_without_repeating_it(text: str) -> None:
+def test_invalid_key_is_rejected_without_being_echoed(text: str) -> None:
     with pytest.raises(BadRequest) as caught:
         recovery_keys.parse(text)
     assert len(text) < 10 or text[4:] not in caught.value.message
 
 
-def test_keys_are_kept_private_and_the_first_one_seals(tmp_path: Path) -> None:
+def test_keys_are_saved_privately_and_in_order(tmp_path: Path) -> None:
     assert recovery_keys.load(tmp_path) == ()
     recovery_keys.save(tmp_path, [OTHER_KEY])
     recovery_keys.save(tmp_path, [KEY, *recovery_keys.load(tmp_path), KEY])

@@ -66,7 +66,7 @@ async def stand(tmp_path: Path, nursery: trio.Nursery) -> Stand:
     return made
 
 
-async def test_it_brings_back_what_was_and_keeps_what_is(stand: Stand) -> None:
+async def test_restore_backs_up_the_current_state_and_can_be_undone(stand: Stand) -> None:
     path = stand.keeper.folder.find("latest")
     before = await stand.restore(path)
     assert stand.objects() == ["c0", "c1", "c2"]
@@ -79,7 +79,7 @@ async def test_it_brings_back_what_was_and_keeps_what_is(stand: Stand) -> None:
     ]
 
 
-async def test_everything_acknowledged_is_in_the_backup_before_or_in_the_state_after(
+async def test_acknowledged_writes_are_in_the_safety_backup_or_the_new_state(
     stand: Stand, nursery: trio.Nursery
 ) -> None:
     acknowledged: list[str] = []
@@ -102,9 +102,7 @@ async def test_everything_acknowledged_is_in_the_backup_before_or_in_the_state_a
     assert early and refused and set(early) <= {*saved, *after}
 
 
-async def test_what_is_damaged_sealed_otherwise_or_anothers_is_refused_before_anything_happens(
-    stand: Stand, tmp_path: Path
-) -> None:
+async def test_corrupt_foreign_or_undecryptable_backup_is_rejected_up_front(stand: Stand, tmp_path: Path) -> None:
     path = stand.keeper.folder.find("latest")
     revision, made = stand.store.revision, stand.keeper.folder.names()
     cut = tmp_path / "cut.o8b"
@@ -119,7 +117,7 @@ async def test_what_is_damaged_sealed_otherwise_or_anothers_is_refused_before_an
     assert (stand.store.revision, stand.keeper.folder.names()) == (revision, made)
 
 
-async def test_a_master_that_is_too_old_is_named_before_anything_happens(stand: Stand) -> None:
+async def test_outdated_master_is_reported_before_any_change(stand: Stand) -> None:
     stand.masters = Conflict("master m3 runs an older version")
     revision, made = stand.store.revision, stand.keeper.folder.names()
     with pytest.raises(Conflict, match="m3"):
@@ -127,7 +125,7 @@ async def test_a_master_that_is_too_old_is_named_before_anything_happens(stand: 
     assert (stand.store.revision, stand.keeper.folder.names()) == (revision, made)
 
 
-async def test_a_restore_that_was_interrupted_is_repeated_with_the_same_backup(stand: Stand) -> None:
+async def test_interrupted_restore_is_repeated_with_the_same_backup(stand: Stand) -> None:
     wanted = stand.keeper.folder.find("latest")
     stand.store.refuse = lambda command: Unavailable("no leader") if isinstance(command, SwapState) else None
     with pytest.raises(Unavailable):
@@ -144,14 +142,14 @@ async def test_a_restore_that_was_interrupted_is_repeated_with_the_same_backup(s
 
 
 @pytest.mark.parametrize("error", [Unavailable("no leader"), LimitExceeded("too large")])
-async def test_a_step_that_fails_leaves_everything_as_it_was(stand: Stand, error: Orchestr8Error) -> None:
+async def test_failed_step_leaves_the_state_unchanged(stand: Stand, error: Orchestr8Error) -> None:
     stand.store.refuse = lambda command: error if isinstance(command, SwapState) else None
     with pytest.raises(type(error)):
         await stand.restore(stand.keeper.folder.find("latest"))
     assert "late" in stand.objects()
 
 
-async def test_an_interruption_makes_it_begin_again_but_not_for_ever(stand: Stand) -> None:
+async def test_conflicts_are_retried_a_limited_number_of_times(stand: Stand) -> None:
     refusals = iter([Conflict("a new leader"), Conflict("another restore")])
     stand.store.refuse = lambda command: None if isinstance(command, Txn) else next(refusals, None)
     await stand.restore(stand.keeper.folder.find("latest"))
@@ -175,7 +173,7 @@ CAN, CANNOT = MasterFeatures("0.2", frozenset({"restore"})), MasterFeatures("0.1
         ({"m2": None, "m3": False}, {}, ["m2 is unreachable", "m3 runs an older version"]),
     ],
 )
-def test_every_master_must_know_what_a_restore_writes(answers: dict, recorded: dict, complaints: list[str]) -> None:
+def test_every_master_must_support_restore(answers: dict, recorded: dict, complaints: list[str]) -> None:
     obstacles = restore_obstacles(answers, {name: frozenset(features) for name, features in recorded.items()})
     assert len(obstacles) == len(complaints)
     assert all(complaint in text for complaint, text in zip(complaints, obstacles, strict=True))

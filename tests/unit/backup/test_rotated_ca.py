@@ -20,7 +20,9 @@ from tests.support.backup import build
 from tests.support.backup.master import FixedClock, LocalStore
 
 
-async def test_a_backup_has_both_cas_and_another_follows_the_drop(tmp_path: Path, autojump_clock: MockClock) -> None:
+async def test_backup_holds_both_cas_and_dropping_one_triggers_another(
+    tmp_path: Path, autojump_clock: MockClock
+) -> None:
     own = Authorities(build.authority()).begun(ca.create(build.NOW, is_successor=True), 1).at_step(Step.SIGN)
     trust, rng = Trust(own), random.Random(1)
     place = BackupLocation(BackupSection(), NetworkSection(), tmp_path / "backups", tmp_path / "pki")

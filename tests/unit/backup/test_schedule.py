@@ -17,7 +17,7 @@ hours = st.integers(0, 23)
 
 
 @given(times, hours, st.sampled_from(["m1", "m2", "m3"]))
-def test_a_day_has_one_slot_within_an_hour_after_the_one_set(now: dt.datetime, hour: int, name: str) -> None:
+def test_daily_slot_is_within_an_hour_of_the_configured_time(now: dt.datetime, hour: int, name: str) -> None:
     slot = schedule.last_slot(now, hour, name)
     assert dt.timedelta(0) <= now - slot < dt.timedelta(days=1)
     assert slot - slot.replace(hour=hour, minute=0, second=0) < HOUR
@@ -30,7 +30,7 @@ def test_masters_have_different_slots() -> None:
 
 
 @given(times, hours)
-def test_made_now_means_not_due_and_due_again_within_a_day(now: dt.datetime, hour: int) -> None:
+def test_next_backup_is_due_within_a_day(now: dt.datetime, hour: int) -> None:
     assert not schedule.due(now, now, hour, "m1")
     assert schedule.due(now + dt.timedelta(days=1), now, hour, "m1")
 
@@ -44,11 +44,11 @@ def test_made_now_means_not_due_and_due_again_within_a_day(now: dt.datetime, hou
         ((NOON - 2 * HOUR, "0.0"), schedule.UPGRADE),
     ],
 )
-def test_why_a_backup_is_due(newest: tuple[dt.datetime, str] | None, expected: str) -> None:
+def test_reason_for_a_due_backup(newest: tuple[dt.datetime, str] | None, expected: str) -> None:
     assert schedule.reason(NOON, newest, 2, "m1", "0.1") == expected
 
 
-def test_one_is_verified_every_week() -> None:
+def test_verification_is_due_weekly() -> None:
     week = dt.timedelta(days=7)
     assert not schedule.verify_due(NOON, None, None)
     assert schedule.verify_due(NOON, NOON, None)
@@ -60,13 +60,13 @@ names = st.sets(st.sampled_from([f"orchestr8-202611{day:02}T000000Z-r1.o8b" for 
 
 
 @given(names, st.integers(1, 20))
-def test_the_newest_are_kept(backups: set[str], keep: int) -> None:
+def test_retention_keeps_the_newest_backups(backups: set[str], keep: int) -> None:
     gone = schedule.superfluous(backups, keep)
     assert sorted(backups - set(gone)) == sorted(backups)[-keep:]
 
 
 @given(names, names, st.integers(1, 20))
-def test_after_copying_the_newest_of_all_are_there(here: set[str], there: set[str], keep: int) -> None:
+def test_copy_plan_leaves_the_newest_backups_on_the_target(here: set[str], there: set[str], keep: int) -> None:
     upload, delete = schedule.to_copy(here, there, keep)
     assert sorted(there.union(upload) - set(delete)) == sorted(here | there)[-keep:]
     assert not there.intersection(upload) and there.issuperset(delete)

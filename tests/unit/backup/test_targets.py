@@ -32,7 +32,7 @@ EMPTY = hashlib.sha256(b"").hexdigest()
         ({"max-keys": "2", "prefix": "J"}, "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"),
     ],
 )
-def test_the_examples_of_the_specification_are_signed_as_it_says(query: dict[str, str], expected: str) -> None:
+def test_signatures_match_the_aws_examples(query: dict[str, str], expected: str) -> None:
     headers = s3.signed(
         "GET",
         "examplebucket.s3.amazonaws.com",
@@ -75,7 +75,7 @@ def target(request: pytest.FixtureRequest, tmp_path: Path, settings: BackupSecti
     return open_target(f"file://{tmp_path}/nas", "abc/m1", settings)
 
 
-def test_what_is_put_is_listed_until_it_is_deleted(target: CopyTarget, tmp_path: Path) -> None:
+def test_uploaded_files_are_listed_until_deleted(target: CopyTarget, tmp_path: Path) -> None:
     assert target.names() == []
     for number in range(5):
         file = tmp_path / f"copy-{number}.o8b"
@@ -96,7 +96,7 @@ def test_masters_do_not_see_each_others_copies(store: Store, settings: BackupSec
     assert store.objects == {"some/prefix/abc/m1/a.o8b": b"body"}
 
 
-def test_a_wrong_secret_is_refused_by_the_store_and_told(
+def test_wrong_secret_reports_the_s3_error(
     store: Store, settings: BackupSection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(s3_stub, "SECRET", "another")
@@ -104,7 +104,7 @@ def test_a_wrong_secret_is_refused_by_the_store_and_told(
         bucket(store, settings).names()
 
 
-def test_a_store_that_fails_or_is_gone_says_why(store: Store, settings: BackupSection, tmp_path: Path) -> None:
+def test_failing_or_unreachable_store_reports_the_cause(store: Store, settings: BackupSection, tmp_path: Path) -> None:
     file = tmp_path / "a.o8b"
     file.write_bytes(b"body")
     target = bucket(store, settings)
@@ -117,7 +117,7 @@ def test_a_store_that_fails_or_is_gone_says_why(store: Store, settings: BackupSe
         target.names()
 
 
-def test_a_directory_that_is_not_mounted_is_not_made(tmp_path: Path, settings: BackupSection) -> None:
+def test_unmounted_directory_is_not_created(tmp_path: Path, settings: BackupSection) -> None:
     target = open_target(f"file://{tmp_path}/nas", "abc/m1", settings)
     file = tmp_path / "a.o8b"
     file.write_bytes(b"body")
@@ -139,7 +139,7 @@ def test_a_directory_that_is_not_mounted_is_not_made(tmp_path: Path, settings: B
         "s3://b?a=b",
     ],
 )
-def test_an_address_that_is_not_understood_is_shown_with_one_that_is(address: str, settings: BackupSection) -> None:
+def test_invalid_target_url_error_shows_the_expected_format(address: str, settings: BackupSection) -> None:
     with pytest.raises(ConfigError, match=r"write (file|s3)://"):
         open_target(address, "abc/m1", settings)
 
@@ -156,7 +156,7 @@ def test_the_secret_comes_from_the_environment_or_a_private_file(tmp_path: Path,
         s3_credentials(settings, {"ORCHESTR8_S3_ACCESS_KEY_ID": "me"})
 
 
-def test_a_file_that_others_can_read_or_that_is_missing_is_refused(tmp_path: Path, settings: BackupSection) -> None:
+def test_missing_or_world_readable_credentials_file_is_rejected(tmp_path: Path, settings: BackupSection) -> None:
     Path(settings.credentials).chmod(0o644)
     with pytest.raises(ConfigError, match="chmod 600"):
         s3_credentials(settings, {})

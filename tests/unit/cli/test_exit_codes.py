@@ -12,13 +12,13 @@ from orchestr8.release.manifest import BadRelease
 from tests import ROOT
 
 
-def test_the_reference_shows_the_table():
+def test_reference_lists_the_exit_codes():
     section = (ROOT / "docs/reference/command-line.md").read_text().partition("## Exit codes")[2].partition("\n## ")[0]
     rows = re.findall(r"^\| (\d+) \| (.+) \|$", section, re.MULTILINE)
     assert {int(code): text.replace("\\|", "|") for code, text in rows} == EXIT_CODES
 
 
-def test_no_verb_ends_with_a_number_that_is_not_in_it():
+def test_no_command_uses_an_undocumented_exit_code():
     sources = "".join(path.read_text() for path in (ROOT / "orchestr8/cli").rglob("*.py"))
     named = {int(code) for code in re.findall(r"(?:exit_code=|SystemExit\(|\.exit\()(\d+)", sources)}
     named |= {failure(kind("x")).exit_code for kind in errors.BY_CODE.values()}
@@ -29,7 +29,7 @@ def test_no_verb_ends_with_a_number_that_is_not_in_it():
     ("kind", "code"),
     [(errors.NoQuorum, 6), (errors.OlderMasters, 6), (errors.Superseded, 5), (BadRelease, 9), (errors.StorageFull, 1)],
 )
-def test_an_error_ends_like_those_that_it_is_a_case_of(kind, code):
+def test_error_subclass_uses_the_exit_code_of_its_base(kind, code):
     assert failure(kind("x")).exit_code == code
 
 
@@ -50,5 +50,5 @@ def test_a_missing_argument_is_a_usage_error_as_in_the_first_release(cli, line):
 
 
 @pytest.mark.parametrize("line", ["delete", "logs"])
-def test_verbs_that_exited_with_1_in_every_release_still_do(cli, line):
+def test_delete_and_logs_without_arguments_still_exit_with_1(cli, line):
     assert cli(line).exit_code == 1

@@ -43,7 +43,7 @@ def joined(address, token, tmp_path, *more, stdin=None):
     return run("join", address, *([token] if token else []), *places, *more, stdin=stdin)
 
 
-def test_a_port_that_is_taken_is_named_with_how_to_find_who_has_it():
+def test_port_in_use_error_shows_how_to_find_the_process():
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(
@@ -57,14 +57,14 @@ def test_a_port_that_is_taken_is_named_with_how_to_find_who_has_it():
 
 
 @pytest.mark.parametrize("verb", ["up", "worker"])
-def test_what_needs_root_says_so_first(verb):
+def test_commands_that_need_root_suggest_sudo(verb):
     run(verb, "--help")
     with as_nobody():
         result = run(verb)
     assert (result.exit_code, f"next:  sudo orchestr8 {verb}" in result.stderr) == (5, True)
 
 
-def test_a_folder_that_may_not_be_written_is_told_before_anything_is_done(first, tmp_path):
+def test_unwritable_directory_is_reported_up_front(first, tmp_path):
     # imports its modules
     run("join", "127.0.0.1", "o8.x", "--data-dir", tmp_path / "w", "--config-dir", tmp_path / "w")
     tmp_path.chmod(0o700)
@@ -77,7 +77,7 @@ def test_a_folder_that_may_not_be_written_is_told_before_anything_is_done(first,
         assert (result.exit_code, "run it as root" in result.stderr) == (5, True), result.stderr
 
 
-def test_an_expired_token_names_how_to_make_a_new_one(first, tmp_path):
+def test_expired_token_error_says_how_to_create_a_new_one(first, tmp_path):
     authority = files.load_authority(tmp_path / "m1" / "pki")
     made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today() - DAY
@@ -88,7 +88,7 @@ def test_an_expired_token_names_how_to_make_a_new_one(first, tmp_path):
     assert result.stderr == "error: this token has expired: create a new one on the first master\n"
 
 
-def test_a_wrong_address_says_where_the_right_one_stands(tmp_path):
+def test_wrong_join_address_error_says_what_to_check(tmp_path):
     port = free_port()
     result = joined(f"127.0.0.1:{port}", TOKEN, tmp_path)
     assert result.exit_code == 6
@@ -98,18 +98,18 @@ def test_a_wrong_address_says_where_the_right_one_stands(tmp_path):
     assert "expected the master's HOST:PORT" in joined("https://127.0.0.1:6443", TOKEN, tmp_path).stderr
 
 
-def test_the_port_of_the_api_is_not_the_one_to_join_at(api, tmp_path):
+def test_joining_at_the_api_port_names_the_rpc_port(api, tmp_path):
     with api_server.serving(api) as url:
         result = joined(url.removeprefix("https://"), TOKEN, tmp_path)
     assert "is not the RPC port of a master: the RPC port is 7443, and 6443 is the API port" in result.stderr
 
 
-def test_a_kubeconfig_that_is_not_there_is_named(tmp_path):
+def test_missing_kubeconfig_error_names_the_path(tmp_path):
     result = run("get", "pods", "--kubeconfig", tmp_path / "none")
     assert (result.exit_code, f"no kubeconfig found at {tmp_path}/none: " in result.stderr) == (2, True)
 
 
-def test_a_clock_that_is_behind_is_told_with_both_times(api, tmp_path, monkeypatch):
+def test_clock_skew_error_shows_both_times(api, tmp_path, monkeypatch):
     """Date the master and its CA tomorrow, because a test cannot change this host's clock."""
     now, tomorrow = f"{today():%Y-%m-%d}", f"{today() + DAY:%Y-%m-%d}"
     files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(today() + DAY))
@@ -130,7 +130,7 @@ def test_a_clock_that_is_behind_is_told_with_both_times(api, tmp_path, monkeypat
         assert "`timedatectl`" in result.stderr and "next:" not in result.stderr
 
 
-def test_a_kubeconfig_that_has_ended_says_when(api, tmp_path):
+def test_expired_kubeconfig_error_shows_the_expiry(api, tmp_path):
     with api_server.serving(api) as url:
         old = kubeconfig.render(api_server.AUTHORITY, certificates.admin(), [url], today() - 400 * DAY)
         (tmp_path / "k").write_text(old)
@@ -140,7 +140,7 @@ def test_a_kubeconfig_that_has_ended_says_when(api, tmp_path):
     assert "get a new kubeconfig" in result.stderr
 
 
-def test_a_master_whose_ca_is_of_the_future_says_so_when_it_starts(tmp_path):
+def test_master_reports_a_not_yet_valid_ca_at_startup(tmp_path):
     files.save_authority(tmp_path / "pki", ca.create(today() + DAY))
     result = run("master", "--name", "m1", "--data-dir", tmp_path)
     assert result.exit_code == 2
@@ -187,7 +187,7 @@ def cgroups(tmp_path):
     return tmp_path
 
 
-def test_a_host_without_podman_or_with_an_old_one_is_told_what_to_install(podman, cgroups):
+def test_missing_or_old_podman_error_says_what_to_install(podman, cgroups):
     podman(None)
     with pytest.raises(ConfigError, match=r"Podman is not installed. Next.*: apt install .*podman"):
         requirements.check(cgroups=cgroups)
@@ -200,7 +200,7 @@ def test_a_host_without_podman_or_with_an_old_one_is_told_what_to_install(podman
         requirements.check(cgroups=cgroups)
 
 
-def test_control_groups_must_be_there_in_full(tmp_path, cgroups):
+def test_all_required_cgroup_controllers_must_be_present(tmp_path, cgroups):
     requirements.check(cgroups=cgroups)
     (cgroups / "cgroup.controllers").write_text("cpuset cpu io pids\n")  # the default on a Raspberry Pi
     with pytest.raises(ConfigError, match=r"no cgroup controller for memory.*cgroup_enable=memory"):
@@ -221,12 +221,12 @@ def test_control_groups_must_be_there_in_full(tmp_path, cgroups):
 # -- messages --------------------------------------------------------------------------------------------------------
 
 
-def test_a_name_where_a_kind_belongs_gets_one_short_line(cli):
+def test_name_in_place_of_a_kind_gets_a_one_line_error(cli):
     result = cli("get web")
     assert result.stderr == "error: unknown kind 'web': the kind comes first, as in `get pod NAME`\n"
 
 
-def test_what_is_not_there_comes_with_the_line_that_lists_what_is(cli, api):
+def test_not_found_error_suggests_the_list_command(cli, api):
     api.canned[("GET", "/api/v1/nodes/w9")] = (404, api_server.status(404, "NotFound", 'nodes "w9" not found'))
     assert (
         cli("get node w9").stderr
@@ -234,11 +234,11 @@ def test_what_is_not_there_comes_with_the_line_that_lists_what_is(cli, api):
     )
 
 
-def test_a_token_that_is_gone_is_no_missing_secret(cli):
+def test_deleting_a_missing_token_names_the_token_not_its_secret(cli):
     assert cli("token delete abcdef").stderr.startswith("error: token abcdef does not exist or was used up")
 
 
-def test_tokens_say_for_how_many_hosts_and_until_when(cli):
+def test_token_output_shows_uses_and_expiry(cli):
     assert (
         "on up to 3 new hosts. It is valid for 90 minutes."
         in cli("token create --address m1 --uses 3 --ttl 90m").stderr

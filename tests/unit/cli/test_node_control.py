@@ -102,7 +102,7 @@ async def cluster(folder, *masters):
         yield hosts
 
 
-async def test_nodes_are_rebooted_one_after_the_other_and_a_leader_hands_over_first(tmp_path):
+async def test_nodes_reboot_one_at_a_time_and_the_leader_hands_over_first(tmp_path):
     async with cluster(tmp_path, master("m1"), master("w2", "leader"), master("m3")) as hosts:
         result = await hosts.cli("drain -l rack=1 --reboot")
         assert result.exit_code == 0, result.output
@@ -113,7 +113,7 @@ async def test_nodes_are_rebooted_one_after_the_other_and_a_leader_hands_over_fi
         assert not any(each.metadata.annotations for each in hosts.nodes())
 
 
-async def test_a_dry_run_says_where_pods_would_go_and_changes_nothing(tmp_path):
+async def test_dry_run_shows_pod_placement_and_changes_nothing(tmp_path):
     async with cluster(tmp_path) as hosts:
         revision = hosts.api.store.revision
         assert "default/web -> w2\n" in (await hosts.cli("drain w1 --reboot --dry-run")).stderr
@@ -121,7 +121,7 @@ async def test_a_dry_run_says_where_pods_would_go_and_changes_nothing(tmp_path):
         assert (hosts.api.store.revision, hosts.asked) == (revision, [])
 
 
-async def test_a_reboot_that_would_cost_the_quorum_does_not_begin(tmp_path):
+async def test_reboot_that_would_lose_the_quorum_is_rejected(tmp_path):
     async with cluster(tmp_path, master("m1", "leader"), master("w1"), master("m3", connected=False)) as hosts:
         result = await hosts.cli("drain w1 --reboot")
         assert (result.exit_code, hosts.cordoned()) == (4, [])
@@ -153,7 +153,7 @@ async def test_a_host_is_promoted_and_demoted_and_keeps_its_pods(tmp_path):
         assert len(hosts.api.store.view().pods_on("w1")) == 1
 
 
-async def test_a_host_with_both_roles_is_drained_and_removed(tmp_path):
+async def test_host_with_both_roles_is_drained_and_removed(tmp_path):
     async with cluster(tmp_path, master("m1", "leader"), master("w1")) as hosts:
         result = await hosts.cli("node remove w1")
         assert result.stdout.endswith("pod/web evicted\nmaster w1 removed\nnode w1 removed\n"), result.output
@@ -188,7 +188,7 @@ async def claim(hosts):
 @pytest.mark.parametrize(
     ("cause", "words"), [(bare_pod, "default/alone"), (silence, "not Ready"), (claim, "default/data")]
 )
-async def test_a_node_is_not_removed_with_what_would_be_lost_unless_by_force(tmp_path, cause, words):
+async def test_node_removal_that_would_lose_pods_or_data_requires_force(tmp_path, cause, words):
     async with cluster(tmp_path) as hosts:
         await cause(hosts)
         revision = hosts.api.store.revision
@@ -198,7 +198,7 @@ async def test_a_node_is_not_removed_with_what_would_be_lost_unless_by_force(tmp
         assert (await hosts.cli("node remove w1 --force")).stdout.endswith("node w1 removed\n")
 
 
-async def test_only_administrators_reach_a_host(tmp_path):
+async def test_only_administrators_can_control_hosts(tmp_path):
     async with cluster(tmp_path) as hosts:
         rbac = "/apis/rbac.authorization.k8s.io/v1"
         rules = [{"nonResourceURLs": ["*"], "verbs": ["*"]}]
@@ -219,9 +219,7 @@ async def test_only_administrators_reach_a_host(tmp_path):
         ("first", "True", False, True),
     ],
 )
-async def test_the_cluster_uncordons_only_a_node_that_has_booted_and_is_ready(
-    tmp_path, boot_id, ready, is_cordoned, is_done
-):
+async def test_node_is_uncordoned_only_once_rebooted_and_ready(tmp_path, boot_id, ready, is_cordoned, is_done):
     async with cluster(tmp_path) as hosts:
         change = {"metadata": {"annotations": {REBOOTS_FROM: "first"}}, "spec": {"unschedulable": is_cordoned}}
         await hosts.api.made("PATCH", f"{NODES}/w1", change, content_type=MERGE)
@@ -241,7 +239,7 @@ def test_a_reboot_waits_only_for_masters_that_the_quorum_needs(others, missing):
     assert missing_for_quorum(masters[0], masters) == missing
 
 
-def test_a_master_is_known_on_a_host_by_its_address_too():
+def test_master_is_also_matched_to_a_node_by_address():
     masters = [{"name": "m1", "address": "[fd00::1]:7443"}]
     node = {"metadata": {"name": "w1"}, "status": {"addresses": [{"address": "fd00::1"}]}}
     assert master_on(node, masters) is masters[0]

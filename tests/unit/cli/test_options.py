@@ -24,5 +24,5 @@ from orchestr8.cli.options import normalize_arguments
         ("get pods --watch=perhaps --nope=true -x=1", "get pods --watch=perhaps --nope=true -x=1"),
     ],
 )
-def test_options_as_kubectl_takes_them(written: str, meant: str) -> None:
+def test_kubectl_style_options_are_normalized(written: str, meant: str) -> None:
     assert list(normalize_arguments(main, written.split())) == meant.split()

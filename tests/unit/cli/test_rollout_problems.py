@@ -32,7 +32,7 @@ def stuck(api):
         api.put(f"/api/v1/namespaces/default/pods/web-{revision}-a", pod)
 
 
-def test_what_does_not_pass_ends_the_wait_with_its_reason(cli, api, stuck, monkeypatch):
+def test_persistent_problem_fails_the_wait_with_its_cause(cli, api, stuck, monkeypatch):
     monkeypatch.setattr(rollouts, "_CHECK_SECONDS", 0.0)
     monkeypatch.setattr(rollouts, "_PERSISTENT_SECONDS", 0.0)
     api.canned[("GET", WHY)] = (200, {"problem": PROBLEM})
@@ -41,7 +41,7 @@ def test_what_does_not_pass_ends_the_wait_with_its_reason(cli, api, stuck, monke
     assert f"{PROBLEM['hurts']}: {PROBLEM['cause']}" in result.stderr and PROBLEM["remedy"] in result.stderr
 
 
-def test_what_may_pass_is_waited_for_to_the_end_and_told_then(cli, api, stuck):
+def test_transient_problem_is_reported_at_the_timeout(cli, api, stuck):
     api.canned[("GET", WHY)] = (200, {"problem": {**PROBLEM, "lasting": False}})
     result = cli("rollout status deploy/web --timeout 0s")
     assert result.exit_code == 7 and PROBLEM["cause"] in result.stderr
@@ -66,13 +66,13 @@ def test_apply_waits_for_a_pod_without_a_workload(cli, api, tmp_path, status, ex
     assert result.exit_code == exit_code and text in result.stdout + result.stderr
 
 
-def test_masters_of_before_do_not_know_the_reason(cli, api, stuck):
+def test_older_masters_report_progress_without_a_cause(cli, api, stuck):
     api.canned[("GET", WHY)] = (200, {"text": "Bound"})
     result = cli("rollout status deploy/web --timeout 0s")
     assert result.exit_code == 7 and "0 of 3 new replicas available" in result.stderr
 
 
-def test_a_rollout_needs_no_kind_where_a_name_is_enough(cli, api):
+def test_rollout_needs_no_kind_if_the_name_is_unambiguous(cli, api):
     api.put(f"{DEPLOYMENTS}/web", deployment())
     assert "rolled out" in cli.ok("rollout status web")
     stderr = cli("rollout status wob").stderr

@@ -28,7 +28,7 @@ def asked(api: api_server.ApiServer) -> int:
     return sum(target.startswith(PATH) for _, target, _ in api.requests)
 
 
-def test_a_kubeconfig_survives_that_every_master_it_names_has_gone(api: api_server.ApiServer, tmp_path) -> None:
+def test_kubeconfig_works_after_all_its_masters_are_replaced(api: api_server.ApiServer, tmp_path) -> None:
     set_masters(api, "127.0.0.1:7443", mark="one")
     with api_server.serving(api) as old:
         cli = Cli(api, write_kubeconfig(tmp_path / "config", [old]), tmp_path)
@@ -40,7 +40,7 @@ def test_a_kubeconfig_survives_that_every_master_it_names_has_gone(api: api_serv
         cli.ok("status")
 
 
-def test_the_masters_are_asked_for_when_their_mark_changes_and_not_otherwise(cli, api) -> None:
+def test_master_list_is_refetched_only_when_its_header_changes(cli, api) -> None:
     set_masters(api, "127.0.0.1:7443", mark="one")
     for _ in range(3):
         cli.ok("status")
@@ -51,7 +51,7 @@ def test_the_masters_are_asked_for_when_their_mark_changes_and_not_otherwise(cli
     assert asked(api) == 2
 
 
-def test_a_dead_server_is_not_tried_again_first_for_a_while(api: api_server.ApiServer, tmp_path) -> None:
+def test_last_working_server_is_cached(api: api_server.ApiServer, tmp_path) -> None:
     set_masters(api, mark="")
     with api_server.serving(api) as address:
         cli = Cli(api, write_kubeconfig(tmp_path / "config", ["https://127.0.0.1:1", address]), tmp_path)
@@ -60,13 +60,13 @@ def test_a_dead_server_is_not_tried_again_first_for_a_while(api: api_server.ApiS
         assert json.loads(cache.read_text()) == address
 
 
-def test_whoever_may_not_list_the_masters_is_served_all_the_same(cli, api) -> None:
+def test_user_who_cannot_list_masters_can_still_run_commands(cli, api) -> None:
     set_masters(api, mark="one")
     api.canned[("GET", PATH)] = (403, api_server.status(403, "Forbidden", "no"))
     cli.ok("status")
 
 
-def test_they_are_learnt_as_well_after_files_were_copied(cli, api, tmp_path) -> None:
+def test_master_list_is_also_fetched_after_cp(cli, api, tmp_path) -> None:
     set_masters(api, "127.0.0.1:7443", mark="one")
     (tmp_path / "file").write_text("x")
     api.shell = lambda heard: [ended()] if "stdin" not in api.requests[-1][1] or heard[-1:] == [b"\xff\x00"] else []
@@ -90,7 +90,7 @@ def test_a_replaced_master_is_skipped(api: api_server.ApiServer, tmp_path, kind:
     assert (len(replaced.requests), len(api.requests), client.server) == (1, 1, working)
 
 
-def test_a_replaced_master_is_reported_if_no_other_master_answers(tmp_path) -> None:
+def test_replaced_master_is_reported_if_no_other_master_responds(tmp_path) -> None:
     replaced = api_server.ReplacedMaster()
     with api_server.serving(replaced) as old:
         result = Cli(replaced, write_kubeconfig(tmp_path / "config", [old, "https://127.0.0.1:1"]), tmp_path)("status")

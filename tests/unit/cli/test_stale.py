@@ -36,7 +36,7 @@ def old(api):
     ],
 )
 @pytest.mark.usefixtures("old")
-def test_a_stale_answer_is_headed_once_by_its_age_and_its_master(cli, api, line, shown):
+def test_stale_read_shows_its_age_and_master_once(cli, api, line, shown):
     result = cli(line)
     assert result.exit_code == 0, result.output
     assert shown in result.stdout
@@ -45,19 +45,19 @@ def test_a_stale_answer_is_headed_once_by_its_age_and_its_master(cli, api, line,
 
 
 @pytest.mark.usefixtures("old")
-def test_an_age_that_nobody_knows_is_not_made_up(cli, api):
+def test_unknown_age_is_shown_as_unknown(cli, api):
     api.marks["Orchestr8-Stale-Seconds"] = "unknown"
     assert cli("get pods --stale").stderr == "(stale: age unknown, answered by m2)\n"
 
 
 @pytest.mark.usefixtures("old")
-def test_without_the_flag_reads_are_linearizable_and_bear_no_heading(cli, api):
+def test_reads_are_linearizable_without_the_flag(cli, api):
     for line in ("get pods", "describe pod a", "why a", "logs a"):
         assert cli(line).stderr == ""
     assert not any("resourceVersion" in target for _, target, _ in api.requests)
 
 
-def test_without_a_quorum_a_write_ends_with_6_the_reason_and_what_to_do(cli, api):
+def test_write_without_a_quorum_exits_with_6_and_shows_the_fix(cli, api):
     said = "no quorum: m1 hears none of m2, m3; nothing was done; what to do: start them, or orchestr8 master recover"
     api.canned[("DELETE", f"{PODS}/a")] = (503, status(503, "ServiceUnavailable", said))
     result = cli("delete pod a")
@@ -65,6 +65,6 @@ def test_without_a_quorum_a_write_ends_with_6_the_reason_and_what_to_do(cli, api
     assert said in result.stderr
 
 
-def test_a_write_whose_outcome_is_unknown_ends_with_8(cli, api):
+def test_write_with_an_unknown_outcome_exits_with_8(cli, api):
     api.canned[("DELETE", f"{PODS}/a")] = (504, status(504, "Timeout", "the deadline passed"))
     assert cli("delete pod a").exit_code == 8

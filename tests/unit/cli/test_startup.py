@@ -46,16 +46,16 @@ def loaded(*words: str, kubeconfig: object = "", home: object = "/nowhere") -> l
     return json.loads(done.stderr.splitlines()[-1])
 
 
-def test_get_loads_nothing_of_the_daemons(cli, api):
+def test_get_imports_no_heavy_modules(cli, api):
     api.put("/api/v1/namespaces/default/pods/a", {"kind": "Pod", "metadata": {"name": "a", "namespace": "default"}})
     assert loaded("get", "pods", kubeconfig=cli.kubeconfig, home=cli.home) == []
 
 
-def test_help_loads_nothing_of_the_daemons():
+def test_help_imports_no_heavy_modules():
     assert loaded("--help") == []
 
 
-def test_the_program_keeps_its_libraries_from_loading_rich():
+def test_entry_point_prevents_libraries_from_importing_rich():
     def loads_rich(first):
         program = f"import {first}, structlog, sys; print('rich.console' in sys.modules)"
         return subprocess.check_output([sys.executable, "-c", program], text=True).strip()
@@ -63,7 +63,7 @@ def test_the_program_keeps_its_libraries_from_loading_rich():
     assert (loads_rich("orchestr8"), loads_rich("orchestr8.__main__")) == ("True", "False")
 
 
-def test_a_process_ends_with_its_code_and_all_its_output(cli, api):
+def test_process_flushes_its_output_and_keeps_its_exit_code(cli, api):
     def run(words, reader):
         command = f"{sys.executable} -m orchestr8 {words} | {reader}; echo ${{PIPESTATUS[0]}}"
         environment = {"KUBECONFIG": str(cli.kubeconfig), "HOME": str(cli.home), "PATH": "/usr/bin:/bin"}

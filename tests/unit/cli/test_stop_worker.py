@@ -43,7 +43,7 @@ def worker(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
     ("words", "code", "said"),
     [([], 5, "worker stopped; its pods keep running"), (["--shutdown"], 7, "worker stopped, and so did its pods")],
 )
-def test_the_worker_ends_and_knows_why(
+def test_worker_stops_and_knows_whether_the_host_is_shutting_down(
     config: Path, worker: subprocess.Popen[str], words: list[str], code: int, said: str
 ) -> None:
     result = CliRunner().invoke(stop, [*words, f"--config={config}"])
@@ -51,6 +51,6 @@ def test_the_worker_ends_and_knows_why(
     assert worker.wait(timeout=10) == code
 
 
-def test_a_host_without_a_worker_is_told_so(config: Path) -> None:
+def test_stop_without_a_running_worker_is_an_error(config: Path) -> None:
     result = CliRunner().invoke(stop, [f"--config={config}"])
     assert result.exit_code == 1 and "no worker is running on this host" in str(result.output) + str(result.exception)

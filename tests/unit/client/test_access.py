@@ -24,7 +24,7 @@ def write(path, **changes):
     return path
 
 
-def test_what_a_master_writes_is_what_a_client_reads(tmp_path):
+def test_client_loads_the_kubeconfig_that_a_master_writes(tmp_path):
     authority = ca.create(NOW)
     servers = ["https://10.0.0.1:6443", "https://10.0.0.2:6443"]
     path = tmp_path / "config"
@@ -43,7 +43,7 @@ def test_the_context_names_cluster_user_and_namespace(tmp_path):
     assert "secret" not in repr(access)
 
 
-def test_the_first_file_that_has_a_name_wins(tmp_path):
+def test_first_file_that_defines_a_name_wins(tmp_path):
     first = write(tmp_path / "a", users=[{"name": "u", "user": {"token": "first"}}], clusters=[])
     second = write(tmp_path / "b")
     access = load([first, tmp_path / "missing", second])
@@ -69,14 +69,14 @@ def test_paths_are_relative_to_their_file(tmp_path):
         ({"users": [{"name": "u", "user": {"client-key": "nowhere"}}]}, "No such file"),
     ],
 )
-def test_a_kubeconfig_that_cannot_be_used_says_why(tmp_path, changes, reason):
+def test_unusable_kubeconfig_error_gives_the_reason(tmp_path, changes, reason):
     with pytest.raises(ConfigError, match=reason):
         load([write(tmp_path / "config", **changes)])
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
-def test_files_are_read_as_editors_save_them(tmp_path, encoding, line_end):
+def test_files_are_read_in_any_encoding_and_line_ending(tmp_path, encoding, line_end):
     config = write(tmp_path / "config", users=[{"name": "u", "user": {"tokenFile": "token"}}])
     (tmp_path / "token").write_bytes(f"secret{line_end}".encode(encoding))
     config.write_bytes(config.read_text().replace("\n", line_end).encode(encoding))
@@ -91,18 +91,18 @@ def test_files_are_read_as_editors_save_them(tmp_path, encoding, line_end):
         ("", "config:1: this is not a kubeconfig"),
     ],
 )
-def test_a_text_that_cannot_be_read_says_where(tmp_path, text, reason):
+def test_syntax_error_gives_the_file_and_line(tmp_path, text, reason):
     (tmp_path / "config").write_text(text)
     with pytest.raises(ConfigError, match=reason):
         load([tmp_path / "config"])
 
 
-def test_without_any_file_it_says_how_to_get_one(tmp_path):
+def test_missing_kubeconfig_error_says_how_to_get_one(tmp_path):
     with pytest.raises(ConfigError, match="orchestr8 kubeconfig"):
         load([tmp_path / "missing"])
 
 
-def test_a_certificate_without_its_key_is_named(tmp_path):
+def test_invalid_certificate_error_names_the_context(tmp_path):
     junk = base64.b64encode(b"junk").decode()
     user = {"client-certificate-data": junk, "client-key-data": junk}
     access = load([write(tmp_path / "config", users=[{"name": "u", "user": user}])])
@@ -110,7 +110,7 @@ def test_a_certificate_without_its_key_is_named(tmp_path):
         ssl_context(access)
 
 
-def test_a_connection_that_is_reset_before_tls_leaves_no_descriptor(tmp_path):
+def test_connection_reset_before_tls_leaks_no_descriptor(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as server:
         client = socket.create_connection(server.getsockname())
         accepted, _ = server.accept()

@@ -44,7 +44,7 @@ def test_an_oci_archive_keeps_its_digests(tmp_path: Path, image: Image) -> None:
     assert {part.digest for part in archived.parts[1:]} == set(image.blobs)
 
 
-def test_a_docker_archive_gets_a_manifest_of_its_own(tmp_path: Path, image: Image) -> None:
+def test_docker_archive_gets_a_generated_manifest(tmp_path: Path, image: Image) -> None:
     archives.docker(tmp_path / "a.tar", image, NAME)
     archived = only(tmp_path / "a.tar")
     manifest = json.loads(archived.parts[0].data)
@@ -59,7 +59,7 @@ def test_a_docker_archive_gets_a_manifest_of_its_own(tmp_path: Path, image: Imag
     "packed",
     [partial(gzip.compress, compresslevel=1), partial(bz2.compress, compresslevel=1), partial(lzma.compress, preset=0)],
 )
-def test_a_compressed_file_is_the_same_image_and_a_broken_one_says_so(
+def test_compressed_archive_is_read_and_a_corrupt_one_is_rejected(
     tmp_path: Path, image: Image, packed: Callable[[bytes], bytes]
 ) -> None:
     archives.oci(tmp_path / "a.tar", image, NAME)
@@ -73,7 +73,7 @@ def test_a_compressed_file_is_the_same_image_and_a_broken_one_says_so(
             Archive(tmp_path / "packed")
 
 
-def test_a_tar_that_somebody_made_of_a_folder_is_read(tmp_path: Path, image: Image) -> None:
+def test_tar_of_an_extracted_directory_is_read(tmp_path: Path, image: Image) -> None:
     archives.oci(tmp_path / "a.tar", image, NAME)
     with tarfile.open(tmp_path / "a.tar") as tar:
         tar.extraction_filter = lambda member, _: member  # Python 3.11.2 has no argument for it
@@ -85,21 +85,21 @@ def test_a_tar_that_somebody_made_of_a_folder_is_read(tmp_path: Path, image: Ima
     }
 
 
-def test_a_file_that_was_cut_off_says_so(tmp_path: Path, image: Image) -> None:
+def test_truncated_archive_is_reported(tmp_path: Path, image: Image) -> None:
     archives.docker(tmp_path / "a.tar", image, NAME)
     (tmp_path / "a.tar").write_bytes((tmp_path / "a.tar").read_bytes()[:-20_000])
     with pytest.raises(BadRequest, match="is truncated or corrupt"):
         Archive(tmp_path / "a.tar")
 
 
-def test_a_damaged_layer_is_noticed_before_anything_is_sent(tmp_path: Path, image: Image) -> None:
+def test_corrupt_layer_is_detected_before_upload(tmp_path: Path, image: Image) -> None:
     broken = {**image.blobs, max(image.blobs, key=lambda digest: len(image.blobs[digest])): b"short"}
     archives.oci(tmp_path / "a.tar", Image(image.name, image.tag, broken, image.manifest), NAME)
     with Archive(tmp_path / "a.tar") as archive, pytest.raises(BadRequest, match="damaged"):
         archive.images()
 
 
-def test_what_is_no_image_is_refused_with_what_to_give_instead(tmp_path: Path) -> None:
+def test_file_that_is_not_an_image_is_rejected_with_a_hint(tmp_path: Path) -> None:
     (tmp_path / "text").write_text("hello")
     with pytest.raises(BadRequest, match="podman save"):
         Archive(tmp_path / "text")
@@ -109,7 +109,7 @@ def test_what_is_no_image_is_refused_with_what_to_give_instead(tmp_path: Path) -
         archive.images()
 
 
-def test_a_part_that_two_layers_share_is_sent_once(tmp_path: Path, image: Image) -> None:
+def test_blob_shared_by_two_layers_is_sent_once(tmp_path: Path, image: Image) -> None:
     archives.oci(tmp_path / "a.tar", image, NAME)
     archived = only(tmp_path / "a.tar")
     assert unique((*archived.parts, *archived.parts)) == archived.parts
@@ -130,7 +130,7 @@ def test_a_part_that_two_layers_share_is_sent_once(tmp_path: Path, image: Image)
         ("index.json", f'{{"manifests": [{{"digest": "sha256:{"0" * 64}"}}]}}', "blobs/sha256/0+ is missing"),
     ],
 )
-def test_an_odd_archive_is_refused_with_what_is_wrong(tmp_path: Path, member: str, text: str, message: str) -> None:
+def test_malformed_archive_error_names_the_problem(tmp_path: Path, member: str, text: str, message: str) -> None:
     (tmp_path / member).write_text(text)
     with tarfile.open(tmp_path / "a.tar", "w") as tar:
         tar.add(tmp_path / member, member)
@@ -138,7 +138,7 @@ def test_an_odd_archive_is_refused_with_what_is_wrong(tmp_path: Path, member: st
         archive.images()
 
 
-def test_a_file_cut_anywhere_says_so_at_once(tmp_path: Path, image: Image) -> None:
+def test_archive_truncated_anywhere_is_rejected(tmp_path: Path, image: Image) -> None:
     archives.oci(tmp_path / "a.tar", image, NAME)
     data = (tmp_path / "a.tar").read_bytes()
     for end in (*range(0, 3_000, 250), *range(3_000, len(data) - 10_240, len(data) // 20)):

@@ -35,12 +35,12 @@ def test_json_is_read_too():
     assert (manifest.api_version, manifest.kind, manifest.name) == ("v1", "Pod", "a")
 
 
-def test_a_list_is_its_items():
+def test_list_is_expanded_into_its_items():
     text = b"apiVersion: v1\nkind: List\nitems:\n- {apiVersion: v1, kind: Pod, metadata: {name: a}}\n"
     assert [each.where for each in parse(text, "l.yaml")] == ["l.yaml:1, items[0]"]
 
 
-def test_dates_stay_text_and_keys_become_text():
+def test_dates_and_keys_are_read_as_strings():
     text = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {8080: 2024-01-01, true: x}\n"
     assert parse(text, "c.yaml")[0].document["data"] == {"8080": "2024-01-01", "true": "x"}
 
@@ -62,18 +62,18 @@ FORMS = {
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_files_hold_objects_in_many_ways(form):
+def test_multi_document_layouts_are_parsed(form):
     text, expected = FORMS[form]
     read = parse(text.encode(), "x")
     assert [f"{each.name}:{each.where.partition(':')[2]}" for each in read] == expected
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_an_editors_mark_changes_nothing(encoding):
+def test_byte_order_mark_is_ignored(encoding):
     assert parse(WEB.decode().encode(encoding), "x") == parse(WEB, "x")
 
 
-def test_two_escapes_of_json_are_one_character():
+def test_json_surrogate_pair_is_one_character():
     text = JSON.replace("%s", r"\ud83d\ude42").encode()
     assert parse(text, "x.json")[0].name == "\U0001f642"
 
@@ -94,13 +94,13 @@ STRANGERS = {
 
 
 @pytest.mark.parametrize("name", STRANGERS)
-def test_a_file_of_another_program_is_called_by_its_name(name):
+def test_file_for_another_tool_is_recognized(name):
     text, message = STRANGERS[name]
     with pytest.raises(ManifestError, match=message):
         parse(text.encode(), name)
 
 
-def test_empty_documents_are_nothing():
+def test_empty_documents_are_skipped():
     assert parse(b"---\n---\n# nothing\n", "e.yaml") == []
 
 
@@ -146,7 +146,7 @@ def test_a_broken_manifest_says_where_and_why(text, reason):
         parse(text, "x.yaml")
 
 
-def test_an_alias_bomb_is_refused_before_it_expands():
+def test_alias_bomb_is_rejected_before_it_expands():
     rows = [b"a0: &a0 [x, x, x, x, x, x, x, x, x, x]"]
     for level in range(1, 12):
         rows.append(b"a%d: &a%d [%s]" % (level, level, b", ".join([b"*a%d" % (level - 1)] * 10)))
@@ -155,7 +155,7 @@ def test_an_alias_bomb_is_refused_before_it_expands():
 
 
 @pytest.mark.parametrize("separator", [b"\n", b"\n---\n"])
-def test_aliases_repeat_no_long_text_without_bound_in_one_document_or_in_many(separator):
+def test_alias_expansion_size_is_limited_across_documents(separator):
     head = b"apiVersion: v1\nkind: A\nmetadata: {}\n" * (b"-" in separator)
     parts = (head + b"a%d: &a %s\nb%d: [%s]" % (n, b"x" * 10_000, n, b"*a, " * 1_000) for n in range(2))
     with pytest.raises(ManifestError, match="aliases expand to more than 16 MiB"):
@@ -163,20 +163,20 @@ def test_aliases_repeat_no_long_text_without_bound_in_one_document_or_in_many(se
 
 
 @pytest.mark.parametrize("begin", [b"\n" * 300_000, b"\n" * 3_000 + b"-" * 300_000], ids=["blank", "dashes"])
-def test_a_mistake_behind_a_long_beginning_is_found_without_trying_every_way_to_read_that(begin):
+def test_error_after_a_long_prefix_is_found_without_backtracking(begin):
     with pytest.raises(ManifestError, match=r"^x\.yaml:"):
         parse(begin + b"\n[", "x.yaml")
 
 
 @given(st.binary(max_size=200))
-def test_no_bytes_raise_anything_but_a_manifest_error(data):
+def test_arbitrary_bytes_raise_only_manifest_error(data):
     try:
         parse(data, "x.yaml")
     except ManifestError as error:
         assert str(error).startswith("x.yaml")
 
 
-def test_a_folder_is_its_manifests_in_order(tmp_path):
+def test_directory_manifests_are_read_in_order(tmp_path):
     (tmp_path / "sub").mkdir()
     for name in ("b.yaml", "a.yml", "sub/c.json"):
         (tmp_path / name).write_text('{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "x"}}')
@@ -187,7 +187,7 @@ def test_a_folder_is_its_manifests_in_order(tmp_path):
     assert len(read([str(tmp_path)])) == 2
 
 
-def test_where_there_is_nothing_it_says_why(tmp_path):
+def test_directory_without_manifests_error_says_why(tmp_path):
     with pytest.raises(ManifestError, match=r"no \.yaml, \.yml or \.json files in this directory$"):
         read([str(tmp_path)])
     (tmp_path / "sub").mkdir()
@@ -198,7 +198,7 @@ def test_where_there_is_nothing_it_says_why(tmp_path):
         read([str(tmp_path)], recursive=True)
 
 
-def test_an_address_is_fetched():
+def test_url_is_downloaded():
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200 if self.path == "/web.yaml" else 404)
@@ -216,6 +216,6 @@ def test_an_address_is_fetched():
             read([f"{address}/no.yaml"])
 
 
-def test_a_file_that_is_not_there_is_named():
+def test_missing_file_error_names_the_path():
     with pytest.raises(ManifestError, match=r"nowhere\.yaml: No such file"):
         read(["nowhere.yaml"])

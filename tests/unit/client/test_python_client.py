@@ -27,7 +27,7 @@ def example() -> str:
     return match[1]
 
 
-async def test_the_pages_example_does_what_the_page_says(tmp_path: Path) -> None:
+async def test_documented_example_prints_the_documented_output(tmp_path: Path) -> None:
     async with kubectl_for(Api(), tmp_path) as kubectl:
         environment = {**os.environ, "KUBECONFIG": str(kubectl.kubeconfig())}
         with trio.fail_after(60):
@@ -42,7 +42,7 @@ def test_every_kind_is_imported_by_its_name(kind: Any) -> None:
     assert getattr(orchestr8.client, kind.cls.__name__) is kind.cls
 
 
-def test_the_parts_of_kinds_are_imported_too_and_nothing_else_is_there() -> None:
+def test_nested_types_are_importable_and_unknown_names_are_not() -> None:
     from orchestr8.client import Container, DeploymentSpec, LabelSelector, OwnerReference, PodTemplateSpec, open_client
 
     assert {each.__module__.split(".")[1] for each in (Container, DeploymentSpec, LabelSelector)} == {"api"}

@@ -67,7 +67,7 @@ def test_an_incompatible_change_is_detected(line: str) -> None:
     assert not _still_works(line)
 
 
-def test_the_list_of_the_archived_release_is_what_its_source_defines(tmp_path: Path) -> None:
+def test_recorded_list_matches_the_archived_release_source(tmp_path: Path) -> None:
     previous.extract_source(tmp_path)
     printed = subprocess.check_output([sys.executable, public_names.__file__, str(tmp_path)], text=True)
     assert printed == (RELEASED / f"{previous.BASELINE[:7]}.txt").read_text()

@@ -68,7 +68,7 @@ def live_of(value: Any, entries: managers.Entries) -> Any:
 
 @settings(max_examples=100, deadline=None)
 @given(manifests, manifests, st.sampled_from(["kubectl-client-side-apply", "kubectl-create", "python"]))
-def test_whoever_wrote_the_last_manifest_the_object_then_says_the_new_one(before: Any, now: Any, who: str) -> None:
+def test_object_matches_the_new_manifest_regardless_of_the_last_manager(before: Any, now: Any, who: str) -> None:
     value = with_last_applied(before)
     live = live_of(value, managers.after_create(LAYOUT, {}, said(value), writer(who)))
     live["metadata"]["labels"] = {**live["metadata"].get("labels", {}), "theirs": "1"}
@@ -87,7 +87,7 @@ def test_whoever_wrote_the_last_manifest_the_object_then_says_the_new_one(before
         assert stored(without_dropped(shown, now, entries)) == wanted
 
 
-def test_what_goes_through_a_subresource_is_not_handed_over() -> None:
+def test_fields_written_through_a_subresource_are_not_taken_over() -> None:
     value = with_last_applied(
         {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a"}, "spec": {"replicas": 1}}
     )
@@ -98,7 +98,7 @@ def test_what_goes_through_a_subresource_is_not_handed_over() -> None:
 
 
 @pytest.mark.parametrize("theirs", [[], [{"name": "T", "value": "1"}]])
-def test_a_list_that_repeats_a_key_stands_as_the_file_says(theirs: list[Any]) -> None:
+def test_list_with_a_repeated_key_is_kept_as_in_the_file(theirs: list[Any]) -> None:
     def with_env(*items: Any) -> Any:
         containers = [{"name": "log", "image": "l"}, {"name": "web", "env": list(items)}]
         return {"spec": {"template": {"spec": {"containers": containers}}}}

@@ -36,7 +36,7 @@ def access(api, tmp_path):
         yield load([write_kubeconfig(tmp_path / "config", ["https://127.0.0.1:1", address])])
 
 
-async def test_objects_are_typed_both_ways(access):
+async def test_requests_and_responses_use_typed_objects(access):
     async with open_client(access) as client:
         made = await client.create(pod("a"))
         assert made.spec.containers[0].image == "i"
@@ -50,7 +50,7 @@ async def test_objects_are_typed_both_ways(access):
             await client.get(Pod, "default", "a")
 
 
-async def test_refusals_are_the_errors_of_the_house(access, api):
+async def test_api_errors_are_raised_as_orchestr8_errors(access, api):
     api.canned[("PUT", f"{PODS}/a")] = (409, api_server.status(409, "Conflict", "changed"))
     api.canned[("POST", PODS)] = (409, api_server.status(409, "Conflict", "changed"))
     async with open_client(access) as client:
@@ -58,14 +58,14 @@ async def test_refusals_are_the_errors_of_the_house(access, api):
             await client.create(pod("a"))
 
 
-async def test_a_write_without_an_answer_has_an_unknown_outcome(access, api):
+async def test_write_without_a_response_has_an_unknown_outcome(access, api):
     api.hang_up_on.add(f"POST {PODS}")
     async with open_client(access) as client:
         with pytest.raises(OutcomeUnknown):
             await client.create(pod("a"))
 
 
-async def test_a_lost_write_is_never_sent_twice_over_a_kept_connection_either(access, api):
+async def test_lost_write_on_a_reused_connection_is_not_retried(access, api):
     api.hang_up_on.add(f"POST {PODS}")
     async with open_client(access) as client:
         assert await client.list(Pod) == []
@@ -75,7 +75,7 @@ async def test_a_lost_write_is_never_sent_twice_over_a_kept_connection_either(ac
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
-def test_a_write_after_the_server_has_ended_the_kept_connection_goes_over_a_new_one(access, api, backend):
+def test_write_reconnects_if_the_server_closed_the_idle_connection(access, api, backend):
     async def write():
         async with open_client(access) as client:
             api.ends_after.add(f"GET {PODS}")
@@ -86,14 +86,14 @@ def test_a_write_after_the_server_has_ended_the_kept_connection_goes_over_a_new_
     assert anyio.run(write, backend=backend).metadata.name == "a"
 
 
-async def test_nobody_there_is_unavailable(tmp_path):
+async def test_no_reachable_server_raises_unavailable(tmp_path):
     nobody = load([write_kubeconfig(tmp_path / "config", ["https://127.0.0.1:1"])])
     async with open_client(nobody) as client:
         with pytest.raises(Unavailable, match=r"https://127\.0\.0\.1:1"):
             await client.list(Pod)
 
 
-async def test_a_watch_begins_with_what_there_is_and_raises_when_the_past_is_gone(access, api, monkeypatch):
+async def test_watch_starts_with_existing_objects_and_raises_when_expired(access, api, monkeypatch):
     api.put(f"{PODS}/a", {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "a", "namespace": "default"}})
     changed = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "a", "resourceVersion": "300"}}
     events = [
@@ -119,7 +119,7 @@ async def test_a_watch_begins_with_what_there_is_and_raises_when_the_past_is_gon
     assert "resourceVersion=101" in seen[0]
 
 
-def test_it_works_under_asyncio_too(access):
+def test_client_works_under_asyncio(access):
     async def one():
         async with open_client(access) as client:
             return await client.create(pod("a"))
@@ -140,13 +140,13 @@ class Stream:
         return b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 
 
-async def test_who_asks_goes_by_a_token_or_by_headers():
+async def test_connection_authenticates_with_a_token_or_headers():
     for who in ((Stream(), "m1", "secret"), (Stream(), "m1", None, [("Authorization", "Bearer secret")])):
         assert await Connection(*who).ask("GET", "/", None, "") == (200, b"{}")
         assert b"Authorization: Bearer secret\r\n" in who[0].got
 
 
-async def test_the_clients_of_a_lost_master_spread_over_the_others() -> None:
+async def test_failover_order_is_randomized() -> None:
     nobody = Access(tuple(f"https://127.0.0.{number}:1" for number in (1, 2, 3)), verify=False)
     orders = set()
     for _ in range(50):
@@ -157,7 +157,7 @@ async def test_the_clients_of_a_lost_master_spread_over_the_others() -> None:
     assert orders == {"123", "132"}
 
 
-async def test_a_replaced_master_is_skipped_and_reported_only_if_no_other_master_answers(api, tmp_path):
+async def test_replaced_master_is_skipped_and_reported_only_as_a_last_resort(api, tmp_path):
     replaced = api_server.ReplacedMaster()
     with api_server.serving(replaced) as old:
         with api_server.serving(api) as working:

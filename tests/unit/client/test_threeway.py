@@ -35,12 +35,12 @@ def containers_of(document):
     return {each["name"]: each for each in document["spec"]["template"]["spec"]["containers"]}
 
 
-def test_applying_the_same_again_says_nothing():
+def test_reapplying_produces_an_empty_patch():
     live = with_last_applied(deployment())
     assert patch(deployment(), live) == {}
 
 
-def test_fields_that_others_wrote_stay():
+def test_fields_written_by_others_are_kept():
     live = with_last_applied(deployment())
     live = {**live, "status": {"replicas": 3}, "metadata": {**live["metadata"], "uid": "u1", "resourceVersion": "7"}}
     live["metadata"]["annotations"]["deployment.kubernetes.io/revision"] = "1"
@@ -56,14 +56,14 @@ def test_a_changed_image_patches_that_container_only():
     assert containers_of(applied(changed, live))["web"]["image"] == "web:2"
 
 
-def test_a_container_that_the_manifest_no_longer_names_goes_and_one_that_somebody_added_stays():
+def test_dropped_container_is_removed_and_an_injected_one_is_kept():
     live = with_last_applied(deployment([{"name": "web", "image": "web:1"}, {"name": "log", "image": "log:1"}]))
     live["spec"]["template"]["spec"]["containers"].append({"name": "injected", "image": "mesh:1"})
     after = applied(deployment(), live)
     assert set(containers_of(after)) == {"web", "injected"}
 
 
-def test_a_field_that_the_manifest_no_longer_names_goes_unless_it_never_named_it():
+def test_dropped_field_is_removed_and_a_foreign_one_is_kept():
     live = with_last_applied(deployment(minReadySeconds=5))
     live["spec"]["revisionHistoryLimit"] = 10
     after = applied(deployment(), live)
@@ -71,7 +71,7 @@ def test_a_field_that_the_manifest_no_longer_names_goes_unless_it_never_named_it
     assert after["spec"]["revisionHistoryLimit"] == 10
 
 
-def test_defaults_that_the_server_filled_in_stay():
+def test_server_defaults_are_kept():
     live = with_last_applied(deployment())
     live["spec"]["template"]["spec"]["containers"][0]["imagePullPolicy"] = "IfNotPresent"
     after = applied(deployment([{"name": "web", "image": "web:2"}]), live)
@@ -85,7 +85,7 @@ def test_another_strategy_retains_only_its_own_keys():
     assert after["spec"]["strategy"] == {"type": "Recreate"}
 
 
-def test_an_object_made_without_apply_is_taken_over_without_removing_anything():
+def test_first_apply_to_an_existing_object_removes_nothing():
     live = deployment(minReadySeconds=5)
     after = applied(deployment(), live)
     assert after["spec"]["minReadySeconds"] == 5
@@ -143,7 +143,7 @@ manifests = st.builds(
 
 @settings(max_examples=200)
 @given(manifests, manifests)
-def test_whatever_was_applied_before_the_cluster_then_says_what_the_manifest_says(before, now):
+def test_result_matches_the_manifest_whatever_was_applied_before(before, now):
     after = applied(now, with_last_applied(before))
     assert after == with_last_applied(now)
     assert patch(now, after) == {}
@@ -151,7 +151,7 @@ def test_whatever_was_applied_before_the_cluster_then_says_what_the_manifest_say
 
 @settings(max_examples=100)
 @given(manifests, manifests)
-def test_what_somebody_else_added_survives_every_apply(before, now):
+def test_additions_by_others_survive_every_apply(before, now):
     live = with_last_applied(before)
     live["spec"]["template"]["spec"]["containers"].append({"name": "theirs", "image": "x:1"})
     live["spec"]["progressDeadlineSeconds"] = 99
@@ -162,6 +162,6 @@ def test_what_somebody_else_added_survives_every_apply(before, now):
 
 
 @pytest.mark.parametrize("text", ["", "not json", "[]"])
-def test_a_broken_annotation_counts_as_none(text):
+def test_invalid_last_applied_annotation_is_ignored(text):
     live = {**deployment(), "metadata": {**deployment()["metadata"], "annotations": {LAST_APPLIED: text}}}
     assert applied(deployment(), live)["spec"] == deployment()["spec"]

@@ -32,19 +32,19 @@ def mounted(conversion: ConvertedProject, service: str, target: str) -> dict:
     return {key: value for key, value in (mount | volume).items() if key not in ("name", "mountPath")}
 
 
-def test_services_come_after_what_they_depend_on_and_all_is_carried_out(everything) -> None:
+def test_services_are_ordered_by_dependency_without_warnings(everything) -> None:
     order = list(everything.services)
     assert max(order.index("db"), order.index("migrate")) < order.index("web_1")
     assert everything.warnings == []
 
 
-def test_dollar_signs_reach_the_container_as_they_were_meant(everything) -> None:
+def test_dollar_signs_reach_the_container_intact(everything) -> None:
     (container,) = pod(everything, "web_1")["containers"]
     assert container["command"] == ["/bin/sh", "-c"]
     assert [expand(word, {"date": "replaced"}) for word in container["args"]] == ["echo $(date) $$ $HOME"]
 
 
-def test_variables_of_env_files_are_a_secret_and_lose_against_the_environment(everything) -> None:
+def test_env_files_become_a_secret_that_environment_overrides(everything) -> None:
     spec = pod(everything, "web_1")
     assert spec["containers"][0]["envFrom"] == [{"secretRef": {"name": "web-1-env-file"}}]
     data = find(everything, "Secret", "web-1-env-file")["data"]
@@ -53,7 +53,7 @@ def test_variables_of_env_files_are_a_secret_and_lose_against_the_environment(ev
     assert spec["enableServiceLinks"] is False
 
 
-def test_a_service_has_all_its_names(everything) -> None:
+def test_service_gets_all_its_dns_aliases(everything) -> None:
     service = find(everything, "Service", "web-1")
     assert service["spec"]["clusterIP"] == "None" and service["spec"]["publishNotReadyAddresses"]
     aliases = "every_thing_web_1,front,tasks.web_1,web.example.org,web_1,www.example.org"
@@ -61,7 +61,7 @@ def test_a_service_has_all_its_names(everything) -> None:
     assert find(everything, "Service", "db")["metadata"]["annotations"] == {"orchestr8.io/dns-aliases": "database"}
 
 
-def test_ports_are_published_in_the_way_that_each_asks_for(everything) -> None:
+def test_ports_are_published_according_to_their_mode(everything) -> None:
     def ports(name: str) -> list[tuple]:
         listed = find(everything, "Service", name)["spec"]["ports"]
         return [(each["port"], each["targetPort"], each["protocol"]) for each in listed]
@@ -81,14 +81,14 @@ def test_ports_are_published_in_the_way_that_each_asks_for(everything) -> None:
     ]
 
 
-def test_a_port_of_the_loopback_is_not_opened_to_others(folder) -> None:
+def test_loopback_port_is_not_published(folder) -> None:
     conversion = of("ports: ['127.0.0.1:5432:5432']")
     assert [each["kind"] for each in conversion.objects] == ["Service", "NetworkPolicy", "Deployment"]
     assert [list(rule) for rule in find(conversion, "NetworkPolicy", "web")["spec"]["ingress"]] == [["from"]]
     assert "`orchestr8 port-forward deploy/web 5432:5432`" in conversion.warnings[0]
 
 
-def test_networks_admit_their_members_and_internal_ones_lead_nowhere_else(everything) -> None:
+def test_networks_allow_their_members_and_internal_ones_block_egress(everything) -> None:
     back = {"podSelector": {"matchLabels": {"network.compose.orchestr8.io/every_thing_back": "member"}}}
     edge = {"podSelector": {"matchLabels": {"network.compose.orchestr8.io/edge": "member"}}, "namespaceSelector": {}}
     database, web, debug = (find(everything, "NetworkPolicy", name)["spec"] for name in ("db", "web-1", "debug"))
@@ -97,7 +97,7 @@ def test_networks_admit_their_members_and_internal_ones_lead_nowhere_else(everyt
     assert debug["policyTypes"] == ["Ingress", "Egress"] and not {"ingress", "egress"} & set(debug)
 
 
-def test_health_decides_readiness_and_restarts_nothing(everything) -> None:
+def test_healthcheck_sets_readiness_but_not_liveness(everything) -> None:
     (container,) = pod(everything, "db")["containers"]
     check = {"exec": {"command": ["/bin/sh", "-c", "pg_isready -U $POSTGRES_USER"]}, "timeoutSeconds": 2}
     assert container["readinessProbe"] == check | {"periodSeconds": 10, "failureThreshold": 5}
@@ -105,14 +105,14 @@ def test_health_decides_readiness_and_restarts_nothing(everything) -> None:
     assert "livenessProbe" not in container and "readinessProbe" not in pod(everything, "migrate")["containers"][0]
 
 
-def test_a_limit_reserves_nothing(everything) -> None:
+def test_limit_does_not_imply_a_request(everything) -> None:
     assert pod(everything, "web_1")["containers"][0]["resources"] == {
         "limits": {"cpu": "500m", "memory": "1536Mi", "nvidia.com/gpu": "2"},
         "requests": {"cpu": "0", "memory": "20Mi"},
     }
 
 
-def test_mounts_of_every_sort(everything) -> None:
+def test_every_mount_type_is_converted(everything) -> None:
     data = {"persistentVolumeClaim": {"claimName": "data"}}
     assert mounted(everything, "web_1", "/more") == data | {"readOnly": True, "subPath": "more"}
     assert mounted(everything, "debug", "/export") == data | {"readOnly": True}
@@ -127,7 +127,7 @@ def test_mounts_of_every_sort(everything) -> None:
     assert [each["metadata"]["name"] for each in everything.claims] == ["database", "data"]
 
 
-def test_a_volume_begins_with_the_images_files_unless_it_says_nocopy(folder) -> None:
+def test_volume_is_filled_from_the_image_unless_nocopy_is_set(folder) -> None:
     template = find(of("volumes: ['data:/a:nocopy', /b]", "volumes: {data: }"), "Deployment", "web")["spec"]["template"]
     names = {each["mountPath"]: each["name"] for each in template["spec"]["containers"][0]["volumeMounts"]}
     assert template["metadata"]["annotations"] == {"orchestr8.io/fill-from-image": names["/b"]}
@@ -154,11 +154,11 @@ def test_services_that_share_volumes_are_kept_on_one_node(everything) -> None:
         ),
     ],
 )
-def test_only_what_is_meant_to_end_is_a_job(folder, keys: str, kind: str, fields: dict) -> None:
+def test_only_run_to_completion_services_become_jobs(folder, keys: str, kind: str, fields: dict) -> None:
     assert fields.items() <= find(of(keys), kind, "web")["spec"].items()
 
 
-def test_the_projects_files_are_mounted_from_their_node_or_else_copied(folder) -> None:
+def test_project_files_are_mounted_from_their_node_or_copied(folder) -> None:
     write({"conf/a.conf": "a", "conf/sub/b.conf": "b", "key.pem": "-----BEGIN PRIVATE KEY-----"})
     keys = "volumes: [./conf:/conf, './key.pem:/key.pem:ro']"
     on_node = of(keys, node="w1")
@@ -177,14 +177,14 @@ def test_the_projects_files_are_mounted_from_their_node_or_else_copied(folder) -
 @pytest.mark.parametrize(
     ("source", "why"), [("missing", "No such file"), ("big", "more than 1 MB"), ("pipe", "not a regular file")]
 )
-def test_what_cannot_be_copied_is_refused(folder, source: str, why: str) -> None:
+def test_files_that_cannot_be_copied_are_rejected(folder, source: str, why: str) -> None:
     Path("big").write_bytes(bytes(1 << 20))
     os.mkfifo("pipe")
     with pytest.raises(ManifestError, match=f"{why}.*--bind-node"):
         of(f"volumes: [./{source}:/data]")
 
 
-def test_a_pod_changes_with_its_files_and_with_what_it_restarts_with(folder) -> None:
+def test_changed_file_rolls_its_service_and_restart_dependents(folder) -> None:
     rest = "  api: {image: a, depends_on: {web: {condition: service_started, restart: true}}}\n"
     rest += "  other: {image: a, depends_on: [web]}\nsecrets: {key: {file: key}}"
     conversions = []
@@ -198,7 +198,7 @@ def test_a_pod_changes_with_its_files_and_with_what_it_restarts_with(folder) -> 
 @pytest.mark.parametrize(
     "key", [key for key, shape in keys.SERVICE.items() if isinstance(shape, shapes.UnsupportedKey)]
 )
-def test_a_key_that_is_not_carried_out_is_named(folder, key: str) -> None:
+def test_unsupported_key_is_reported(folder, key: str) -> None:
     if keys.SERVICE[key].is_refused:
         with pytest.raises(ManifestError, match=f"services.web.{key}: not supported: "):
             of(f"{key}: odd")
@@ -227,11 +227,11 @@ def test_a_key_that_is_not_carried_out_is_named(folder, key: str) -> None:
         ("network_mode: host, ports: ['80:80']", "services.web.ports: has no effect"),
     ],
 )
-def test_a_value_that_is_not_carried_out_is_named(folder, keys: str, warning: str) -> None:
+def test_unsupported_value_causes_a_warning(folder, keys: str, warning: str) -> None:
     assert [each[: len(warning)] for each in of(keys).warnings] == [warning]
 
 
-def test_everything_that_keeps_a_project_from_running_is_named_at_once(folder) -> None:
+def test_all_blocking_errors_are_reported_together(folder) -> None:
     keys = (
         "user: nginx, ports: ['22:22'], sysctls: [net.core.somaxconn=9], network_mode: 'container:vpn', secrets: [key]"
     )

@@ -54,7 +54,7 @@ SILENT = PodmanApi(socket="/run/podman/podman.sock", of_systemd=True, error="Con
         (worker(resolv_conf="# nameserver 192.0.2.1\nnameserver\t169.254.1.1\r\n"), "resolv.conf", WARNING, "echo "),
     ],
 )
-def test_a_fault_is_found_by_its_check_alone(host, check, severity, remedy):
+def test_each_fault_fails_exactly_one_check(host, check, severity, remedy):
     (failed,) = [each for each in evaluate_host(host) if each.problems]
     (problem,) = failed.problems
     assert (failed.name, problem.severity, problem.hosts) == (check, severity, ("h1",))
@@ -81,18 +81,18 @@ def test_a_fault_is_found_by_its_check_alone(host, check, severity, remedy):
         worker(resolv_conf=""),
     ],
 )
-def test_what_does_no_harm_is_no_problem(host):
+def test_harmless_configurations_report_no_problem(host):
     assert problems_of(evaluate_host(host)) == []
 
 
-def test_a_real_disk_is_tried_where_the_state_will_be_and_nothing_is_left(tmp_path):
+def test_disk_check_measures_the_data_directory_and_cleans_up(tmp_path):
     found = check_host("h1", master=MasterSection(data_dir=str(tmp_path / "not" / "yet")))
     assert {each.name: each.value for each in found}["fsync p99"].endswith(" ms")
     assert not [each for each in problems_of(found) if each.severity == FAILURE]
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_warning_stops_no_command_and_a_failure_does(monkeypatch, capsys):
+def test_preflight_stops_on_a_failure_but_not_on_a_warning(monkeypatch, capsys):
     host = replace(HOST, worker=replace(WORKER, cgroups=OLD_CGROUPS))
     monkeypatch.setattr(facts, "gather", lambda *_, **__: host)
     preflight.run_preflight_checks(["worker"])

@@ -31,7 +31,7 @@ def reasons(answers, ports=(), known=()):
     return [each.reason for each in doctor_report(answers, ports, known).problems]
 
 
-def test_a_dropped_port_is_one_problem_of_its_host_whoever_has_tried():
+def test_dropped_port_is_one_problem_however_many_hosts_report_it():
     answers = [probing("w1", "dropped", "open"), probing("w2", "dropped", "open"), probing("w3", "open", "open")]
     report = doctor_report(answers, PORTS, [])
     (problem,) = report.problems
@@ -43,7 +43,7 @@ def test_a_dropped_port_is_one_problem_of_its_host_whoever_has_tried():
     ]
 
 
-def test_no_firewall_is_blamed_for_a_host_that_is_off_or_a_master_that_is_stopped():
+def test_firewall_is_not_blamed_for_an_offline_host_or_stopped_master():
     silent = HostAnswer(role="master", name="m2")
     assert reasons([silent, probing("w1", "dropped", "dropped")], PORTS) == ["NotChecked"]
     assert reasons([silent, probing("w1", "refused", "refused")], PORTS) == ["NotChecked"]
@@ -53,7 +53,7 @@ def test_no_firewall_is_blamed_for_a_host_that_is_off_or_a_master_that_is_stoppe
     ) == ["NotChecked"]
 
 
-def test_the_node_that_reaches_nobody_is_blamed_and_of_a_single_pair_both_are():
+def test_isolated_node_is_blamed_and_a_single_broken_pair_blames_both():
     (problem,) = doctor_report(overlay({("w1", "w3"): 0, ("w2", "w3"): 0}), (), ()).problems
     assert (problem.hurts, problem.hosts) == ("node w3", ("w3",))
     assert problem.remedy.startswith("iptables -I INPUT -p udp --dport 4789 -j ACCEPT")
@@ -63,7 +63,7 @@ def test_the_node_that_reaches_nobody_is_blamed_and_of_a_single_pair_both_are():
     assert '"overlay":"vxlan"' in problem.remedy
 
 
-def test_what_the_status_remembers_gives_way_to_what_was_just_measured():
+def test_fresh_measurements_replace_remembered_problems():
     remembered = [large_packets_lost("w1", [ProbedPath("w2", 1450, 1300)]), closed_port(PORTS[0], "dropped", ["m1"])]
     assert reasons([*overlay({}), probing("w4", "open", "open")], PORTS, remembered) == []
     assert reasons([], (), remembered) == ["LargePacketsLost", "PortClosed"]
@@ -74,7 +74,7 @@ def test_what_the_status_remembers_gives_way_to_what_was_just_measured():
     ]
 
 
-def test_a_host_with_both_roles_is_one_column_that_shows_the_worse_of_a_check():
+def test_host_with_both_roles_is_one_column_with_the_worse_result():
     low = no_forwarding("h1")
     answers = [
         HostAnswer(role="master", name="h1", found=Examination(checks=(CheckResult("disk", "little", (low,)),))),
@@ -84,7 +84,7 @@ def test_a_host_with_both_roles_is_one_column_that_shows_the_worse_of_a_check():
     assert (host.roles, host.checks) == (("master", "node"), (CheckResult("disk", "little", (low,)),))
 
 
-def test_a_host_cannot_name_another_as_the_place_for_its_remedy():
+def test_host_cannot_attribute_its_remedy_to_another_host():
     found = Examination(checks=(CheckResult("disk", "little", (no_forwarding("m1"),)),))
     (problem,) = doctor_report([HostAnswer(role="node", name="w1", found=found)], (), ()).problems
     assert problem.hosts == ("w1",)

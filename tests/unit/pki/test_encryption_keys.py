@@ -10,7 +10,7 @@ import pytest
 from orchestr8.pki.encryption_keys import FILE, EncryptionKeys
 
 
-def test_a_host_without_keys_writes_in_the_clear_and_reads_both(tmp_path: Path) -> None:
+def test_data_is_plaintext_until_a_key_exists_and_both_forms_are_read(tmp_path: Path) -> None:
     keys = EncryptionKeys(tmp_path, Random(1))
     assert (keys.generation, keys.encrypt(b"text")) == (0, b"text")
     keys.ensure_generation(1)
@@ -19,7 +19,7 @@ def test_a_host_without_keys_writes_in_the_clear_and_reads_both(tmp_path: Path) 
     assert keys.decrypt(encrypted) == keys.decrypt(b"text") == b"text"
 
 
-def test_keys_are_kept_for_root_alone(tmp_path: Path) -> None:
+def test_keys_are_stored_privately(tmp_path: Path) -> None:
     keys = EncryptionKeys(tmp_path, Random(1))
     keys.ensure_generation(3)
     keys.ensure_generation(2)
@@ -29,7 +29,7 @@ def test_keys_are_kept_for_root_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", ["", "1 abc\n", "1 zz\n", "one two three\n", "\0\0\0\0"])
-def test_a_damaged_file_is_set_aside_for_somebody_to_look_at(tmp_path: Path, content: str) -> None:
+def test_corrupt_key_file_is_set_aside(tmp_path: Path, content: str) -> None:
     (tmp_path / FILE).write_text(content)
     assert EncryptionKeys(tmp_path, Random(1)).generation == 0
     assert (tmp_path / f"{FILE}.unreadable").read_text() == content

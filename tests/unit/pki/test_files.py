@@ -14,14 +14,14 @@ OTHER = 65534
 
 
 @as_root
-def test_what_root_writes_belongs_to_the_owner_of_the_state_directory(tmp_path: Path) -> None:
+def test_files_written_by_root_belong_to_the_state_directory_owner(tmp_path: Path) -> None:
     os.chown(tmp_path, OTHER, OTHER)
     write_private(tmp_path / "bootstrap-tokens" / "a.json", b"{}")
     for made in (tmp_path / "bootstrap-tokens", tmp_path / "bootstrap-tokens" / "a.json"):
         assert (made.stat().st_uid, made.stat().st_gid) == (OTHER, OTHER)
 
 
-def test_a_private_file_is_private_and_the_folders_above_its_own_can_be_passed(tmp_path: Path) -> None:
+def test_file_is_private_and_its_ancestor_directories_are_traversable(tmp_path: Path) -> None:
     before = os.umask(0o077)
     try:
         write_private(tmp_path / "orchestr8" / "master" / "pki" / "ca.key", b"secret")
@@ -32,7 +32,7 @@ def test_a_private_file_is_private_and_the_folders_above_its_own_can_be_passed(t
     assert modes == [0o755, 0o700, 0o600]
 
 
-def test_a_link_in_the_place_of_the_temporary_file_is_not_followed(tmp_path: Path) -> None:
+def test_symlink_at_the_temporary_path_is_not_followed(tmp_path: Path) -> None:
     victim = tmp_path / "victim"
     victim.write_text("untouched")
     (tmp_path / ".tls.key.new").symlink_to(victim)

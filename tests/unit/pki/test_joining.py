@@ -133,7 +133,7 @@ def request(token, name="w1", role="worker"):
     return {"token_id": token.id, "secret": token.secret, "name": name, "role": role, "csr_pem": csr_pem}
 
 
-async def test_a_worker_joins_with_one_line_and_is_known_from_then_on(cluster):
+async def test_worker_joins_with_a_token_and_can_then_authenticate(cluster):
     line = cluster.token().text()
     joined = await join.join_as_worker([cluster.address], join_tokens.parse(line), "w1")
     assert joined.masters == tuple(cluster.members.values())
@@ -150,7 +150,7 @@ async def test_the_second_address_is_tried_when_the_first_is_dead(cluster):
     assert certificates.read(joined.identity.certificate_pem).name == "system:node:w1"
 
 
-async def test_a_token_of_another_cluster_sends_nothing(cluster):
+async def test_token_of_another_cluster_is_never_sent(cluster):
     token = cluster.token()
     wrong = join_tokens.JoinToken(token.id, token.secret, "0" * 64)
     asked = []
@@ -161,7 +161,7 @@ async def test_a_token_of_another_cluster_sends_nothing(cluster):
     assert len(cluster.tokens_left()) == 1
 
 
-async def test_a_token_is_spent_once(cluster):
+async def test_token_is_single_use(cluster):
     token = cluster.token()
     await join.join_as_worker([cluster.address], token, "w1")
     assert cluster.tokens_left() == []
@@ -169,7 +169,7 @@ async def test_a_token_is_spent_once(cluster):
         await join.join_as_worker([cluster.address], token, "w2")
 
 
-async def test_two_masters_never_both_accept_the_last_use(cluster):
+async def test_concurrent_masters_never_exceed_the_token_use_count(cluster):
     token = cluster.token(uses=3)
     desks = [cluster.another_desk() for _ in range(3)]
     accepted = []
@@ -188,14 +188,14 @@ async def test_two_masters_never_both_accept_the_last_use(cluster):
     assert cluster.tokens_left() == []
 
 
-async def test_an_answer_lost_on_the_way_spends_one_use(cluster):
+async def test_lost_response_spends_only_one_use(cluster):
     token = cluster.token(uses=2)
     cluster.store.lose_answers = 1
     await cluster.desk.join(STRANGER, request(token))
     assert cluster.tokens_left()[0].data["uses"] == b"1"
 
 
-async def test_a_token_cannot_take_over_a_node_that_is_there(cluster):
+async def test_token_cannot_take_over_an_existing_node(cluster):
     token = cluster.token()
     cluster.store.put(Node(metadata=ObjectMeta(name="w1", uid="u1")))
     with pytest.raises(Conflict, match="orchestr8 delete node w1"):
@@ -214,19 +214,19 @@ async def test_a_token_cannot_take_over_a_node_that_is_there(cluster):
         ({"csr_pem": b"junk"}, BadRequest, "not a certificate request"),
     ],
 )
-async def test_a_refused_join_leaves_its_token(cluster, changes, error, reason):
+async def test_rejected_join_does_not_spend_the_token(cluster, changes, error, reason):
     token = cluster.token()
     with pytest.raises(error, match=reason):
         await cluster.desk.join(STRANGER, {**request(token), **changes})
     assert len(cluster.tokens_left()) == 1
 
 
-async def test_an_expired_token_is_refused(cluster):
+async def test_expired_token_is_rejected(cluster):
     with pytest.raises(Unauthenticated, match="expired"):
         await join.join_as_worker([cluster.address], cluster.token(life=dt.timedelta(0)), "w1")
 
 
-async def test_guessing_is_slowed_down_by_address(cluster):
+async def test_token_guessing_is_rate_limited_by_address(cluster):
     token = cluster.token()
     for _ in range(5):
         with pytest.raises(Unauthenticated):
@@ -251,7 +251,7 @@ async def test_a_master_joins_before_there_is_a_quorum_and_gets_the_ca(cluster):
 
 
 @pytest.mark.parametrize("held", [False, True])
-async def test_a_master_that_nobody_has_heard_of_is_admitted_and_told_of_all(cluster, held):
+async def test_new_master_is_admitted_and_receives_the_member_list(cluster, held):
     token = cluster.token(role="master")
     joined = await join.join_as_master([cluster.address], token, "m4", ["10.0.0.4"], address="10.0.0.4:7443", held=held)
     assert joined.members == {"m1": "10.0.0.1:7443", "m2": "10.0.0.2:7443", "m4": "10.0.0.4:7443"}
@@ -259,7 +259,7 @@ async def test_a_master_that_nobody_has_heard_of_is_admitted_and_told_of_all(clu
     assert joined.authority is not None and cluster.tokens_left() == []
 
 
-async def test_a_master_that_may_not_be_added_is_told_why_and_keeps_its_token(cluster):
+async def test_rejected_master_gets_the_reason_and_keeps_its_token(cluster):
     cluster.members.refusal = Conflict("there are 9 masters, which is as many as a cluster may have")
     with pytest.raises(Conflict, match="9 masters"):
         token = cluster.token(role="master")
@@ -275,7 +275,7 @@ async def test_a_token_for_one_master_admits_no_other(cluster):
     await join.join_as_master([cluster.address], token, "m4", ["10.0.0.4"], address="10.0.0.4:7443")
 
 
-async def test_a_worker_never_gets_the_cas_key(cluster):
+async def test_worker_never_gets_the_ca_key(cluster):
     answer = await cluster.desk.join(STRANGER, request(cluster.token()))
     assert set(answer) == {"certificate_pem", "ca_pem", "masters"}
 
@@ -298,7 +298,7 @@ async def test_a_node_renews_over_its_own_connection(cluster):
     assert life > dt.timedelta(days=89)
 
 
-async def test_a_node_that_was_off_for_100_days_comes_back_by_itself(cluster):
+async def test_node_that_was_down_for_100_days_renews_automatically(cluster):
     cluster.store.put(Node(metadata=ObjectMeta(name="w1", uid="u1")))
     new = await join.renew_expired([cluster.address], old_identity(cluster, 100))
     network = TlsNetwork(client=tls_contexts.rpc_client(new.ca_pem, new))
@@ -315,14 +315,14 @@ async def test_a_node_that_was_off_for_100_days_comes_back_by_itself(cluster):
         (100, certificates.admin(), True, "only nodes renew here"),
     ],
 )
-async def test_who_may_not_renew_is_told_why(cluster, days, subject, there, reason):
+async def test_rejected_renewal_gives_the_reason(cluster, days, subject, there, reason):
     if there:
         cluster.store.put(Node(metadata=ObjectMeta(name="w1", uid="u1")))
     with pytest.raises(Unauthenticated, match=reason):
         await join.renew_expired([cluster.address], old_identity(cluster, days, subject))
 
 
-async def test_who_may_serve_as_a_node_does_not_become_it(cluster):
+async def test_serving_certificate_cannot_be_renewed_into_a_node_identity(cluster):
     """A user may be allowed to approve kubelet serving certificates but not node identities."""
     cluster.store.put(Node(metadata=ObjectMeta(name="w1", uid="u1")))
     key = ca.new_key()
@@ -349,7 +349,7 @@ async def test_a_certificate_of_another_ca_does_not_renew(cluster):
         await cluster.desk.renew(STRANGER, join._renewal(other))
 
 
-async def test_a_renewed_certificate_that_is_due_at_once_does_not_spin(autojump_clock):
+async def test_renewal_that_is_immediately_due_again_does_not_spin(autojump_clock):
     epoch = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
     clock = Clock(epoch.timestamp())
     stale = identity(ca.create(epoch), certificates.node("w1"), epoch - dt.timedelta(days=80))
@@ -364,7 +364,7 @@ async def test_a_renewed_certificate_that_is_due_at_once_does_not_spin(autojump_
     assert len(asked) == 24
 
 
-async def test_a_running_daemon_renews_at_two_thirds_and_tries_again_when_nobody_answers(autojump_clock):
+async def test_daemon_renews_at_two_thirds_and_retries_on_failure(autojump_clock):
     epoch = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
     clock = Clock(epoch.timestamp())
     authority = ca.create(epoch)
@@ -397,7 +397,7 @@ async def test_only_the_pinned_one_of_several_offered_cas_is_trusted(cluster, nu
         await join.join_as_worker([address], cluster.token(), "w1")
 
 
-async def test_hosts_join_during_a_rotation_with_a_token_from_before(cluster):
+async def test_hosts_join_during_a_ca_rotation_with_an_earlier_token(cluster):
     worker_token, master_token = cluster.token(), cluster.token("master")
     own = cluster.trust.authorities.begun(ca.create(today(), is_successor=True), 1).at_step(Step.SIGN)
     cluster.trust.use(own, {})

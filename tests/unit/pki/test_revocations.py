@@ -16,7 +16,9 @@ AUTHORITY = ca.create(NOW)
 
 @pytest.mark.parametrize("requested_seconds", [None, 600, 3_599, 3_601])
 @pytest.mark.parametrize("clock_behind_seconds", [0, 90])
-def test_before_is_refused_and_after_is_not(requested_seconds: int | None, clock_behind_seconds: int) -> None:
+def test_only_certificates_issued_before_the_revocation_are_rejected(
+    requested_seconds: int | None, clock_behind_seconds: int
+) -> None:
     """``requested_seconds`` is None for a kubeconfig's certificate, and set for one from a signing request."""
     trust, key = Trust(Authorities(AUTHORITY), {"jo": int(NOW.timestamp())}), ca.new_key()
 
@@ -32,6 +34,6 @@ def test_before_is_refused_and_after_is_not(requested_seconds: int | None, clock
     assert not is_revoked("jo", trust.issue_time("jo", NOW - dt.timedelta(seconds=clock_behind_seconds)))
 
 
-def test_the_later_one_counts_until_all_its_certificates_have_ended() -> None:
+def test_latest_revocation_is_kept_until_its_certificates_expire() -> None:
     at = int(NOW.timestamp())
     assert revocations.merged({"jo": at, "ann": 1}, {"jo": at - 5, "sam": at}, NOW) == {"jo": at, "sam": at}

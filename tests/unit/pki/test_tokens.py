@@ -21,18 +21,18 @@ def kept(**changes):
     return join_tokens.stored(TOKEN, **{"role": "worker", "uses": 1, "expires": NOW + HOUR, **changes})
 
 
-def test_a_token_reads_back_as_it_was_written():
+def test_token_round_trips():
     assert join_tokens.parse(f"  {TOKEN.text()}\n") == TOKEN
     assert TOKEN.text().startswith("o8.")
 
 
 @given(st.text(max_size=120))
-def test_no_other_text_is_a_token(text):
+def test_arbitrary_text_is_rejected(text):
     with pytest.raises(BadRequest, match="not a join token"):
         join_tokens.parse(text)
 
 
-def test_half_a_token_is_not_repeated_in_the_error():
+def test_truncated_token_is_not_echoed_in_the_error():
     with pytest.raises(BadRequest) as caught:
         join_tokens.parse(TOKEN.text()[:-1])
     assert TOKEN.secret not in str(caught.value)
@@ -58,19 +58,19 @@ def test_the_last_use_deletes_the_token_and_others_count_down():
         (TOKEN.secret, "worker", NOW + HOUR, "expired"),
     ],
 )
-def test_a_token_is_refused_with_what_to_do(secret, role, now, reason):
+def test_rejected_token_error_gives_the_reason(secret, role, now, reason):
     with pytest.raises(Unauthenticated, match=reason):
         join_tokens.spend(kept(), secret, role, now)
 
 
-def test_an_unknown_token_and_a_secret_of_another_type_are_refused_alike():
+def test_unknown_token_and_wrong_secret_type_get_the_same_error():
     for secret in (None, msgspec.structs.replace(kept(), type="Opaque")):
         with pytest.raises(Unauthenticated, match="unknown or used"):
             join_tokens.spend(secret, TOKEN.secret, "worker", NOW)
 
 
 @pytest.mark.parametrize("field", ["uses", "expiration"])
-def test_a_token_that_was_changed_by_hand_is_refused(field):
+def test_token_with_invalid_stored_fields_is_rejected(field):
     broken = msgspec.structs.replace(kept(), data={**kept().data, field: b"soon"})
     with pytest.raises(Unauthenticated, match="has been changed"):
         join_tokens.spend(broken, TOKEN.secret, "worker", NOW)
@@ -95,7 +95,7 @@ def for_m2(first_master):
     return first_master.create("m2", source=random.Random(2), ca_sha256="1" * 64, now=NOW)
 
 
-def test_a_bootstrap_token_is_spent_once(first_master, for_m2, tmp_path):
+def test_bootstrap_token_is_single_use(first_master, for_m2, tmp_path):
     first_master.spend(for_m2.id, for_m2.secret, "m2", NOW)
     assert not first_master.knows(for_m2.id)
     with pytest.raises(Unauthenticated):
@@ -110,21 +110,21 @@ def test_a_bootstrap_token_survives_a_wrong_secret_and_a_wrong_name(first_master
     first_master.spend(for_m2.id, for_m2.secret, "m2", NOW)
 
 
-def test_a_bootstrap_token_expires_for_good(first_master, for_m2):
+def test_expired_bootstrap_token_is_deleted(first_master, for_m2):
     with pytest.raises(Unauthenticated, match="expired"):
         first_master.spend(for_m2.id, for_m2.secret, "m2", NOW + HOUR)
     assert not first_master.knows(for_m2.id)
 
 
 @pytest.mark.parametrize("minutes", [1, 61])
-def test_a_bootstrap_token_lives_from_15_minutes_to_an_hour(first_master, minutes):
+def test_bootstrap_token_ttl_must_be_15_to_60_minutes(first_master, minutes):
     with pytest.raises(BadRequest, match="15 minutes to 1 hour"):
         first_master.create(
             "m2", source=random.Random(2), ca_sha256="1" * 64, now=NOW, ttl=dt.timedelta(minutes=minutes)
         )
 
 
-def test_an_id_cannot_lead_out_of_the_folder(first_master, tmp_path):
+def test_token_id_cannot_escape_the_directory(first_master, tmp_path):
     (tmp_path.parent / "outside.json").write_text("{}")
     assert not first_master.knows("../outside")
     with pytest.raises(Unauthenticated):
@@ -134,7 +134,7 @@ def test_an_id_cannot_lead_out_of_the_folder(first_master, tmp_path):
 # -- rate limiting ---------------------------------------------------------------------------------------------------
 
 
-def test_the_sixth_failed_try_within_a_minute_waits():
+def test_sixth_failed_attempt_within_a_minute_is_throttled():
     attempts = JoinAttempts()
     for second in range(TRIES):
         attempts.begin("10.0.0.66", second)
@@ -145,14 +145,14 @@ def test_the_sixth_failed_try_within_a_minute_waits():
     attempts.begin("10.0.0.66", 61)
 
 
-def test_tries_that_succeed_do_not_count():
+def test_successful_attempts_do_not_count():
     attempts = JoinAttempts()
     for _ in range(100):
         attempts.begin("10.0.0.9", 1)
         attempts.forgive("10.0.0.9")
 
 
-def test_a_flood_of_addresses_is_forgotten_oldest_first():
+def test_number_of_tracked_addresses_is_bounded():
     attempts = JoinAttempts()
     for number in range(10_000):
         attempts.begin(str(number), 1)

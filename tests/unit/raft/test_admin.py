@@ -12,7 +12,7 @@ from tests.simulation.raft.cluster import put, running
 
 
 @pytest.mark.parametrize("asked", ["m1", "m2", "m3"])
-async def test_any_master_lets_any_other_lead(asked: str, autojump_clock: MockClock) -> None:
+async def test_any_master_can_transfer_leadership_to_any_other(asked: str, autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for to in ("m3", "m1", "m2"):
             await cluster.converge()
@@ -22,7 +22,7 @@ async def test_any_master_lets_any_other_lead(asked: str, autojump_clock: MockCl
             assert cluster.leader() == to
 
 
-async def test_without_a_name_somebody_else_leads(autojump_clock: MockClock) -> None:
+async def test_transfer_without_a_target_picks_another_master(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         before = await cluster.wait_leader()
         await cluster.converge()
@@ -30,7 +30,7 @@ async def test_without_a_name_somebody_else_leads(autojump_clock: MockClock) -> 
             assert await cluster.stores["m2"].admin.transfer_leadership("") != before
 
 
-async def test_who_cannot_lead_is_not_made_to(autojump_clock: MockClock) -> None:
+async def test_transfer_to_an_ineligible_master_is_rejected(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         follower, other = (name for name in cluster.members if name != leader)
@@ -48,7 +48,7 @@ async def test_who_cannot_lead_is_not_made_to(autojump_clock: MockClock) -> None
         assert leader in cluster.stores
 
 
-async def test_every_master_tells_how_far_all_are_while_there_is_a_leader(autojump_clock: MockClock) -> None:
+async def test_every_master_reports_replication_progress_while_there_is_a_leader(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         lost = next(name for name in cluster.members if name != leader)
@@ -66,7 +66,7 @@ async def test_every_master_tells_how_far_all_are_while_there_is_a_leader(autoju
             await cluster.stores[lost].admin.progress()
 
 
-async def test_a_follower_returns_the_refusal_of_the_leader(autojump_clock: MockClock) -> None:
+async def test_follower_relays_the_leaders_error(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         asked, target = (name for name in cluster.members if name != leader)
@@ -83,7 +83,7 @@ async def test_a_follower_returns_the_refusal_of_the_leader(autojump_clock: Mock
             await cluster.stores[asked].admin.transfer_leadership(target)
 
 
-async def test_a_transfer_without_a_quorum_says_so(autojump_clock: MockClock) -> None:
+async def test_transfer_without_a_quorum_raises_no_quorum(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.converge()
         await cluster.kill("m2", "m3")

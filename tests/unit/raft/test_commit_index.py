@@ -15,7 +15,7 @@ from tests.simulation.raft.cluster import put, running
 FOUNDING = Founding(id="a", members=Members(cluster="c"))
 
 
-def test_a_note_is_read_by_its_own_log_alone() -> None:
+def test_saved_commit_index_is_valid_only_for_its_own_log() -> None:
     note = encode_commit_index(FOUNDING, 77)
     assert decode_commit_index(note, FOUNDING) == 77
     assert decode_commit_index(note, Founding(id="b", members=FOUNDING.members)) == 0, "another incarnation"
@@ -25,18 +25,18 @@ def test_a_note_is_read_by_its_own_log_alone() -> None:
 @pytest.mark.parametrize(
     "data", [b"", b"x", encode_commit_index(FOUNDING, 7)[:-1], encode_commit_index(FOUNDING, 7) + b"x", bytes(20)]
 )
-def test_what_is_no_whole_note_says_nothing(data: bytes) -> None:
+def test_malformed_commit_index_is_ignored(data: bytes) -> None:
     assert decode_commit_index(data, FOUNDING) == 0
 
 
 @pytest.mark.parametrize("place", range(20))
-def test_a_flipped_bit_says_nothing(place: int) -> None:
+def test_commit_index_with_a_flipped_bit_is_ignored(place: int) -> None:
     data = bytearray(encode_commit_index(FOUNDING, 7))
     data[place] ^= 1
     assert decode_commit_index(bytes(data), FOUNDING) == 0
 
 
-async def test_started_alone_a_master_has_what_was_committed_and_waits_for_the_rest(autojump_clock: MockClock) -> None:
+async def test_master_started_alone_applies_its_committed_entries(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for number in range(30):
             await cluster.propose("m1", put(f"n{number}"))
@@ -56,7 +56,7 @@ async def test_started_alone_a_master_has_what_was_committed_and_waits_for_the_r
         await cluster.propose("m2", put("after"))
 
 
-async def test_a_note_that_says_more_than_the_log_holds_is_not_believed(autojump_clock: MockClock) -> None:
+async def test_commit_index_beyond_the_log_is_ignored(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.propose("m1", put("a"))
         await cluster.converge()

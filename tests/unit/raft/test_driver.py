@@ -19,7 +19,7 @@ def driver() -> Driver:
     return Driver(ManualMasters("abc").replicas["a"], SimDisk(Random(1)), None)
 
 
-async def test_what_a_message_leads_to_has_been_sent_when_its_reader_goes_on(autojump_clock: MockClock) -> None:
+async def test_replies_are_sent_before_receive_returns(autojump_clock: MockClock) -> None:
     made = driver()
     sent: list[str] = []
     made.send = lambda peer, _message: sent.append(peer)
@@ -32,7 +32,7 @@ async def test_what_a_message_leads_to_has_been_sent_when_its_reader_goes_on(aut
         nursery.cancel_scope.cancel()
 
 
-async def test_an_error_of_a_round_leaves_through_the_driver_and_not_through_who_brought_the_message(
+async def test_round_error_is_raised_in_the_driver_and_not_in_the_receiver(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = driver()
@@ -53,7 +53,7 @@ async def test_an_error_of_a_round_leaves_through_the_driver_and_not_through_who
     assert went_on
 
 
-async def test_a_snapshot_that_a_newer_one_has_overtaken_is_removed(autojump_clock: MockClock) -> None:
+async def test_superseded_snapshot_is_removed(autojump_clock: MockClock) -> None:
     """This happens when the leader's snapshot arrives while a local one is being written."""
     made = driver()
     own, leaders = (SnapshotHead(index, 0, made.replica.members) for index in (1, 2))

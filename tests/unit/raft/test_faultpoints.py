@@ -29,7 +29,7 @@ trio.run(write, Path(sys.argv[1]))
 """
 
 
-def test_every_point_that_is_armed_stands_in_the_code() -> None:
+def test_every_fault_point_exists_in_the_code() -> None:
     code = "".join(path.read_text() for path in Path(faultpoints.__file__).parent.rglob("*.py"))
     assert [point for point in POINTS if code.count(f'"{point}"') < 2] == []
 
@@ -41,12 +41,12 @@ async def test_unarmed_points_do_nothing() -> None:
     faultpoints.reach_in_thread("before_rename")
 
 
-def test_a_process_dies_where_it_is_told_to(tmp_path: Path) -> None:
+def test_process_dies_at_the_armed_point(tmp_path: Path) -> None:
     ended = subprocess.run([sys.executable, "-c", _WRITE_TWO_FILES, tmp_path, "before_rename@2=exit"], check=False)
     assert ended.returncode == 137
     assert sorted(path.name for path in tmp_path.iterdir()) == ["one", "two" + UNFINISHED]
 
 
-def test_a_misspelt_point_is_refused() -> None:
+def test_misspelt_point_is_rejected() -> None:
     with pytest.raises(ValueError, match="before_jounal_sync=exit: want POINT"):
         arm_process(["before_jounal_sync=exit"])

@@ -38,7 +38,7 @@ async def until_level(cluster: Cluster, level: int, seconds: float) -> None:
             await trio.sleep(0.1)
 
 
-async def test_a_cluster_that_is_founded_may_hold_every_kind_at_once(autojump_clock: MockClock) -> None:
+async def test_new_cluster_supports_every_kind_immediately(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
         await until_level(cluster, kinds.LEVEL, 10)
@@ -48,7 +48,7 @@ async def test_a_cluster_that_is_founded_may_hold_every_kind_at_once(autojump_cl
             assert store.status().versions == dict.fromkeys(cluster.members, __version__)
 
 
-async def test_while_a_master_is_older_its_kinds_are_all_there_is(autojump_clock: MockClock) -> None:
+async def test_new_kinds_are_rejected_while_a_master_is_older(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         make_older(cluster, "m3")
         await cluster.wait_leader()
@@ -63,7 +63,7 @@ async def test_while_a_master_is_older_its_kinds_are_all_there_is(autojump_clock
         assert levels(cluster) == {kinds.LEVEL}
 
 
-async def test_after_an_upgrade_the_way_back_is_open_for_a_while(autojump_clock: MockClock) -> None:
+async def test_level_is_raised_only_after_a_rollback_window(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for name in cluster.members:
             make_older(cluster, name)
@@ -81,7 +81,7 @@ async def test_after_an_upgrade_the_way_back_is_open_for_a_while(autojump_clock:
         await until_level(cluster, kinds.LEVEL, 120)
 
 
-async def test_who_is_put_back_after_that_is_refused_both_ways(autojump_clock: MockClock) -> None:
+async def test_master_downgraded_after_the_level_was_raised_is_rejected(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
         await until_level(cluster, kinds.LEVEL, 10)
@@ -99,7 +99,7 @@ async def test_who_is_put_back_after_that_is_refused_both_ways(autojump_clock: M
         assert cluster.stores["m3"].view().stored(*NEW) is None
 
 
-def test_a_peer_needs_to_know_what_the_state_may_hold() -> None:
+def test_peer_must_support_the_current_level() -> None:
     check_feature_level("a", 1, "b", 1)
     check_feature_level("a", 0, "b", 0)
     with pytest.raises(Forbidden, match="upgrade b"):
@@ -116,12 +116,12 @@ def test_a_peer_needs_to_know_what_the_state_may_hold() -> None:
         (StageChunk("1", "r", 0, b""), kinds.LEVEL, False),
     ],
 )
-def test_the_gate_keeps_out_what_is_above_the_level(command: Txn | StageChunk, level: int, refused: bool) -> None:
+def test_admission_rejects_writes_above_the_level(command: Txn | StageChunk, level: int, refused: bool) -> None:
     encoded = encode_batch([command])[1:]
     answer = write_admission.refusal(encoded, "", "", level, "m3 of an older version")
     assert (answer is not None and answer.error == OlderMasters.code) is refused
 
 
-def test_the_leaders_own_work_does_not_ask_for_the_next_level() -> None:
+def test_leader_only_writes_do_not_trigger_a_level_raise() -> None:
     assert write_admission.is_user_command(encode_batch([new_kind("1")])[1:])
     assert not write_admission.is_user_command(encode_batch([msgspec.structs.replace(new_kind("1"), claim=3)])[1:])

@@ -40,7 +40,7 @@ def _busy(names="abc", quickest="c"):
 
 
 @pytest.mark.parametrize(("names", "quickest"), [("ab", "b"), ("abc", "c"), ("abcd", "bd"), ("abcde", "ce")])
-def test_an_entry_that_follows_closely_goes_to_those_that_made_the_last_majority(names, quickest):
+def test_back_to_back_entry_goes_only_to_the_last_majority(names, quickest):
     masters = _busy(names, quickest)
     masters.propose("a", "second")
     assert _addressed(masters) == quickest
@@ -48,7 +48,7 @@ def test_an_entry_that_follows_closely_goes_to_those_that_made_the_last_majority
     assert masters.applied("a", "second")
 
 
-def test_a_hundred_entries_a_second_go_to_everybody_at_once():
+def test_hundred_entries_a_second_go_to_all_followers_immediately():
     masters = _busy()
     for number in range(5):
         masters.tick("a", 0.003)
@@ -59,7 +59,7 @@ def test_a_hundred_entries_a_second_go_to_everybody_at_once():
         _acknowledge(masters, "c", "b")
 
 
-def test_the_other_follower_gets_all_in_one_message_and_then_the_leader_is_idle():
+def test_deferred_follower_catches_up_in_one_message():
     masters = _busy()
     for name in ("second", "third", "fourth"):
         masters.propose("a", name)
@@ -73,7 +73,7 @@ def test_the_other_follower_gets_all_in_one_message_and_then_the_leader_is_idle(
     assert masters["a"].is_idle
 
 
-def test_writes_without_a_pause_reach_the_other_follower_once_in_each_period():
+def test_continuous_writes_reach_the_deferred_follower_once_per_period():
     masters = _busy()
     for number in range(250):  # five times the lag
         masters.propose("a", f"entry-{number}")
@@ -81,7 +81,7 @@ def test_writes_without_a_pause_reach_the_other_follower_once_in_each_period():
     assert len(masters.wire["a", "b"]) == 5
 
 
-def test_when_the_quickest_stalls_the_other_makes_the_majority_and_takes_its_place():
+def test_deferred_follower_replaces_a_stalled_one_in_the_majority():
     masters = _busy()
     masters.propose("a", "second")
     masters.tick("a", masters["a"].next_wake() - masters.now)
@@ -92,21 +92,21 @@ def test_when_the_quickest_stalls_the_other_makes_the_majority_and_takes_its_pla
     assert _addressed(masters) == "b"
 
 
-def test_a_follower_that_is_not_connected_is_not_counted_on():
+def test_disconnected_follower_is_not_chosen_for_the_majority():
     masters = _busy()
     masters["a"].disconnect("c", masters.now)
     masters.propose("a", "second")
     assert _addressed(masters) == "b"
 
 
-def test_a_leader_that_is_not_busy_tells_everybody_of_a_commit_for_which_one_waits():
+def test_idle_leader_broadcasts_a_commit_that_a_follower_waits_for():
     masters = _busy()
     masters["a"].pacing.waiting.append("b")
     masters.tick("a")
     assert _addressed(masters) == "bc"
 
 
-def test_a_follower_whose_client_waits_is_told_of_the_commit_at_once_and_once():
+def test_follower_with_a_waiting_client_gets_one_immediate_commit_notice():
     masters = _busy()
     masters.propose("a", "second")
     masters["a"].pacing.waiting.append("b")
@@ -117,7 +117,7 @@ def test_a_follower_whose_client_waits_is_told_of_the_commit_at_once_and_once():
     assert not _addressed(masters)
 
 
-def test_an_idle_leader_asks_for_an_answer_to_every_second_heartbeat_and_keeps_its_lead():
+def test_idle_leader_needs_a_response_to_only_every_second_heartbeat():
     masters = _busy()
     masters.settle(rounds=20)
     leader, woken_at, answers = masters["a"], [], []

@@ -47,13 +47,13 @@ async def _one_reader_then_thirty(leader, nursery):
     return indexes
 
 
-async def test_readers_that_come_during_a_question_share_the_next(autojump_clock, nursery):
+async def test_readers_arriving_during_a_request_share_the_next_one(autojump_clock, nursery):
     leader = SlowLeader()
     assert await _one_reader_then_thirty(leader, nursery) == [1] + 30 * [2]
     assert leader.calls == 2
 
 
-async def test_a_lost_question_fails_only_its_own_readers(autojump_clock, nursery):
+async def test_lost_request_fails_only_its_own_readers(autojump_clock, nursery):
     leader = SlowLeader()
     leader.error = OutcomeUnknown("the connection broke")
     assert await _one_reader_then_thirty(leader, nursery) == [None] + 30 * [2]

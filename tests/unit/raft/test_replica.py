@@ -6,7 +6,7 @@ from orchestr8 import limits
 from tests.support.raft.manual_masters import ManualMasters
 
 
-def test_a_follower_whose_disk_hangs_does_not_pile_up_answers() -> None:
+def test_follower_with_a_hung_disk_does_not_accumulate_responses() -> None:
     hand = ManualMasters("abc")
     hand.elect("a")
     hand.settle()

@@ -10,7 +10,7 @@ from orchestr8.raft.timeouts import Answer, TimeLimit, Waits, patience_seconds
 from tests.simulation.raft.cluster import put, running
 
 
-async def test_each_wait_ends_at_its_own_time_whatever_their_order(autojump_clock, nursery) -> None:
+async def test_each_wait_times_out_at_its_own_deadline(autojump_clock, nursery) -> None:
     waits, ended = Waits(lambda: False), {}
     nursery.start_soon(waits.run)
 
@@ -26,7 +26,7 @@ async def test_each_wait_ends_at_its_own_time_whatever_their_order(autojump_cloc
     assert ended == {due: due for due in (1.0, 3.0, 7.0, 9.0)}
 
 
-async def test_an_answer_for_a_caller_that_was_cancelled_wakes_nobody(autojump_clock, nursery) -> None:
+async def test_response_for_a_cancelled_caller_is_ignored(autojump_clock, nursery) -> None:
     waits, answer = Waits(lambda: True), Answer()
     nursery.start_soon(waits.run)
     with trio.move_on_after(1):
@@ -37,7 +37,7 @@ async def test_an_answer_for_a_caller_that_was_cancelled_wakes_nobody(autojump_c
 
 
 @pytest.mark.parametrize(("slow_seconds", "succeeds"), [(20, True), (100, False)])
-async def test_a_write_at_a_slow_leader_gets_the_callers_whole_time(autojump_clock, slow_seconds, succeeds) -> None:
+async def test_write_on_a_slow_leader_gets_the_full_deadline(autojump_clock, slow_seconds, succeeds) -> None:
     async with running(size=1) as cluster:
         await cluster.propose("m1", put("before"))
         began = trio.current_time()
@@ -52,7 +52,7 @@ async def test_a_write_at_a_slow_leader_gets_the_callers_whole_time(autojump_clo
 
 
 @pytest.mark.parametrize("was_leader", [True, False])
-async def test_a_master_that_is_cut_off_gives_up_when_the_patience_is_over(autojump_clock, was_leader) -> None:
+async def test_partitioned_master_gives_up_after_the_no_leader_timeout(autojump_clock, was_leader) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await cluster.converge()

@@ -14,7 +14,7 @@ TOPICS = {"key": MINE, "namespace": Key("ConfigMap", "default", ""), "kind": Key
 
 
 @pytest.mark.parametrize("topic", TOPICS.values(), ids=TOPICS)
-async def test_it_sleeps_through_what_is_none_of_its_topic_however_much(topic: Key) -> None:
+async def test_watcher_is_not_woken_by_other_topics(topic: Key) -> None:
     held, seen = Held(), list[int]()
     held.write(MINE)
     watch = held.watch(held.state.revision, topic)
@@ -36,7 +36,7 @@ async def test_it_sleeps_through_what_is_none_of_its_topic_however_much(topic: K
         nursery.cancel_scope.cancel()
 
 
-async def test_a_wait_that_is_given_up_says_how_far_nothing_concerned_it() -> None:
+async def test_cancelled_wait_advances_past_irrelevant_changes() -> None:
     held = Held()
     watch = held.watch(0, MINE)
     with trio.CancelScope() as scope:
@@ -51,7 +51,7 @@ async def test_a_wait_that_is_given_up_says_how_far_nothing_concerned_it() -> No
     assert [change.key for change in await anext(watch)] == [MINE]
 
 
-async def test_everybody_looks_for_himself_when_another_state_takes_the_place() -> None:
+async def test_replacing_the_state_wakes_all_watchers() -> None:
     held = Held()
     held.write(MINE)
     watch = held.watch(1, MINE)
@@ -70,7 +70,7 @@ async def test_everybody_looks_for_himself_when_another_state_takes_the_place() 
         held.told()
 
 
-def test_who_comes_while_others_give_up_is_woken() -> None:
+def test_new_subscriber_is_woken_after_others_unsubscribe() -> None:
     """All waiters on a topic share one event, and are cancelled at the same time."""
     held = Held()
     bell = held.topics.subscribe(MINE)
@@ -81,7 +81,7 @@ def test_who_comes_while_others_give_up_is_woken() -> None:
     assert newer.fired.is_set()
 
 
-async def test_watches_of_one_topic_may_end_in_one_moment() -> None:
+async def test_watches_of_one_topic_can_be_cancelled_together() -> None:
     held = Held()
     async with trio.open_nursery() as nursery:
         for _ in range(2):
@@ -90,7 +90,7 @@ async def test_watches_of_one_topic_may_end_in_one_moment() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_a_watcher_of_everything_follows_a_burst_at_once_and_a_flood_in_batches(autojump_clock, nursery) -> None:
+async def test_unfiltered_watcher_gets_a_burst_immediately_and_a_flood_in_batches(autojump_clock, nursery) -> None:
     held, batches, delays = Held(), [], []
     held.state = remembering(100)
     written_at = {}

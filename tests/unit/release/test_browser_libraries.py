@@ -13,7 +13,7 @@ FILES = {
 }
 
 
-def test_each_folder_is_a_component_with_its_licence():
+def test_each_library_is_a_component_with_its_licence():
     bundle = bundled.browser_libraries(FILES)
     assert len(bundle.components) == len(list((SOURCE / bundled.BROWSER_LIBRARIES).iterdir()))
     xterm = next(each for each in bundle.components if each.name == "xterm")
@@ -22,7 +22,7 @@ def test_each_folder_is_a_component_with_its_licence():
 
 
 @pytest.mark.parametrize("missing", ["LICENSE", "package.json"])
-def test_a_library_that_is_not_described_stops_the_build(missing):
+def test_library_without_metadata_fails_the_build(missing):
     with pytest.raises(BuildError, match="xterm"):
         bundled.browser_libraries(
             {name: each for name, each in FILES.items() if not name.endswith(f"/xterm/{missing}")}

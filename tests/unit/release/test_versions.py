@@ -50,7 +50,7 @@ def test_switch_switch_back_and_prune(versions, release):
     assert running(versions) == "0.9.0"
 
 
-def test_the_masters_user_can_read_it_whatever_the_umask(versions, release, tmp_path):
+def test_installed_files_are_world_readable_regardless_of_umask(versions, release, tmp_path):
     before = os.umask(0o077)
     try:
         versions.place(release("0.2.0"))
@@ -72,7 +72,7 @@ def test_another_build_of_a_version_replaces_it_unless_it_is_in_use(versions, re
     assert versions.file_of("0.2.0").read_bytes() == second.content
 
 
-def test_a_file_for_other_hosts_is_refused(versions, release):
+def test_release_for_another_architecture_is_rejected(versions, release):
     with pytest.raises(BadRelease, match="is for riscv64"):
         versions.place(release("0.2.0", architecture="riscv64"))
     assert not versions.folder.exists()
@@ -92,7 +92,7 @@ def test_a_full_disk_and_a_crash_leave_nothing_behind(versions, release, monkeyp
     assert sorted(os.listdir(versions.folder)) == [".lock", "0.2.0"]
 
 
-def test_one_change_at_a_time(versions, release):
+def test_concurrent_change_is_rejected(versions, release):
     versions.place(release("0.2.0"))
     with (versions.folder / ".lock").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

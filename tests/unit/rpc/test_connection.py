@@ -43,7 +43,7 @@ async def test_both_sides_call_over_one_connection():
 @pytest.mark.parametrize(
     "error", [Conflict("changed meanwhile"), TooManyRequests("full", 7), NotFound("no such pod")], ids=lambda e: e.code
 )
-async def test_errors_cross_by_code_with_their_details(error):
+async def test_errors_are_transmitted_by_code_with_their_details(error):
     async def fail(peer, params):
         raise error
 
@@ -53,7 +53,7 @@ async def test_errors_cross_by_code_with_their_details(error):
     assert vars(caught.value) == vars(error)
 
 
-async def test_an_expected_error_inside_a_handlers_nursery_crosses_too():
+async def test_expected_error_inside_a_handlers_nursery_is_transmitted():
     async def fail(peer, params):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.sleep_forever)
@@ -64,7 +64,7 @@ async def test_an_expected_error_inside_a_handlers_nursery_crosses_too():
             await asking.call("fail")
 
 
-async def test_params_of_the_wrong_shape_are_answered_as_bad_request():
+async def test_params_of_the_wrong_shape_get_bad_request():
     import msgspec
 
     class Shape(msgspec.Struct):
@@ -78,7 +78,7 @@ async def test_params_of_the_wrong_shape_are_answered_as_bad_request():
             await asking.call("strict", {"name": 3})
 
 
-async def test_a_bug_in_a_handler_leaves_through_the_nursery():
+async def test_bug_in_a_handler_propagates_through_the_nursery():
     async def bug(peer, params):
         raise KeyError("oops")
 
@@ -87,20 +87,20 @@ async def test_a_bug_in_a_handler_leaves_through_the_nursery():
             await asking.call("bug")
 
 
-async def test_a_method_that_is_not_offered_is_not_found_or_forbidden():
+async def test_unknown_method_is_forbidden():
     async with pair(RpcService({"echo": echo})) as (asking, _):
         with pytest.raises(Forbidden):
             await asking.call("nothing")
 
 
-async def test_without_a_certificate_only_public_methods_answer():
+async def test_only_public_methods_work_without_a_certificate():
     async with pair(RpcService({"echo": echo, "join": echo}, public=["join"]), asker=STRANGER) as (asking, _):
         assert await asking.call("join", 1) == ["", 1]
         with pytest.raises(Forbidden, match="join the cluster first"):
             await asking.call("echo", 1)
 
 
-async def test_a_role_that_a_service_does_not_name_is_refused():
+async def test_role_not_listed_by_the_service_is_forbidden():
     async with pair(RpcService({"echo": echo}, roles=["system:masters-internal"])) as (asking, _):
         with pytest.raises(Forbidden, match="w1 may not use echo"):
             await asking.call("echo", 1)
@@ -135,7 +135,7 @@ async def test_the_callers_deadline_reaches_the_handler(autojump_clock):
     assert deadlines == [7, limits.RPC_CALL_SECONDS_MAX]
 
 
-async def test_a_call_without_a_deadline_ends_at_the_longest_allowed(autojump_clock):
+async def test_call_without_a_deadline_times_out_at_the_maximum(autojump_clock):
     async with pair(RpcService({"forever": forever})) as (asking, _):
         with pytest.raises(DeadlineExceeded):
             await asking.call("forever")
@@ -159,7 +159,7 @@ async def test_a_lost_connection_leaves_the_outcome_of_sent_calls_unknown(autoju
         assert isinstance(asking.closed_reason, Unavailable)
 
 
-async def test_a_lost_connection_cancels_the_handlers_it_carried(autojump_clock):
+async def test_lost_connection_cancels_its_handlers(autojump_clock):
     started, cancelled = trio.Event(), trio.Event()
 
     async def slow(peer, params):
@@ -179,7 +179,7 @@ async def test_a_lost_connection_cancels_the_handlers_it_carried(autojump_clock)
         await cancelled.wait()
 
 
-async def test_a_silent_peer_is_asked_and_then_given_up(autojump_clock):
+async def test_unresponsive_peer_is_pinged_and_then_dropped(autojump_clock):
     client_end, _ = trio.testing.memory_stream_pair()
     async with open_connection(client_end, MASTER, RpcService()) as asking:
         await asking.wait_closed()
@@ -194,7 +194,7 @@ async def test_an_idle_connection_stays_alive(autojump_clock):
         assert await asking.call("echo", 1) == ["w1", 1]
 
 
-async def test_more_calls_than_may_be_in_flight_wait_their_turn(autojump_clock):
+async def test_calls_above_the_in_flight_limit_are_queued(autojump_clock):
     running = most = 0
 
     async def count(peer, params):
@@ -211,7 +211,7 @@ async def test_more_calls_than_may_be_in_flight_wait_their_turn(autojump_clock):
     assert trio.current_time() >= 2
 
 
-async def test_a_value_too_long_for_a_frame_fails_alone():
+async def test_oversized_value_fails_only_its_own_call():
     async def twice(peer, params):
         return params * 2
 
@@ -238,7 +238,7 @@ async def test_stream_messages_go_both_ways_in_order():
             assert [message async for message in stream] == ["> A", "> B", "> C"]
 
 
-async def test_a_sender_waits_for_its_reader(autojump_clock):
+async def test_sender_blocks_when_the_message_window_is_full(autojump_clock):
     sent = 0
 
     async def flood(peer, params, stream):
@@ -255,7 +255,7 @@ async def test_a_sender_waits_for_its_reader(autojump_clock):
                 await stream.receive()
 
 
-async def test_a_reader_that_sleeps_bounds_the_bytes_kept_for_it(autojump_clock):
+async def test_bytes_buffered_for_a_slow_reader_are_bounded(autojump_clock):
     sent = 0
 
     async def flood(peer, params, stream):
@@ -286,7 +286,7 @@ async def test_an_error_ends_a_stream_after_its_messages():
                 await stream.send(2)
 
 
-async def test_a_lost_connection_ends_senders_and_readers_of_streams(autojump_clock):
+async def test_lost_connection_fails_stream_senders_and_readers(autojump_clock):
     async def silent(peer, params, stream):
         await trio.sleep_forever()
 
@@ -311,7 +311,7 @@ async def test_a_lost_connection_ends_senders_and_readers_of_streams(autojump_cl
                 await empty.send(1)
 
 
-async def test_a_lost_connection_ends_a_handler_of_several_tasks_and_nothing_else(autojump_clock):
+async def test_lost_connection_stops_a_multi_task_handler_without_crashing(autojump_clock):
     started = trio.Event()
 
     async def relay(peer, params, stream):
@@ -331,7 +331,7 @@ async def test_a_lost_connection_ends_a_handler_of_several_tasks_and_nothing_els
         assert isinstance(serving.closed_reason, Unavailable)
 
 
-async def test_sending_to_a_handler_that_has_returned_breaks(autojump_clock):
+async def test_sending_to_a_finished_handler_raises_broken_resource(autojump_clock):
     async def done(peer, params, stream):
         pass
 
@@ -343,7 +343,7 @@ async def test_sending_to_a_handler_that_has_returned_breaks(autojump_clock):
                 await stream.send(1)
 
 
-async def test_a_handler_that_wants_more_messages_than_come_is_answered_as_bad_request():
+async def test_stream_that_ends_too_early_gets_bad_request():
     async def needs_one(peer, params, stream):
         await stream.receive()
 
@@ -372,7 +372,7 @@ async def test_leaving_the_block_cancels_the_streams_handler(autojump_clock):
         assert await asking.call("echo", 1) == ["w1", 1]
 
 
-async def test_more_streams_than_may_be_open_wait_their_turn(autojump_clock):
+async def test_streams_above_the_limit_are_queued(autojump_clock):
     async def wait(peer, params, stream):
         await trio.sleep(1)
 
@@ -388,7 +388,7 @@ async def test_more_streams_than_may_be_open_wait_their_turn(autojump_clock):
     assert 2 <= trio.current_time() < 3, "all but the last were open at once"
 
 
-async def test_garbage_is_answered_with_the_reason_and_the_connection_closed(autojump_clock):
+async def test_garbage_closes_the_connection_with_a_reason(autojump_clock):
     client_end, server_end = trio.testing.memory_stream_pair()
     async with open_connection(server_end, NODE, RpcService({"echo": echo})) as serving:
         async with open_connection(client_end, MASTER, RpcService()) as asking:
@@ -399,13 +399,13 @@ async def test_garbage_is_answered_with_the_reason_and_the_connection_closed(aut
         await serving.wait_closed()
 
 
-async def test_an_error_of_the_block_leaves_as_itself():
+async def test_error_in_the_block_is_raised_unwrapped():
     with pytest.raises(ZeroDivisionError):
         async with pair(RpcService()):
             raise ZeroDivisionError
 
 
-async def test_whoever_is_cancelled_hears_nothing_of_an_error_of_the_same_moment():
+async def test_cancellation_suppresses_a_simultaneous_error():
     """If both were raised in an exception group, the error would bypass its handler and crash the process."""
     client_end, _ = trio.testing.memory_stream_pair()
     with trio.CancelScope() as scope:
@@ -416,7 +416,7 @@ async def test_whoever_is_cancelled_hears_nothing_of_an_error_of_the_same_moment
     assert scope.cancelled_caught
 
 
-async def test_a_peer_that_asks_and_never_reads_the_answers_is_cut_off(autojump_clock):
+async def test_peer_that_never_reads_responses_is_disconnected(autojump_clock):
     async def tell(peer, params):
         return bytes(8 * limits.KIB)
 

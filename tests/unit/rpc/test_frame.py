@@ -27,7 +27,7 @@ def framed(body: bytes) -> bytes:
 
 
 @given(st.lists(values, max_size=5), st.data())
-def test_values_arrive_whole_however_the_bytes_are_cut(sent, data):
+def test_values_decode_however_the_bytes_are_split(sent, data):
     wire = b"".join(encode(value) for value in sent)
     decoder = FrameDecoder()
     got = []
@@ -40,19 +40,19 @@ def test_values_arrive_whole_however_the_bytes_are_cut(sent, data):
 
 
 @given(st.binary(max_size=300))
-def test_no_bytes_raise_anything_but_a_remote_protocol_error(data):
+def test_arbitrary_bytes_raise_only_remote_protocol_error(data):
     decoder = FrameDecoder(200)
     with contextlib.suppress(RemoteProtocolError):
         decoder.feed(data)
 
 
 @given(st.binary(max_size=100))
-def test_no_body_raises_anything_but_a_remote_protocol_error(body):
+def test_arbitrary_body_raises_only_remote_protocol_error(body):
     with contextlib.suppress(RemoteProtocolError):
         FrameDecoder().feed(framed(body))
 
 
-def test_a_length_above_the_limit_is_refused_before_its_body():
+def test_oversized_length_is_rejected_before_the_body():
     with pytest.raises(RemoteProtocolError, match="4294967295 bytes was announced"):
         FrameDecoder().feed(b"\xff\xff\xff\xff")
 
@@ -91,7 +91,7 @@ BOMBS = {
 
 
 @pytest.mark.parametrize("body", BOMBS.values(), ids=BOMBS.keys())
-def test_a_hostile_body_is_refused(body):
+def test_malicious_body_is_rejected(body):
     with pytest.raises(RemoteProtocolError, match=r"[^:]$|: \S"):  # a colon must be followed by a reason
         FrameDecoder().feed(framed(body))
 
@@ -102,17 +102,17 @@ def test_a_value_nested_as_deep_as_allowed_passes():
 
 
 @pytest.mark.parametrize("value", [nested(limits.RPC_MAX_DEPTH + 1), object(), 2**65, {"a": {1, 2}}])
-def test_a_value_that_no_frame_carries_is_our_own_fault(value):
+def test_unencodable_value_is_a_local_protocol_error(value):
     with pytest.raises(LocalProtocolError):
         encode(value)
 
 
-def test_encoding_goes_on_after_a_failure():
+def test_encoder_works_after_a_failure():
     with pytest.raises(LocalProtocolError):
         encode([1, object()])
     assert FrameDecoder().feed(encode([1]))[0][0] == [1]
 
 
-def test_a_value_longer_than_a_frame_is_refused_with_its_size():
+def test_oversized_value_is_rejected_with_its_size():
     with pytest.raises(LimitExceeded, match="105 bytes exceeds the frame size limit"):
         encode(bytes(103), 100)

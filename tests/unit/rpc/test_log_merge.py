@@ -37,7 +37,7 @@ async def merging(*behind):
 
 
 @pytest.mark.parametrize("seed", range(5))
-async def test_what_was_written_earlier_is_sorted_however_slow_a_source_is(seed, autojump_clock):
+async def test_backlog_is_sorted_however_slow_a_source_is(seed, autojump_clock):
     rng = random.Random(seed)
     logs = [sorted(rng.random() for _ in range(rng.choice((0, 5, 600)))) for _ in range(4)]
 
@@ -54,7 +54,7 @@ async def test_what_was_written_earlier_is_sorted_however_slow_a_source_is(seed,
     assert [at for _, at in sent] == sorted(at for times in logs for at in times)
 
 
-async def test_a_new_line_is_held_so_that_an_earlier_one_can_overtake(autojump_clock):
+async def test_new_line_is_delayed_so_that_an_earlier_one_can_overtake(autojump_clock):
     async with merging(False, False) as (merger, (near, far), sent):
         await merger.put(near, lines(2))
         await trio.sleep(0.25)
@@ -62,7 +62,7 @@ async def test_a_new_line_is_held_so_that_an_earlier_one_can_overtake(autojump_c
     assert sent == [(0.5, 1), (0.5, 2), (0.75, 3)]
 
 
-async def test_a_clock_that_is_ahead_keeps_no_line_waiting_and_a_flood_is_not_held(autojump_clock):
+async def test_future_timestamps_and_floods_do_not_stall_the_output(autojump_clock):
     async with merging(False, False) as (merger, (ahead, other), sent):
         await merger.put(ahead, lines(3_600))
         for at in range(8):

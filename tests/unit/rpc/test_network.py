@@ -51,14 +51,14 @@ def node_network(authority, subject=None):
     return TlsNetwork(client=tls_contexts.rpc_client(node.ca_pem, node))
 
 
-async def test_each_side_knows_the_other_by_its_certificate(address, authority):
+async def test_each_side_identifies_the_other_by_its_certificate(address, authority):
     async with connect(node_network(authority), address) as connection:
         assert await connection.call("whoami") == {"name": "system:node:w1", "roles": [NODES]}
         assert (connection.peer.name, connection.peer.roles) == ("system:master:m1", {MASTERS})
         assert connection.peer.short_name == "m1"
 
 
-async def test_without_a_certificate_only_public_methods_answer(address, authority):
+async def test_only_public_methods_work_without_a_certificate(address, authority):
     network = TlsNetwork(client=tls_contexts.rpc_client(authority.certificate_pem))
     async with connect(network, address) as connection:
         assert await connection.call("hello") == {"name": "", "roles": []}
@@ -66,7 +66,7 @@ async def test_without_a_certificate_only_public_methods_answer(address, authori
             await connection.call("whoami")
 
 
-async def test_a_persons_certificate_counts_for_nothing_here(address, authority):
+async def test_user_certificate_grants_no_rpc_role(address, authority):
     async with connect(node_network(authority, certificates.admin()), address) as connection:
         assert await connection.call("hello") == {"name": "kubernetes-admin", "roles": []}
         with pytest.raises(Forbidden):
@@ -74,7 +74,7 @@ async def test_a_persons_certificate_counts_for_nothing_here(address, authority)
 
 
 @pytest.mark.parametrize("subject", [None, certificates.admin()], ids=["no certificate", "a person"])
-async def test_a_stranger_may_not_send_large_frames(address, authority, subject):
+async def test_unauthenticated_peer_cannot_send_large_frames(address, authority, subject):
     network = node_network(authority, subject)
     if subject is None:
         network = TlsNetwork(client=tls_contexts.rpc_client(authority.certificate_pem))
@@ -83,7 +83,7 @@ async def test_a_stranger_may_not_send_large_frames(address, authority, subject)
             await connection.call("hello", bytes(limits.RPC_FRAME_BYTES_BEFORE_LOGIN))
 
 
-async def test_a_certificate_of_another_ca_is_refused_in_the_handshake(address, authority):
+async def test_certificate_of_another_ca_fails_the_handshake(address, authority):
     other = identity(ca.create(today()), certificates.node("w1"))
     network = TlsNetwork(client=tls_contexts.rpc_client(authority.certificate_pem, other))
     with pytest.raises(Unavailable, match="refused this connection"):
@@ -91,7 +91,7 @@ async def test_a_certificate_of_another_ca_is_refused_in_the_handshake(address, 
             pass
 
 
-async def test_an_expired_certificate_is_refused_in_the_handshake(address, authority):
+async def test_expired_certificate_fails_the_handshake(address, authority):
     key = ca.new_key()
     old = certificates.issue(authority, key.public_key(), certificates.node("w1"), NOW)
     network = TlsNetwork(
@@ -104,7 +104,7 @@ async def test_an_expired_certificate_is_refused_in_the_handshake(address, autho
             pass
 
 
-async def test_a_server_of_another_cluster_is_refused_by_the_client(address):
+async def test_client_rejects_a_server_of_another_cluster(address):
     with pytest.raises(Unauthenticated, match="is not a master of this cluster"):
         async with connect(node_network(ca.create(today())), address):
             pass
@@ -119,7 +119,7 @@ async def test_a_nodes_certificate_cannot_pose_as_a_master(nursery, authority):
             pass
 
 
-async def test_a_master_is_refused_under_a_name_that_its_certificate_lacks(nursery, authority):
+async def test_master_is_rejected_at_an_address_missing_from_its_certificate(nursery, authority):
     master = identity(
         authority, certificates.CertificateSubject("system:master:m1", MASTERS, serves=True, addresses=("10.9.9.9",))
     )
@@ -131,7 +131,7 @@ async def test_a_master_is_refused_under_a_name_that_its_certificate_lacks(nurse
 
 
 @pytest.mark.parametrize("said", [b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", bytes(100)], ids=["plain HTTP", "zeros"])
-async def test_what_is_not_tls_is_closed_and_others_are_served(address, authority, said):
+async def test_non_tls_connection_is_closed_and_others_are_served(address, authority, said):
     stream = await trio.open_tcp_stream(*split_address(address))
     await stream.send_all(said)
     with trio.fail_after(5):
@@ -145,7 +145,7 @@ async def test_what_is_not_tls_is_closed_and_others_are_served(address, authorit
         assert (await connection.call("whoami"))["name"] == "system:node:w1"
 
 
-async def test_tls_1_2_is_refused(address, authority):
+async def test_tls_1_2_is_rejected(address, authority):
     context = tls_contexts.rpc_client(authority.certificate_pem)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -169,7 +169,7 @@ async def test_garbage_inside_tls_closes_that_connection_only(address, authority
 
 
 @pytest.mark.parametrize("shakes_hands", [False, True])
-async def test_a_crowd_without_certificates_keeps_nobody_out(address, authority, monkeypatch, shakes_hands):
+async def test_unauthenticated_connections_do_not_lock_out_nodes(address, authority, monkeypatch, shakes_hands):
     monkeypatch.setattr(limits, "RPC_UNAUTHENTICATED_CONNECTIONS", 3)
     monkeypatch.setattr(limits, "RPC_CONNECTIONS", 5)
     stranger = TlsNetwork(client=tls_contexts.rpc_client(authority.certificate_pem))
@@ -186,13 +186,13 @@ async def test_a_crowd_without_certificates_keeps_nobody_out(address, authority,
         await trio.aclose_forcefully(one)
 
 
-async def test_a_port_where_nobody_listens_is_unavailable(authority):
+async def test_closed_port_is_unavailable(authority):
     with pytest.raises(Unavailable, match=r"cannot reach 127.0.0.1:1"):
         async with connect(node_network(authority), "127.0.0.1:1"):
             pass
 
 
-async def test_a_connection_that_a_cut_stalls_is_dropped_by_both_ends(nursery, authority):
+async def test_both_ends_set_a_tcp_user_timeout(nursery, authority):
     patience = []
 
     async def handler(stream, peer):
@@ -212,7 +212,7 @@ def unacknowledged_milliseconds(stream):
     return stream.transport_stream.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
 
 
-async def test_a_port_that_swallows_everything_is_unavailable_after_a_while(authority, autojump_clock):
+async def test_port_that_drops_packets_times_out_as_unavailable(authority, autojump_clock):
     with socket.socket() as full:
         full.bind(("127.0.0.1", 0))
         full.listen(0)
@@ -242,11 +242,11 @@ def test_an_address_needs_host_and_port(text):
         split_address(text)
 
 
-def test_ipv6_addresses_stand_in_brackets():
+def test_ipv6_addresses_are_bracketed():
     assert split_address("[fd00::1]:7443") == ("fd00::1", 7443)
 
 
-async def test_a_certificate_refused_by_a_wrong_clock_names_the_clock_on_both_sides(address, authority, capsys):
+async def test_clock_skew_in_the_handshake_is_reported_on_both_sides(address, authority, capsys):
     """No test can change the master's clock, so the node's certificate is valid from tomorrow."""
     tomorrow = today() + dt.timedelta(days=1)
     node = identity(authority, certificates.node("w1"), tomorrow)
@@ -260,7 +260,7 @@ async def test_a_certificate_refused_by_a_wrong_clock_names_the_clock_on_both_si
     assert type(from_code("Unavailable", "")) is Unavailable
 
 
-async def test_what_speaks_no_tls_is_told_from_a_master(nursery):
+async def test_non_tls_server_gets_a_specific_error(nursery):
     async def ssh(stream):
         await stream.send_all(b"SSH-2.0-OpenSSH\r\n")
         await stream.receive_some()

@@ -17,7 +17,7 @@ def carry(source: RpcProtocol, target: RpcProtocol):
     return target.receive(source.data_to_send(10**9))
 
 
-def test_a_call_is_answered_under_the_id_of_its_caller():
+def test_response_has_the_id_of_its_call():
     client, server = RpcProtocol(), RpcProtocol()
     number = client.call("echo", {"a": 1}, 5)
     (called,) = carry(client, server)
@@ -27,7 +27,7 @@ def test_a_call_is_answered_under_the_id_of_its_caller():
 
 
 @pytest.mark.parametrize("announces", [False, True])
-def test_more_streams_than_the_first_release_takes_are_opened_only_after_the_peer_has_said_so(announces):
+def test_stream_limit_is_raised_only_after_the_peer_announces_it(announces):
     client, server, opened = RpcProtocol(), RpcProtocol(), 0
     while client.may_open:
         client.open("tail", None)
@@ -38,7 +38,7 @@ def test_more_streams_than_the_first_release_takes_are_opened_only_after_the_pee
     assert opened == (limits.RPC_STREAMS_PER_CONNECTION if announces else 64)
 
 
-def test_both_sides_use_the_same_numbers_without_confusion():
+def test_both_sides_can_use_the_same_ids():
     client, server = RpcProtocol(), RpcProtocol()
     client_id, server_id = client.call("a", None, 1), server.call("b", None, 1)
     assert client_id == server_id == 1
@@ -51,7 +51,7 @@ def test_both_sides_use_the_same_numbers_without_confusion():
     assert (failed.id, failed.error.code) == (1, "Conflict")
 
 
-def test_an_answer_that_crosses_its_cancel_is_dropped():
+def test_response_that_crosses_its_cancel_is_dropped():
     client, server = RpcProtocol(), RpcProtocol()
     number = client.call("slow", None, 5)
     (called,) = carry(client, server)
@@ -73,7 +73,7 @@ def test_messages_that_cross_a_cancel_are_dropped():
     assert server.data_to_send() == b""
 
 
-def test_many_frames_leave_in_one_piece():
+def test_queued_frames_are_sent_in_one_write():
     client, server = RpcProtocol(), RpcProtocol()
     for _ in range(100):
         client.call("x", None, 1)
@@ -81,7 +81,7 @@ def test_many_frames_leave_in_one_piece():
     assert client.data_to_send() == b""
 
 
-def test_only_calls_whose_bytes_have_left_count_as_sent():
+def test_call_counts_as_sent_only_once_its_bytes_are_taken():
     client = RpcProtocol()
     first = client.call("a", None, 1)
     client.data_to_send()
@@ -90,7 +90,7 @@ def test_only_calls_whose_bytes_have_left_count_as_sent():
     assert not client.was_sent(second)
 
 
-def test_a_stream_ends_half_by_half():
+def test_stream_closes_one_direction_at_a_time():
     client, server = RpcProtocol(), RpcProtocol()
     number = client.open("copy", None)
     (opened,) = carry(client, server)
@@ -104,7 +104,7 @@ def test_a_stream_ends_half_by_half():
         client.send(number, 3)
 
 
-def test_sending_after_our_own_end_is_our_fault():
+def test_sending_after_eof_is_a_local_error():
     client = RpcProtocol()
     number = client.open("copy", None)
     client.send_eof(number)
@@ -112,7 +112,7 @@ def test_sending_after_our_own_end_is_our_fault():
         client.send(number, 1)
 
 
-def test_sending_into_a_closed_window_is_our_fault_and_a_grant_opens_it():
+def test_sending_into_a_closed_window_fails_until_a_grant():
     client, server = RpcProtocol(), RpcProtocol()
     number = client.open("copy", None)
     for _ in range(limits.RPC_STREAM_WINDOW_MESSAGES):
@@ -167,19 +167,19 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("frames", FAULTS.values(), ids=FAULTS.keys())
-def test_a_broken_rule_is_the_peers_fault(frames):
+def test_protocol_violation_is_a_remote_error(frames):
     with pytest.raises(RemoteProtocolError):
         RpcProtocol().receive(b"".join(encode(frame) for frame in frames))
 
 
-def test_the_end_inside_a_frame_is_the_peers_fault():
+def test_eof_inside_a_frame_is_a_remote_error():
     client = RpcProtocol()
     client.receive(encode([wire.PING, 0])[:-1])
     with pytest.raises(RemoteProtocolError, match="inside a frame"):
         client.receive_end()
 
 
-def test_items_of_a_newer_peer_are_ignored():
+def test_extra_items_from_a_newer_peer_are_ignored():
     (event,) = RpcProtocol().receive(encode([wire.CALL, 1, "c", None, 1, "new", {"too": 1}]))
     assert event == wire.CallReceived(-1, "c", None, 1)
 
@@ -191,7 +191,7 @@ def test_an_error_code_of_a_newer_peer_stays_readable():
     assert str(failed.error) == "NewCode: what happened"
 
 
-def test_a_peer_cannot_blame_our_own_code():
+def test_peer_cannot_raise_local_protocol_error():
     client = RpcProtocol()
     number = client.call("x", None, 1)
     (failed,) = client.receive(encode([wire.FAULT, -number, "LocalProtocolError", "bug", {}]))
@@ -204,7 +204,7 @@ frames = st.tuples(kinds, st.integers(-4, 4), st.sampled_from(["m", None, 1]), s
 
 @settings(max_examples=300)
 @given(st.lists(frames, max_size=12))
-def test_no_frames_raise_anything_but_a_remote_protocol_error(sequence):
+def test_arbitrary_frames_raise_only_remote_protocol_error(sequence):
     client = RpcProtocol()
     client.call("mine", None, 1)
     client.open("mine", None)
@@ -219,7 +219,7 @@ verbs = st.lists(
 
 @settings(max_examples=300)
 @given(verbs)
-def test_two_sides_that_keep_the_rules_never_find_fault_with_each_other(steps):
+def test_valid_traffic_never_causes_a_protocol_error(steps):
     """Messages must arrive in order and at most once, for any valid sequence of operations and crossing frames."""
     sides = (RpcProtocol(), RpcProtocol())
     unread: tuple[list, list] = ([], [])

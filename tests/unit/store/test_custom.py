@@ -43,11 +43,11 @@ def test_content_and_indexes_survive_a_snapshot() -> None:
         (Key(NAME, "default", "a"), JSON.replace(b"1.5", b"1" * 5_000)),
     ],
 )
-def test_what_is_no_object_of_its_key_is_refused(key: Key, data: bytes) -> None:
+def test_data_that_does_not_match_its_key_is_rejected(key: Key, data: bytes) -> None:
     state = State(kinds.LEVEL)
     assert put(state, key, data) != ""
     assert state.count == 0
 
 
-def test_masters_that_do_not_know_custom_kinds_refuse_them_alike() -> None:
+def test_custom_kinds_are_rejected_below_their_feature_level() -> None:
     assert put(State(kinds.level_of(NAME) - 1), Key(NAME, "default", "a"), JSON) == "NotFound"

@@ -28,13 +28,13 @@ def _nested(random_: random.Random, depth: int) -> Any:
 
 
 @pytest.mark.parametrize("depth", range(STORED_JSON_DEPTH - 3, STORED_JSON_DEPTH + 4))
-def test_depth_is_counted_past_brackets_in_texts(depth: int) -> None:
+def test_brackets_inside_strings_do_not_count_towards_depth(depth: int) -> None:
     for seed in range(50):
         text = json.dumps(_nested(random.Random(seed), depth)).encode()
         assert stored._is_shallow(text) is (depth <= STORED_JSON_DEPTH), text
 
 
-def test_what_is_nested_too_deep_is_refused_however_long_it_is() -> None:
+def test_deep_nesting_is_rejected_in_a_large_object() -> None:
     text = (
         b'{"kind":"ConfigMap","x":' + b"[" * STORED_JSON_DEPTH + b"{}," * 9000 + b"1" + b"]" * STORED_JSON_DEPTH + b"}"
     )
@@ -42,7 +42,7 @@ def test_what_is_nested_too_deep_is_refused_however_long_it_is() -> None:
         from_put(Key("ConfigMap", "a", "b"), text, 1, DecodedCache(), 99)
 
 
-def test_a_long_object_is_kept_as_a_short_one_would_be() -> None:
+def test_large_object_is_stored_like_a_small_one() -> None:
     entry = ManagedFieldsEntry(manager="me")
     meta = ObjectMeta(name="b", namespace="a", labels={"a": "b"}, uid="u", managed_fields=(entry,), finalizers=("f",))
     for data in ({}, {f"key-{number}": "x" for number in range(2000)}):

@@ -12,7 +12,7 @@ from orchestr8.store.snapshot import state_digest
 
 
 @pytest.mark.parametrize("count", [0, 1, 15, 16, 65_535, 65_536])
-def test_remembered_requests_count_one_by_one_however_many_there_are(count: int) -> None:
+def test_digest_hashes_remembered_requests_one_by_one(count: int) -> None:
     requests = [(f"r{number}", Result(number)) for number in range(count)]
     expected = hashlib.blake2b(msgspec.msgpack.encode((7, 2, "m1", "ff")), digest_size=16)
     for request in requests:

@@ -63,7 +63,7 @@ def test_a_restore_replaces_all_objects_and_keeps_the_leader() -> None:
     assert state.revision == before + limits.RESTORE_REVISIONS
 
 
-def test_after_a_restore_every_watch_is_told_to_list_again() -> None:
+def test_restore_expires_every_watch() -> None:
     state = present()
     before = state.revision
     restore(state, chunks_of(old()), old().digest())
@@ -74,7 +74,7 @@ def test_after_a_restore_every_watch_is_told_to_list_again() -> None:
     assert [change.key.name for change in state.since(state.revision - 1)] == ["later"]
 
 
-def test_work_decided_before_a_restore_meets_its_preconditions_or_is_refused() -> None:
+def test_preconditions_from_before_a_restore_are_still_enforced() -> None:
     state = present()
     changed = state.view().stored("ConfigMap", "default", "c1")
     assert changed is not None
@@ -86,7 +86,7 @@ def test_work_decided_before_a_restore_meets_its_preconditions_or_is_refused() -
     assert state.view().stored("Pod", "default", "z") is None, "a retry of what was applied before is not applied twice"
 
 
-def test_a_restored_state_takes_another_restore() -> None:
+def test_restored_state_can_be_restored_again() -> None:
     state = present()
     assert restore(state, chunks_of(old()), old().digest()) == ""
     second = state.digest()
@@ -97,7 +97,7 @@ def test_a_restored_state_takes_another_restore() -> None:
 
 
 @pytest.mark.parametrize("harm", ["lost", "doubled", "swapped", "flipped", "short", "foreign"])
-def test_a_backup_that_is_not_whole_changes_nothing(harm: str) -> None:
+def test_damaged_backup_changes_nothing(harm: str) -> None:
     chunks = chunks_of(old())
     assert len(chunks) > 4
     bad = list(chunks)
@@ -122,7 +122,7 @@ def test_a_backup_that_is_not_whole_changes_nothing(harm: str) -> None:
     assert again.error == "Conflict", "what was staged is gone"
 
 
-def test_a_digest_that_was_not_announced_changes_nothing() -> None:
+def test_digest_mismatch_changes_nothing() -> None:
     state = present()
     before = objects(state), state.revision
     assert restore(state, chunks_of(old()), present().digest()) == "CorruptState"
@@ -130,7 +130,7 @@ def test_a_digest_that_was_not_announced_changes_nothing() -> None:
 
 
 @pytest.mark.parametrize("ender", [LeaderClaim("c11", "m1"), StageChunk("r2/0", "r2", 0, chunks_of(old())[0])])
-def test_a_new_leader_or_another_restore_ends_one_under_way(ender: Command) -> None:
+def test_new_leader_or_another_restore_aborts_a_restore(ender: Command) -> None:
     chunks = chunks_of(old())
     state = present()
     run(state, *staged(chunks)[:3], ender)
@@ -140,7 +140,7 @@ def test_a_new_leader_or_another_restore_ends_one_under_way(ender: Command) -> N
     assert objects(state) == before
 
 
-def test_a_repeated_step_is_taken_once() -> None:
+def test_repeated_step_is_applied_once() -> None:
     chunks = chunks_of(old())
     state = present()
     for step in staged(chunks):
@@ -150,7 +150,7 @@ def test_a_repeated_step_is_taken_once() -> None:
     assert first == second and not first.error
 
 
-def test_a_staged_chunk_makes_digests_differ_and_nothing_staged_leaves_them_as_before() -> None:
+def test_staged_chunks_are_part_of_the_digest() -> None:
     chunks = chunks_of(old())
     state, other = present(), present()
     assert state.digest() == other.digest()
@@ -160,7 +160,7 @@ def test_a_staged_chunk_makes_digests_differ_and_nothing_staged_leaves_them_as_b
     assert state.digest() != other.digest()
 
 
-def test_more_than_a_store_may_hold_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_restore_above_the_store_limits_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     chunks, state = chunks_of(old()), present()
     monkeypatch.setattr(limits, "STAGED_BYTES", 1_000)
     before = objects(state)
@@ -173,7 +173,7 @@ def test_more_than_a_store_may_hold_is_refused(monkeypatch: pytest.MonkeyPatch) 
     assert objects(state) == before
 
 
-def test_a_backup_leaves_out_what_is_staged_and_cannot_bring_it_in() -> None:
+def test_backup_excludes_staged_data_and_restore_rejects_it() -> None:
     state = present()
     run(state, *staged(chunks_of(old()))[:3])
     assert State.load(state.dump_for_backup()).digest() == present_with_requests().digest()
@@ -192,7 +192,7 @@ def present_with_requests() -> State:
     return state
 
 
-def test_a_cluster_that_begins_anew_from_a_backup_is_past_every_revision_it_had() -> None:
+def test_new_cluster_from_a_backup_starts_past_all_old_revisions() -> None:
     state = State.load(old().dump_for_backup())
     state.begin_new_history()
     assert objects(state) == objects(old())
@@ -201,7 +201,7 @@ def test_a_cluster_that_begins_anew_from_a_backup_is_past_every_revision_it_had(
         state.since(old().revision)
 
 
-def test_a_master_that_leads_in_a_term_of_the_same_number_again_gets_a_claim_of_its_own() -> None:
+def test_leader_gets_a_new_claim_when_a_term_number_repeats() -> None:
     """The new log restarts its term numbers, and a claim's request id consists of the master and the term."""
     state = State.load(old().dump_for_backup())
     state.begin_new_history()
@@ -233,7 +233,7 @@ def histories(draw: st.DrawFn) -> list[Command]:
 
 @settings(max_examples=60, deadline=None)
 @given(histories(), st.data())
-def test_masters_agree_however_they_came_to_an_index(commands: list[Command], data: st.DataObject) -> None:
+def test_masters_agree_regardless_of_batching_and_restarts(commands: list[Command], data: st.DataObject) -> None:
     """One master applies commands singly, one in batches, and one restarts from snapshots in between."""
     single, batched, restarted = present(), present(), present()
     place = 0

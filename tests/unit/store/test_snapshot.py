@@ -23,7 +23,7 @@ def whole() -> State:
     return state
 
 
-def test_what_was_dumped_is_what_is_loaded() -> None:
+def test_snapshot_round_trips() -> None:
     state = whole()
     loaded = State.load(state.dump())
     assert (loaded.revision, loaded.claim, loaded.leader) == (3, 1, "m1")
@@ -32,7 +32,7 @@ def test_what_was_dumped_is_what_is_loaded() -> None:
     assert run(loaded, txn(put(pod("z")), request_id="r1")) == run(state, txn(put(pod("z")), request_id="r1"))
 
 
-def test_a_dump_shows_the_moment_it_was_asked_for() -> None:
+def test_dump_is_a_point_in_time_snapshot() -> None:
     state = whole()
     digest = state.digest()
     chunks = state.dump()
@@ -59,7 +59,7 @@ def test_a_loaded_state_has_no_history_before_its_revision() -> None:
 
 
 @given(st.integers(0, 10), st.integers(0, 5_000), st.integers(1, 255))
-def test_a_flipped_bit_anywhere_is_found(chunk: int, place: int, flip: int) -> None:
+def test_any_flipped_bit_is_detected(chunk: int, place: int, flip: int) -> None:
     chunks = [bytearray(each) for each in whole().dump()]
     damaged = chunks[chunk % len(chunks)]
     damaged[place % len(damaged)] ^= flip
@@ -68,7 +68,7 @@ def test_a_flipped_bit_anywhere_is_found(chunk: int, place: int, flip: int) -> N
 
 
 @pytest.mark.parametrize("lost", [0, 1, 2, 3])
-def test_a_missing_chunk_is_found(lost: int) -> None:
+def test_missing_chunk_is_detected(lost: int) -> None:
     chunks = list(whole().dump())
     assert len(chunks) == 4
     del chunks[lost]
@@ -76,21 +76,21 @@ def test_a_missing_chunk_is_found(lost: int) -> None:
         State.load(chunks)
 
 
-def test_chunks_after_the_end_and_foreign_bytes_are_refused() -> None:
+def test_trailing_chunks_and_arbitrary_bytes_are_rejected() -> None:
     chunks = list(whole().dump())
     for bad in ([*chunks, chunks[1]], [], [b"\xc1"], [b""], [chunks[1], *chunks]):
         with pytest.raises(CorruptState):
             State.load(bad)
 
 
-def test_a_newer_format_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_format_mismatch_error_names_the_format(monkeypatch: pytest.MonkeyPatch) -> None:
     chunks = list(whole().dump())
     monkeypatch.setattr(snapshot, "FORMAT", 2)
     with pytest.raises(CorruptState, match="format 1"):
         State.load(chunks)
 
 
-def test_what_the_replaced_state_holds_too_is_shared() -> None:
+def test_unchanged_objects_are_shared_with_the_replaced_state() -> None:
     state = filled(config_map("same"), config_map("newer", a="1"))
     before = State.load(state.dump())
     run(state, txn(put(config_map("newer", a="2"))))
@@ -105,13 +105,13 @@ def test_what_the_replaced_state_holds_too_is_shared() -> None:
     assert newer is not None and newer.data == {"a": "1"}, "the state that is replaced stays what it was"
 
 
-def test_the_garbage_collector_does_not_walk_over_stored_objects() -> None:
+def test_stored_objects_are_not_tracked_by_the_garbage_collector() -> None:
     state = filled(pod("a", node="n1", owner_references=owned("u")))
     stored = state.view().stored("Pod", "default", "a")
     assert stored is not None and not gc.is_tracked(stored) and not gc.is_tracked(stored.obj)
 
 
-def test_a_state_that_nobody_holds_is_gone_without_the_garbage_collector() -> None:
+def test_unreferenced_state_is_freed_without_the_garbage_collector() -> None:
     state = filled(*(config_map(f"n{number}") for number in range(3)))
     index = weakref.ref(state._decoded)
     gc.disable()

@@ -42,7 +42,7 @@ def test_a_put_can_be_read_back_at_its_revision() -> None:
     assert stored.spec.containers[0].image == "web:1"
 
 
-def test_what_is_kept_does_not_depend_on_the_fields_that_a_version_knows() -> None:
+def test_unknown_fields_are_stored_unchanged() -> None:
     """States must stay equal when a new field reaches masters of the old version during an upgrade."""
     spec = {"containers": [{"image": "web:1", "later": [1, {"b": 2, "a": 1}], "name": "a"}], "later": {"x": None}}
     metadata = {"labels": {"b": "1", "a": "2"}, "later": 1.50, "name": "a", "namespace": "default", "uid": "u"}
@@ -97,7 +97,7 @@ def test_compares_guard_a_transaction(compare: Compare, error: str) -> None:
     assert result.error == error
 
 
-def test_a_retry_answers_its_first_result_and_is_applied_once() -> None:
+def test_retry_returns_the_first_result_and_is_applied_once() -> None:
     state = State()
     create = txn(put(pod("a")), request_id="r1", compares=(expect(pod("a"), ABSENT),))
     first, second = run(state, create, create)
@@ -108,7 +108,7 @@ def test_a_retry_answers_its_first_result_and_is_applied_once() -> None:
     assert state.view().list(Pod) == []
 
 
-def test_a_retry_of_a_refused_transaction_stays_refused() -> None:
+def test_retry_of_a_rejected_transaction_is_rejected_again() -> None:
     state = filled(pod("a"))
     create = txn(put(pod("a")), request_id="r1", compares=(expect(pod("a"), ABSENT),))
     assert [result.error for result in run(state, create)] == ["AlreadyExists"]
@@ -125,7 +125,7 @@ def test_the_oldest_request_ids_are_forgotten(monkeypatch: pytest.MonkeyPatch) -
     assert run(state, txn(put(pod("a")), request_id="r1"))[0].revision == 4
 
 
-def test_a_dead_claim_is_refused() -> None:
+def test_stale_leader_claim_is_rejected() -> None:
     state = State()
     first, second = run(state, LeaderClaim("c1", "m1"), LeaderClaim("c2", "m2"))
     assert (first.claim, second.claim) == (1, 2)
@@ -134,7 +134,7 @@ def test_a_dead_claim_is_refused() -> None:
     assert "m2" in dead.message
 
 
-def test_a_full_store_refuses_new_objects_and_takes_updates_and_deletes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_object_limit_rejects_creates_but_allows_updates_and_deletes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "STORE_OBJECTS", 2)
     state = filled(pod("a"), pod("b"))
     assert run(state, txn(put(pod("c"))))[0].error == "LimitExceeded"
@@ -143,7 +143,7 @@ def test_a_full_store_refuses_new_objects_and_takes_updates_and_deletes(monkeypa
     assert run(state, txn(delete(pod("b"))))[0].error == ""
 
 
-def test_a_store_full_of_bytes_takes_deletes_and_marks_of_deletion(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_byte_limit_allows_deletes_and_deletion_marks(monkeypatch: pytest.MonkeyPatch) -> None:
     state = filled(pod("a"), pod("b"))
     monkeypatch.setattr(limits, "STORE_BYTES", 10)
     monkeypatch.setattr("orchestr8.store.state._UPDATE_HEADROOM_BYTES", 0)
@@ -154,7 +154,7 @@ def test_a_store_full_of_bytes_takes_deletes_and_marks_of_deletion(monkeypatch: 
     assert run(state, txn(delete(pod("b"))))[0].error == ""
 
 
-def test_an_object_that_does_not_fit_its_key_is_refused() -> None:
+def test_object_that_does_not_match_its_key_is_rejected() -> None:
     state = State()
     wrong = Put(Key("Pod", "default", "b"), put(pod("a")).data)
     assert run(state, txn(wrong))[0].error == "Invalid"
@@ -163,14 +163,14 @@ def test_an_object_that_does_not_fit_its_key_is_refused() -> None:
 @pytest.mark.parametrize(
     "wrong", [Key("Pod", "", "a"), Key("Node", "default", "a"), Key("SelfSubjectReview", "", "a"), Key("Pod", "x", "")]
 )
-def test_a_key_of_the_wrong_scope_or_of_a_kind_that_is_never_stored_is_refused(wrong: Key) -> None:
+def test_key_with_a_wrong_scope_or_unstored_kind_is_rejected(wrong: Key) -> None:
     metadata = {"name": wrong.name, **({"namespace": wrong.namespace} if wrong.namespace else {})}
     (result,) = run(State(), txn(Put(wrong, msgspec.json.encode({"kind": wrong.kind, "metadata": metadata}))))
     assert result.error in ("Invalid", "BadRequest")
 
 
 @pytest.mark.parametrize(("depth", "error"), [(20, ""), (63, "BadRequest"), (100_000, "BadRequest")])
-def test_how_deep_an_object_may_be_does_not_depend_on_the_stack(depth: int, error: str) -> None:
+def test_depth_limit_does_not_depend_on_the_stack(depth: int, error: str) -> None:
     nested = b'{"a":' * depth + b'"]]]}}}[[["' + b"}" * depth
     data = b'{"metadata":{"name":"a","namespace":"default","managedFields":[' + nested + b"]}}"
     (result,) = run(State(), txn(Put(Key("Pod", "default", "a"), data)))
@@ -209,7 +209,7 @@ _logs = st.lists(st.lists(_commands, max_size=3), max_size=8)
 
 
 @given(st.binary())
-def test_any_bytes_are_answered_and_change_nothing(entry: bytes) -> None:
+def test_undecodable_entry_changes_nothing(entry: bytes) -> None:
     state = filled(pod("a"))
     before = state.digest()
     results = state.apply(entry)
@@ -232,7 +232,7 @@ _json = st.recursive(
     st.dictionaries(_fields, _json),
     st.dictionaries(_fields, _json),
 )
-def test_any_json_is_stored_or_refused(kind: str, meta: dict[str, Any], rest: dict[str, Any]) -> None:
+def test_any_json_is_stored_or_rejected(kind: str, meta: dict[str, Any], rest: dict[str, Any]) -> None:
     state = State()
     body = {**rest, "metadata": {**meta, "name": "a", "namespace": "x"}}
     (result,) = run(state, txn(Put(Key(kind, "x", "a"), json.dumps(body).encode())))
@@ -241,7 +241,7 @@ def test_any_json_is_stored_or_refused(kind: str, meta: dict[str, Any], rest: di
 
 
 @given(_logs)
-def test_any_log_is_answered_and_gives_the_same_digest_everywhere(log: list[list[Any]]) -> None:
+def test_any_log_gives_the_same_results_and_digest_everywhere(log: list[list[Any]]) -> None:
     first, second = State(), State()
     for commands in log:
         results = run(first, *commands)
@@ -251,7 +251,7 @@ def test_any_log_is_answered_and_gives_the_same_digest_everywhere(log: list[list
 
 
 @given(_logs, st.integers(0, 200), st.integers(1, 255))
-def test_a_damaged_log_entry_is_answered(log: list[list[Any]], place: int, flip: int) -> None:
+def test_corrupt_log_entry_does_not_crash(log: list[list[Any]], place: int, flip: int) -> None:
     state = State()
     for commands in log:
         entry = bytearray(encode_batch(commands))
@@ -310,7 +310,7 @@ _metas = st.fixed_dictionaries(
 
 
 @given(_objects, _metas)
-def test_an_object_is_kept_as_it_would_be_encoded_with_its_revision(obj: Any, meta: dict[str, Any]) -> None:
+def test_stored_json_equals_the_encoding_with_its_revision(obj: Any, meta: dict[str, Any]) -> None:
     """Masters of earlier versions re-encode the object, and all masters must get the same bytes."""
     obj = with_metadata(obj, **meta)
     (kept,) = filled(obj).view().stored_list(obj.kind)
@@ -318,7 +318,7 @@ def test_an_object_is_kept_as_it_would_be_encoded_with_its_revision(obj: Any, me
 
 
 @given(_logs)
-def test_the_past_can_be_read_at_every_revision(log: list[list[Any]]) -> None:
+def test_state_can_be_read_at_every_past_revision(log: list[list[Any]]) -> None:
     state = State()
     seen = {0: ([], [])}
     for commands in log:
@@ -335,7 +335,7 @@ def test_the_past_can_be_read_at_every_revision(log: list[list[Any]]) -> None:
 
 
 @given(_logs, st.sampled_from(["", "x", "y"]), st.sampled_from(["", "a", "b"]), st.integers(1, 3))
-def test_a_page_is_a_part_of_the_whole_list_at_every_revision(
+def test_pages_match_the_full_list_at_every_revision(
     log: list[list[Any]], namespace: str, name: str, limit: int
 ) -> None:
     state = State()
@@ -355,7 +355,7 @@ def of_new_kind(name: str) -> Put:
     return Put(key, msgspec.json.encode({"kind": key.kind, "metadata": {"name": name, "namespace": "default"}}))
 
 
-def test_a_kind_above_the_level_is_answered_as_by_a_master_that_does_not_know_it() -> None:
+def test_kind_above_the_level_gets_the_unknown_kind_error() -> None:
     """The messages must be equal, because results are part of the state and of its digest."""
     state = State()
     (unknown,) = run(state, txn(Put(Key("Nonsense", "default", "a"), b"{}")))
@@ -365,7 +365,7 @@ def test_a_kind_above_the_level_is_answered_as_by_a_master_that_does_not_know_it
     assert missing.message == 'StatefulSet "a" not found'
 
 
-def test_the_level_is_raised_for_good_and_travels_with_the_state() -> None:
+def test_level_never_decreases_and_survives_a_snapshot() -> None:
     state = State()
     before = state.digest()
     run(state, RaiseLevel("1", kinds.LEVEL))
@@ -377,7 +377,7 @@ def test_the_level_is_raised_for_good_and_travels_with_the_state() -> None:
     assert (loaded.level, loaded.digest()) == (state.level, state.digest())
 
 
-def test_author_and_time_reach_the_changes_and_leave_the_state_as_older_masters_have_it() -> None:
+def test_author_and_time_are_in_changes_but_not_in_the_digest() -> None:
     class FirstTxn(msgspec.Struct, array_like=True, tag="txn"):
         request_id: str
         compares: tuple[Compare, ...]

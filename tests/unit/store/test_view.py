@@ -47,7 +47,7 @@ def service(name: str, selector: dict[str, str], address: str | None, node_port:
     return Service(metadata=ObjectMeta(name=name, namespace="default"), spec=spec)
 
 
-def test_services_are_found_by_what_they_hold_and_select_now_and_in_the_past() -> None:
+def test_services_are_indexed_by_address_port_and_selector_at_any_revision() -> None:
     state = filled(
         service("a", {"app": "web", "tier": "front"}, "10.96.0.7", 30_080),
         service("b", {"app": "web"}, "10.96.0.7"),
@@ -96,7 +96,7 @@ def test_a_selector_finds_by_label(text: str, expected: list[str]) -> None:
     assert [each.metadata.name for each in view.matching(Pod, "default", parse_labels(text))] == expected
 
 
-def test_an_object_stays_found_after_its_labels_changed() -> None:
+def test_label_index_follows_label_changes() -> None:
     state = filled(pod("a", labels={"app": "web"}))
     run(state, txn(put(pod("a", labels={"app": "db"}))))
     assert state.view().matching(Pod, "default", from_labels({"app": "web"})) == []
@@ -113,7 +113,7 @@ def test_the_json_of_an_object_carries_its_resource_version_and_is_shared() -> N
     assert view.stored_list("Pod")[1].json is stored.json
 
 
-def test_a_past_view_shows_what_was_there() -> None:
+def test_past_view_shows_the_objects_at_that_revision() -> None:
     state = filled(pod("a", node="n1", owner_references=owned("u1")), pod("b"))
     run(state, txn(delete(pod("a")), put(pod("b", labels={"x": "y"})), put(pod("c", node="n1"))))
     past = state.view().at(2)
@@ -125,7 +125,7 @@ def test_a_past_view_shows_what_was_there() -> None:
     assert names(past.at(1).list(Pod)) == ["default/a"]
 
 
-def test_history_forgets_the_oldest_and_says_so() -> None:
+def test_history_drops_the_oldest_changes_and_raises_expired() -> None:
     history = ChangeHistory(10, bound=3)
     for revision in range(11, 16):
         history.append(Change(revision, key(pod("a")), None, None))
@@ -136,7 +136,7 @@ def test_history_forgets_the_oldest_and_says_so() -> None:
             history.since(revision)
 
 
-def test_large_objects_that_change_often_do_not_fill_the_memory_with_their_past(
+def test_history_is_bounded_by_bytes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(limits, "HISTORY_BYTES", 5_000)
@@ -146,7 +146,7 @@ def test_large_objects_that_change_often_do_not_fill_the_memory_with_their_past(
         state.since(4)
 
 
-def test_history_gives_the_first_changes_of_many() -> None:
+def test_history_returns_at_most_the_requested_number_of_changes() -> None:
     history = ChangeHistory(10, bound=8)
     for revision in range(11, 21):
         history.append(Change(revision, key(pod("a")), None, None))
@@ -156,7 +156,7 @@ def test_history_gives_the_first_changes_of_many() -> None:
             assert revisions == list(range(since + 1, 21))[:at_most]
 
 
-def test_what_is_derived_is_made_anew_after_a_change_of_its_kinds() -> None:
+def test_derived_value_is_recomputed_only_when_its_kinds_change() -> None:
     state, looked = State(), []
 
     def config_maps(view: View) -> list[str]:

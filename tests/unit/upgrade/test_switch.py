@@ -109,7 +109,7 @@ def prepared(host: Host) -> Host:
     return host
 
 
-def test_a_file_is_unpacked_and_can_be_handed_on_before_and_after(host: Host) -> None:
+def test_release_is_unpacked_and_can_be_read_before_and_after(host: Host) -> None:
     content = host.send()
     assert (host.report().received, host.ask(ReadPiece(NEW, 5))) == (NEW, content[5:])
     assert host.prepare() == ""
@@ -117,7 +117,7 @@ def test_a_file_is_unpacked_and_can_be_handed_on_before_and_after(host: Host) ->
     assert (host.ask(ReadPiece(NEW, 0)), host.ask(ReadPiece(NEW, 2**70))) == (content, b"")
 
 
-def test_a_version_that_is_confirmed_stays_and_a_request_counts_once(prepared: Host) -> None:
+def test_confirmed_version_stays_and_requests_are_idempotent(prepared: Host) -> None:
     def confirm() -> None:
         assert prepared.report().on_trial
         prepared.ask(RootRequest(SWITCH.id, "confirm", NEW))
@@ -140,7 +140,7 @@ def test_a_version_that_is_confirmed_stays_and_a_request_counts_once(prepared: H
         ("", "it was not healthy within 30 s", ["worker", "master"]),
     ],
 )
-def test_the_old_version_is_put_back_for_what_was_restarted(
+def test_failed_switch_rolls_back_the_restarted_roles(
     prepared: Host, broken: str, reason: str, restarted: list[str]
 ) -> None:
     prepared.broken = broken
@@ -150,7 +150,7 @@ def test_the_old_version_is_put_back_for_what_was_restarted(
     assert (prepared.versions.current(), prepared.report().on_trial) == (OLD, False)
 
 
-def test_after_a_power_cut_the_old_program_puts_itself_back(prepared: Host) -> None:
+def test_unconfirmed_switch_rolls_back_after_a_power_cut(prepared: Host) -> None:
     def cut() -> None:
         raise PowerCut
 
@@ -173,7 +173,7 @@ def test_after_a_power_cut_the_old_program_puts_itself_back(prepared: Host) -> N
         ({"architecture": "s390x"}, "is for s390x"),
     ],
 )
-def test_root_checks_the_file_itself(host: Host, sent: dict[str, object], words: str) -> None:
+def test_switcher_verifies_the_release_itself(host: Host, sent: dict[str, object], words: str) -> None:
     host.send(**sent)
     assert words in host.prepare(host.report().received)
     assert (host.report().placed, host.report().received) == ((OLD,), "")
@@ -182,7 +182,7 @@ def test_root_checks_the_file_itself(host: Host, sent: dict[str, object], words:
 
 
 @pytest.mark.parametrize("make", [Path.symlink_to, Path.hardlink_to, lambda path, _: os.mkfifo(path), "folder"])
-def test_root_reads_only_plain_files_of_a_role(host: Host, make: Callable[[Path, Path], None] | str) -> None:
+def test_switcher_reads_only_regular_files_from_a_role(host: Host, make: Callable[[Path, Path], None] | str) -> None:
     release = small_release(host.folder / "elsewhere", NEW)
     request = host.folder / "request"
     request.write_bytes(msgspec.json.encode(RootRequest("linked", "prepare", NEW)))
@@ -205,12 +205,12 @@ def test_root_reads_only_plain_files_of_a_role(host: Host, make: Callable[[Path,
 @pytest.mark.parametrize(
     "text", [b"", b"\xff", b"[" * 9000, b'{"type":"request","id":"x","action":"switch","version":"../1.0"}']
 )
-def test_a_request_that_is_none_is_dropped(host: Host, text: bytes) -> None:
+def test_malformed_request_is_dropped(host: Host, text: bytes) -> None:
     host.places.request("master").write_bytes(text)
     assert (host.root(), host.done) == ("", [])
 
 
-def test_pieces_come_in_order_and_a_full_disk_keeps_none(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_chunks_must_arrive_in_order_and_a_full_disk_discards_them(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     def left() -> list[Path]:
         return list((host.folder / "state/master").iterdir())
 
@@ -231,7 +231,7 @@ def test_pieces_come_in_order_and_a_full_disk_keeps_none(host: Host, monkeypatch
     assert left() == []
 
 
-def test_a_program_outside_the_hosts_trees_says_so_and_takes_no_file(tmp_path: Path) -> None:
+def test_program_outside_the_managed_trees_rejects_an_upgrade(tmp_path: Path) -> None:
     host = Host(tmp_path)
     assert host.report().obstacle == f"it does not run from {tmp_path}/lib"
     with pytest.raises(Conflict, match="cannot upgrade itself"):

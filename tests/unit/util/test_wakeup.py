@@ -7,7 +7,7 @@ import trio
 from orchestr8.util.wakeup import next_tick
 
 
-async def test_tasks_that_began_at_any_time_wake_together_and_never_later_than_their_period(autojump_clock) -> None:
+async def test_periodic_tasks_wake_together_and_within_their_period(autojump_clock) -> None:
     woken: dict[float, list[float]] = {1.0: [], 2.0: []}
 
     async def tick(delay_seconds: float, period_seconds: float) -> None:

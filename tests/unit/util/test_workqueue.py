@@ -9,7 +9,7 @@ import pytest
 from orchestr8.util.workqueue import Generation, WorkQueue
 
 
-def test_what_is_asked_during_the_work_is_pending_after_it() -> None:
+def test_request_during_work_is_pending_afterwards() -> None:
     generation = Generation()
     assert generation.is_pending
     began = generation
@@ -20,7 +20,7 @@ def test_what_is_asked_during_the_work_is_pending_after_it() -> None:
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_what_was_wanted_last_is_what_was_made_last(seed: int) -> None:
+def test_queue_converges_on_the_latest_desired_values(seed: int) -> None:
     """Process batches that take any time and sometimes fail, while the desired values keep changing."""
     rng, queue = random.Random(seed), WorkQueue[str]()
     wanted: dict[str, int] = {}

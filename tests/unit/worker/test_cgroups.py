@@ -33,19 +33,19 @@ def group(folder: Path, files: dict[str, str]) -> ControlGroup:
 
 
 @pytest.mark.parametrize(("files", "cpu"), [(V1, 123_456_789), (V2, 123_456_000)])
-def test_what_a_group_uses(tmp_path: Path, files: dict[str, str], cpu: int) -> None:
+def test_usage_is_read(tmp_path: Path, files: dict[str, str], cpu: int) -> None:
     control_group = group(tmp_path, files)
     assert (control_group.memory_used(), control_group.cpu_nanoseconds(), control_group.processes()) == (3000, cpu, 7)
     assert control_group.memory_limit() is None and control_group.processes_limit() is None
 
 
 @pytest.mark.parametrize("files", [{"memory.limit_in_bytes": "1048576\n"}, {"memory.max": "1048576\n"}])
-def test_a_limit_is_told(tmp_path: Path, files: dict[str, str]) -> None:
+def test_limits_are_read(tmp_path: Path, files: dict[str, str]) -> None:
     assert group(tmp_path, {**files, "pids.max": "64\n"}).memory_limit() == 1_048_576
     assert ControlGroup.at(tmp_path).processes_limit() == 64
 
 
-def test_a_group_that_is_gone_tells_nothing(tmp_path: Path) -> None:
+def test_missing_cgroup_reads_as_none(tmp_path: Path) -> None:
     control_group = ControlGroup.at(tmp_path / "gone")
     assert (control_group.memory_used(), control_group.cpu_nanoseconds(), control_group.processes()) == (
         None,
@@ -54,6 +54,6 @@ def test_a_group_that_is_gone_tells_nothing(tmp_path: Path) -> None:
     )
 
 
-def test_the_group_of_a_process_and_of_the_whole_host_can_be_read_here() -> None:
+def test_process_and_host_cgroups_are_readable() -> None:
     for control_group in (ControlGroup.of(1), ControlGroup.whole_host()):
         assert control_group is not None and control_group.cpu_nanoseconds() is not None

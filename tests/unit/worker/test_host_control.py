@@ -33,7 +33,7 @@ async def test_a_repeated_request_does_not_reboot_twice():
     assert await commands(action="reboot", boot_id="the boot before") == []
 
 
-async def test_a_token_is_not_in_the_command_and_an_address_is_only_an_address():
+async def test_token_is_passed_on_stdin_and_address_is_validated():
     ((command, stdin),) = await commands(action="start-master", address="[fd00::1]:7443", token="o8.secret")
     assert (stdin, "secret" in command) == ("o8.secret", False)
     with pytest.raises(msgspec.ValidationError):

@@ -144,7 +144,7 @@ def written(documents):
     )
 
 
-def test_what_is_as_it_should_be_is_written():
+def test_valid_objects_are_written():
     hosts, resolv, v4, v6, policy = written(OBJECTS)
     assert "10.0.0.3\tdb" in hosts and "search default.svc.cluster.local svc.cluster.local cluster.local corp" in resolv
     assert all(text in v4 for text in ("10.96.0.10", "10.0.0.5", "10.70.1.5", "10.0.0.0/24"))
@@ -152,7 +152,7 @@ def test_what_is_as_it_should_be_is_written():
 
 
 @pytest.mark.parametrize("kind", OBJECTS)
-def test_no_field_of_an_object_gets_a_line_of_its_own(kind):
+def test_no_field_can_inject_a_line(kind):
     tried = 0
     for number, document in enumerate(OBJECTS[kind]):
         for path in leaves(document):
@@ -164,7 +164,7 @@ def test_no_field_of_an_object_gets_a_line_of_its_own(kind):
     assert tried > 20
 
 
-def test_registries_stay_texts_in_the_file_that_podman_reads(tmp_path):
+def test_registry_names_are_escaped_in_podmans_configuration(tmp_path):
     settings = codec.from_builtins(
         "ClusterSettings",
         {

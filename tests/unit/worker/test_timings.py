@@ -44,7 +44,7 @@ async def test_operations_are_counted_with_their_durations_and_failures(autojump
     assert [buckets[bound] for bound in ("0.005", "0.0125", "745.058059692383", "+Inf")] == [0, 1, 1, 2]
 
 
-def test_volumes_that_are_not_ready_are_wanted_but_not_actual() -> None:
+def test_unready_volumes_count_as_desired_but_not_actual() -> None:
     waiting = pod(volumes=(Volume(name="a"), Volume(name="b"))), ObservedPod(paths={"a": "/a", "/etc/hosts": "/h"})
     counts = values(activity(Timings(), [waiting]), "volume_manager_total_volumes", "state")
     assert counts == {"desired_state_of_world": 2, "actual_state_of_world": 1}

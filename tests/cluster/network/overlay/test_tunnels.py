@@ -21,7 +21,7 @@ def move(far: Far, number: int) -> None:
     far.b.open()
 
 
-def test_vxlan_carries_both_families_across_segments_and_anyone_between_can_read_them(far: Far) -> None:
+def test_vxlan_carries_both_ip_families_unencrypted(far: Far) -> None:
     with far.sniffing(ANSWER) as counts:
         far.assert_pods_talk()
     assert counts["plain"] > 0
@@ -31,7 +31,7 @@ def test_vxlan_carries_both_families_across_segments_and_anyone_between_can_read
     assert "mtu 1450" in far.a.host.run(inside).stdout
 
 
-def test_a_path_that_swallows_large_packets_is_found_with_the_size_that_passes(far: Far) -> None:
+def test_mtu_black_hole_is_detected_with_the_largest_working_size(far: Far) -> None:
     assert far.a.network.survey_overlay()["paths"] == [{"node": "w2", "packet_bytes": 1450, "passing_bytes": 1450}]
     far.lab.fault("r", "udp dport 4789 meta length > 1400 counter drop")
     problems = far.a.network.survey_overlay()["paths"]
@@ -44,14 +44,14 @@ def test_a_path_that_swallows_large_packets_is_found_with_the_size_that_passes(f
     assert far.a.network.survey_overlay()["paths"] == [{"node": "w2", "packet_bytes": 1340, "passing_bytes": 1340}]
 
 
-def test_over_vxlan_the_others_follow_a_node_whose_address_changes(far: Far) -> None:
+def test_vxlan_follows_a_node_address_change(far: Far) -> None:
     far.settle(VXLAN)
     move(far, 12)
     far.settle(VXLAN)
     far.assert_pods_talk()
 
 
-def test_what_somebody_else_changed_in_vxlan_is_put_back(far: Far) -> None:
+def test_external_changes_to_vxlan_are_reverted(far: Far) -> None:
     far.settle(VXLAN)
     for harm in (
         "ip link delete o8vx", "ip link set o8vx down", "ip link set o8vx mtu 1300",
@@ -65,7 +65,7 @@ def test_what_somebody_else_changed_in_vxlan_is_put_back(far: Far) -> None:
     assert "mtu 1450" in far.a.shown("link", "show", "o8vx")
 
 
-def test_where_a_firewall_swallows_wireguard_traffic_goes_on_in_the_clear_and_nodes_say_so(far: Far) -> None:
+def test_blocked_wireguard_falls_back_to_plaintext_and_is_reported(far: Far) -> None:
     far.settle(VXLAN)
     far.lab.fault("r", "udp dport 51820-51821 counter drop")
     with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
@@ -76,7 +76,7 @@ def test_where_a_firewall_swallows_wireguard_traffic_goes_on_in_the_clear_and_no
     assert [node.report["unencrypted"] for node in far.nodes] == [["w2"], ["w1"]]
 
 
-def test_a_cluster_that_becomes_encrypted_loses_no_request_and_keeps_no_other_link(far: Far) -> None:
+def test_enabling_encryption_drops_no_request_and_removes_vxlan(far: Far) -> None:
     with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
         answers.wait(20)
         far.settle(WIREGUARD)
@@ -85,7 +85,7 @@ def test_a_cluster_that_becomes_encrypted_loses_no_request_and_keeps_no_other_li
     assert "o8vx" not in far.a.shown("link") + far.b.shown("link")
 
 
-def test_wireguard_carries_both_families_and_nobody_between_can_read_them(far: Far) -> None:
+def test_wireguard_encrypts_both_ip_families(far: Far) -> None:
     with far.sniffing(ANSWER) as counts:
         far.assert_pods_talk()
         assert far.a.pod.ask(far.b.pod.ip, count=20) == [ANSWER] * 20
@@ -95,7 +95,7 @@ def test_wireguard_carries_both_families_and_nobody_between_can_read_them(far: F
     assert far.a.report["mtu"] == 1420
 
 
-def test_what_a_pod_says_to_a_nodes_own_address_and_its_answer_are_encrypted_too(far: Far) -> None:
+def test_traffic_between_pods_and_node_addresses_is_encrypted(far: Far) -> None:
     far.settle(WIREGUARD)
     with far.sniffing(ANSWER) as counts:
         assert far.a.network.ask(far.b.pod.ip, 8080, count=5) == [f"w2 {far.a.ips[0]}"] * 5
@@ -105,7 +105,7 @@ def test_what_a_pod_says_to_a_nodes_own_address_and_its_answer_are_encrypted_too
     assert re.search(rf"{far.a.ips[0]} dev o8wg\d", shown)
 
 
-def test_private_keys_stay_on_the_node_readable_by_root_alone(far: Far) -> None:
+def test_private_keys_stay_on_the_node_and_only_root_can_read_them(far: Far) -> None:
     far.settle(WIREGUARD)
     listed = far.a.host.run(["find", f"{STATE_FOLDER}/wireguard", "-printf", "%y %m %f\n"]).stdout.splitlines()
     assert "d 700 wireguard" in listed
@@ -115,7 +115,7 @@ def test_private_keys_stay_on_the_node_readable_by_root_alone(far: Far) -> None:
     assert not set(private) & {key["public_key"] for key in far.a.report["keys"]}
 
 
-def test_keys_are_rotated_while_no_request_fails_and_the_old_ones_are_gone_in_the_end(far: Far) -> None:
+def test_key_rotation_drops_no_request_and_deletes_old_keys(far: Far) -> None:
     far.settle(WIREGUARD)
     before = {key["public_key"] for node in far.nodes for key in node.report["keys"]}
     with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers, far.sniffing(ANSWER) as counts:
@@ -131,7 +131,7 @@ def test_keys_are_rotated_while_no_request_fails_and_the_old_ones_are_gone_in_th
     assert far.a.host.run(["sh", "-c", f"ls {STATE_FOLDER}/wireguard"]).stdout.count(".key") == 1
 
 
-def test_a_node_that_cannot_encrypt_refuses_says_why_and_leads_nothing_anywhere(far: Far) -> None:
+def test_node_without_wireguard_reports_it_and_adds_no_routes(far: Far) -> None:
     far.a.network.end()
     far.a.start(program="")
     report = far.a.network.sync_routes([far.b.route()], WIREGUARD)
@@ -142,7 +142,7 @@ def test_a_node_that_cannot_encrypt_refuses_says_why_and_leads_nothing_anywhere(
     far.a.start()
 
 
-def test_a_restarted_worker_leaves_traffic_alone_and_finds_its_keys_and_links(far: Far) -> None:
+def test_worker_restart_keeps_traffic_keys_and_links(far: Far) -> None:
     far.settle(ROTATED)
     keys = far.a.report["keys"]
     with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
@@ -156,14 +156,14 @@ def test_a_restarted_worker_leaves_traffic_alone_and_finds_its_keys_and_links(fa
     assert far.a.report["keys"] == keys
 
 
-def test_in_wireguard_the_others_follow_a_node_whose_address_changes(far: Far) -> None:
+def test_wireguard_follows_a_node_address_change(far: Far) -> None:
     far.settle(ROTATED)
     move(far, 11)
     far.settle(ROTATED)
     far.assert_pods_talk()
 
 
-def test_what_somebody_else_changed_in_wireguard_is_put_back(far: Far) -> None:
+def test_external_changes_to_wireguard_are_reverted(far: Far) -> None:
     far.settle(ROTATED)
     (link,) = far.a.host.run(["wg", "show", "interfaces"]).stdout.split()
     foreign = far.b.report["keys"][0]["public_key"]
@@ -173,7 +173,7 @@ def test_what_somebody_else_changed_in_wireguard_is_put_back(far: Far) -> None:
         far.assert_pods_talk()
 
 
-def test_a_cluster_that_is_told_to_stop_encrypting_loses_no_request(far: Far) -> None:
+def test_disabling_encryption_drops_no_request(far: Far) -> None:
     far.settle(ROTATED)
     with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
         answers.wait(20)
@@ -183,7 +183,7 @@ def test_a_cluster_that_is_told_to_stop_encrypting_loses_no_request(far: Far) ->
     assert "o8wg" not in far.a.shown("link")
 
 
-def test_where_encryption_is_required_nothing_is_sent_in_the_clear_for_a_moment(far: Far) -> None:
+def test_required_encryption_never_sends_plaintext(far: Far) -> None:
     far.settle(VXLAN)
     required = msgspec.structs.replace(ROTATED, required=True)
     far.record(required)
@@ -194,7 +194,7 @@ def test_where_encryption_is_required_nothing_is_sent_in_the_clear_for_a_moment(
     assert counts["plain"] == 0
 
 
-def test_close_leaves_nothing_of_it(far: Far) -> None:
+def test_close_removes_overlay_links_routes_and_rules(far: Far) -> None:
     far.settle(ROTATED)
     far.b.network.close()
     assert not re.search(r"o8|10\.70\.", far.b.shown("addr") + far.b.shown("route", "show", "table", "all"))

@@ -67,7 +67,7 @@ async def runs_and_leaves_nothing(runtime: PodmanRuntime, sandbox: Sandbox) -> N
 
 @pytest.mark.parametrize("only_its_layer", [False, True])
 @pytest.mark.parametrize("name", ["infra", "main-0"])
-async def test_a_container_that_the_storage_has_lost(storage: Path, name: str, only_its_layer: bool) -> None:
+async def test_container_missing_from_storage_is_removed(storage: Path, name: str, only_its_layer: bool) -> None:
     async with open_podman(SOCKET) as runtime:
         sandbox = await runtime.create_sandbox(SANDBOX)
         await runtime.create_container(sandbox, MAIN)
@@ -78,7 +78,7 @@ async def test_a_container_that_the_storage_has_lost(storage: Path, name: str, o
         await runs_and_leaves_nothing(runtime, sandbox if listed else await runtime.create_sandbox(SANDBOX))
 
 
-async def test_the_volumes_that_its_image_declares_go_with_it(storage: Path, tmp_path: Path) -> None:
+async def test_image_volumes_of_a_lost_container_are_removed(storage: Path, tmp_path: Path) -> None:
     build = ["podman", "build", "-q", "--tag=localhost/declares:1", "-f", "-", str(tmp_path)]
     subprocess.run(build, input=f"FROM {IMAGE}\nVOLUME /data\n", text=True, check=True)
     async with open_podman(SOCKET) as runtime:
@@ -92,7 +92,7 @@ async def test_the_volumes_that_its_image_declares_go_with_it(storage: Path, tmp
     assert podman("volume", "ls", "-q") == []
 
 
-async def test_a_container_that_only_the_storage_knows(storage: Path) -> None:
+async def test_container_missing_from_the_database_is_removed(storage: Path) -> None:
     async with open_podman(SOCKET) as runtime:
         sandbox = await runtime.create_sandbox(SANDBOX)
     with database_taken_back(storage):
@@ -106,7 +106,7 @@ async def test_a_container_that_only_the_storage_knows(storage: Path) -> None:
         await runs_and_leaves_nothing(runtime, sandbox)
 
 
-async def test_a_pod_without_its_first_process_that_appears_while_the_worker_runs() -> None:
+async def test_pod_without_an_infra_container_is_removed() -> None:
     async with open_podman(SOCKET) as runtime:
         await runtime.list_sandboxes()
         podman("pod", "create", "--infra=false", f"--name=o8-{UID}", f"--label={LABEL_POD_UID}={UID}")
@@ -119,7 +119,7 @@ async def test_a_pod_without_its_first_process_that_appears_while_the_worker_run
         await runs_and_leaves_nothing(runtime, await runtime.create_sandbox(SANDBOX))
 
 
-async def test_an_image_whose_pull_ended_before_its_manifest(storage: Path) -> None:
+async def test_image_without_a_manifest_is_pulled_again(storage: Path) -> None:
     async with open_podman(SOCKET) as runtime:
         pulled = await runtime.images.pull(WEB)
     file = storage / "overlay-images" / "images.json"

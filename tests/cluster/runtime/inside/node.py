@@ -126,7 +126,7 @@ async def fetch(ip: str, *, starting: bool = False) -> str:
     return done.stdout.decode()
 
 
-async def test_a_pod_answers_on_its_own_address_and_a_killed_process_runs_again(tmp_path: Path) -> None:
+async def test_pod_serves_on_its_address_and_restarts_after_a_kill(tmp_path: Path) -> None:
     async with node(tmp_path) as n:
         probe = Probe(http_get=HTTPGetAction(port=8080), period_seconds=1)
         began = trio.current_time()
@@ -219,7 +219,7 @@ async def test_a_real_pull_and_a_missing_image(tmp_path: Path) -> None:
         await n.cluster.until(lambda: n.cluster.waiting("uid-missing") == "ImagePullBackOff")
 
 
-async def test_root_of_a_pod_with_users_of_its_own_is_nobody_on_the_host_and_has_its_volumes(tmp_path: Path) -> None:
+async def test_user_namespace_maps_root_to_an_unprivileged_user_and_keeps_volumes(tmp_path: Path) -> None:
     # The kernel mounts /proc in such a pod only if the host has an unmasked /proc, and the lab masks one file.
     (tmp_path / "proc").mkdir()
     subprocess.run(["mount", "-t", "proc", "whole", str(tmp_path / "proc")], check=True)
@@ -256,7 +256,7 @@ async def test_root_of_a_pod_with_users_of_its_own_is_nobody_on_the_host_and_has
         await n.cluster.until(lambda: n.cluster.restarts(first.pod_uid) == 1 and n.cluster.ready(first.pod_uid))
 
 
-async def test_paths_of_the_host_stay_in_their_prefix_and_keep_their_mounts(tmp_path: Path) -> None:
+async def test_host_paths_are_confined_to_their_prefix_and_propagate_mounts(tmp_path: Path) -> None:
     srv = tmp_path / "srv"
     (srv / "own").mkdir(parents=True)
     (srv / "evil").symlink_to("/etc")

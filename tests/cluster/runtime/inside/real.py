@@ -107,21 +107,21 @@ async def test_the_pids_limit_stops_a_fork_bomb() -> None:
             assert state.exit_code, "fifty processes were possible"
 
 
-async def test_a_container_that_exceeds_its_memory_is_told_as_such() -> None:
+async def test_oom_kill_is_reported() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, "exec tail /dev/zero", limits=ResourceLimits(memory_bytes=16 * MIB))
         state = await ended(runtime, state.id)
         assert (state.exit_code, state.oom_killed) == (137, True)
 
 
-async def test_a_child_that_exceeds_the_memory_is_not_the_containers_end() -> None:
+async def test_oom_kill_of_a_child_is_not_reported_for_the_container() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, "tail /dev/zero; exit 3", limits=ResourceLimits(memory_bytes=16 * MIB))
         state = await ended(runtime, state.id)
         assert (state.exit_code, state.oom_killed) == (3, False)
 
 
-async def test_an_exit_is_told_long_before_podman_would_tell_it() -> None:
+async def test_exit_is_reported_within_a_second() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         async with runtime.events() as events:
@@ -133,7 +133,7 @@ async def test_an_exit_is_told_long_before_podman_would_tell_it() -> None:
         assert (await runtime.inspect_container(state.id)).exit_code == 137
 
 
-async def test_a_dead_monitor_is_noticed_and_the_exit_code_after_it_is_unknown() -> None:
+async def test_dead_monitor_is_detected_and_makes_the_exit_code_unknown() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         report = await runtime._containers.report(state.id)
@@ -154,7 +154,7 @@ async def test_a_dead_monitor_is_noticed_and_the_exit_code_after_it_is_unknown()
         assert listed.containers[0].phase is ContainerPhase.EXITED
 
 
-async def test_a_sandbox_goes_although_every_monitor_is_dead() -> None:
+async def test_sandbox_is_removed_when_every_monitor_is_dead() -> None:
     async with opened() as (runtime, sandbox):
         await started(runtime, sandbox, FOREVER)
         for pid in conmons():
@@ -164,7 +164,7 @@ async def test_a_sandbox_goes_although_every_monitor_is_dead() -> None:
         assert not Path(f"/proc/{sandbox.network_pid}").exists()
 
 
-async def test_a_killed_service_comes_back_and_nothing_of_the_containers_is_lost() -> None:
+async def test_killed_podman_service_restarts_without_losing_exit_codes() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, "sleep 1; exit 9")
         output = subprocess.run(["pgrep", "-f", "podman.*system service"], capture_output=True, text=True, check=True)
@@ -201,7 +201,7 @@ async def test_a_ping_is_answered_while_the_image_store_is_locked_and_the_queue_
     assert len(answered) == 2 * limits.PODMAN_CALLS_AT_ONCE
 
 
-async def test_a_command_has_an_age_only_while_it_runs() -> None:
+async def test_exec_reports_its_age_only_while_running() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         began = trio.current_time()
@@ -215,7 +215,7 @@ async def test_a_command_has_an_age_only_while_it_runs() -> None:
             assert await session.running_seconds() == 0
 
 
-async def test_containers_of_others_are_never_seen() -> None:
+async def test_foreign_containers_are_ignored() -> None:
     subprocess.run(["podman", "run", "-d", "--network=none", "--name=foreign", IMAGE, "sleep", "600"], check=True)
     try:
         async with opened() as (runtime, sandbox):
@@ -226,7 +226,7 @@ async def test_containers_of_others_are_never_seen() -> None:
         subprocess.run(["podman", "rm", "-f", "-t", "0", "foreign"], check=True, capture_output=True)
 
 
-async def test_an_image_brings_neither_volumes_that_outlive_its_container_nor_its_own_health_check(
+async def test_image_volumes_are_removed_and_image_health_checks_disabled(
     tmp_path: Path,
 ) -> None:
     shutil.copy("/bin/busybox", tmp_path)
@@ -249,7 +249,7 @@ async def test_an_image_brings_neither_volumes_that_outlive_its_container_nor_it
     assert podman_output("volume", "ls", "-q") == "", "the last one goes with its sandbox"
 
 
-async def test_commands_leave_no_monitor_behind_and_removal_does_not_wait_for_them() -> None:
+async def test_exec_leaks_no_monitor_and_does_not_delay_removal() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         before = conmons()
@@ -276,7 +276,7 @@ async def test_leaving_an_exec_early_kills_its_command() -> None:
         assert output.stdout == ""
 
 
-async def test_an_exec_that_is_cancelled_at_any_moment_leaves_no_command_and_no_zombie() -> None:
+async def test_cancelled_exec_leaves_no_process_or_zombie() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         before, seconds, late_cancellations = conmons(), 0.002, 0
@@ -293,7 +293,7 @@ async def test_an_exec_that_is_cancelled_at_any_moment_leaves_no_command_and_no_
         assert subprocess.run(["pgrep", "-f", "^yes 4343"], capture_output=True, check=False).stdout == b""
 
 
-async def test_a_terminal_has_the_size_that_was_asked_for() -> None:
+async def test_terminal_has_the_requested_size() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         output = b""
@@ -307,7 +307,7 @@ async def test_a_terminal_has_the_size_that_was_asked_for() -> None:
         assert b"45 123" in output
 
 
-async def test_files_of_the_host_appear_where_they_are_mounted(tmp_path: Path) -> None:
+async def test_host_files_are_mounted(tmp_path: Path) -> None:
     (tmp_path / "hosts").write_text("10.0.0.7 here\n")
     mounts = (
         Mount(source=str(tmp_path / "hosts"), target="/etc/hosts"),
@@ -322,7 +322,7 @@ async def test_files_of_the_host_appear_where_they_are_mounted(tmp_path: Path) -
         assert text.startswith(b"10.0.0.7 here\nweb\n")
 
 
-async def test_a_flood_of_logs_stays_within_its_bound() -> None:
+async def test_log_flood_stays_within_the_size_limit() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, "yes 0123456789012345678901234567890123456789 | head -c 40000000")
         await ended(runtime, state.id)
@@ -331,7 +331,7 @@ async def test_a_flood_of_logs_stays_within_its_bound() -> None:
         assert 0 < size < 11 * MIB
 
 
-async def test_podman_spells_the_names_of_docker_hub_as_we_do() -> None:
+async def test_podman_normalises_docker_hub_names_as_we_do() -> None:
     async with open_podman(SOCKET) as runtime:
         for name in ("docker.io/short:1", "index.docker.io/short:2", "index.docker.io/team/short:3"):
             await runtime.images.load(pieces(archive(name)))
@@ -340,7 +340,7 @@ async def test_podman_spells_the_names_of_docker_hub_as_we_do() -> None:
             assert await runtime.images.remove(complete(name))
 
 
-async def test_an_image_is_pulled_from_a_registry_and_a_missing_one_is_told() -> None:
+async def test_pull_succeeds_or_reports_a_missing_image() -> None:
     async with open_podman(SOCKET) as runtime:
         image = await runtime.images.pull("registry.lab:5000/web:1")
         assert image.size_bytes > 0 and "registry.lab:5000/web:1" in image.names

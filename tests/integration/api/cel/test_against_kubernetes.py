@@ -94,7 +94,7 @@ async def _ours(number: int) -> str:
     return _outcome(number, (await api.call("POST", DRY_RUN, _probe(number))).value["message"])
 
 
-async def test_every_expression_has_the_outcome_that_kubernetes_gives_it(kubernetes_server: Server) -> None:
+async def test_every_expression_evaluates_as_in_kubernetes(kubernetes_server: Server) -> None:
     different = [
         f"{EXPRESSIONS[number]}\n  ours   {ours}\n  theirs {theirs}"
         for number, theirs in enumerate(_theirs(kubernetes_server))

@@ -36,7 +36,7 @@ def references(value: Any) -> Iterator[str]:
 
 
 @pytest.mark.parametrize(("group", "version"), openapi.group_versions())
-def test_every_reference_of_a_document_leads_somewhere(group: str, version: str) -> None:
+def test_every_ref_resolves(group: str, version: str) -> None:
     document = openapi.document(group, version)
     names = {f"#/components/schemas/{name}" for name in document["components"]["schemas"]}
     assert set(references(document)) <= names
@@ -94,13 +94,13 @@ def test_every_verb_of_a_kind_and_its_subresources_is_an_operation(kind: Kind) -
 
 
 @pytest.mark.parametrize(("group", "version"), openapi.group_versions())
-def test_operations_have_names_of_their_own(group: str, version: str) -> None:
+def test_operation_ids_are_unique(group: str, version: str) -> None:
     paths = openapi.document(group, version)["paths"].values()
     names = [operation["operationId"] for item in paths for key, operation in item.items() if key != "parameters"]
     assert len(names) == len(set(names))
 
 
-def test_the_index_changes_with_the_content() -> None:
+def test_index_urls_contain_the_content_hash() -> None:
     paths = openapi.index()["paths"]
     assert set(paths) >= {"api/v1", "apis/apps/v1"}
     for group, version in openapi.group_versions():
@@ -182,7 +182,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("kind", [kind for kind in kinds.KINDS if kind.stored], ids=lambda kind: kind.kind)
-def test_kubectl_explains_every_kind_to_the_last_field(server: str, home: Path, kind: Kind) -> None:
+def test_kubectl_explains_every_kind_recursively(server: str, home: Path, kind: Kind) -> None:
     output = explained(server, home, f"{kind.plural}.{kind.group}".strip("."), "--recursive")
     assert f"KIND:       {kind.kind}\n" in output and "DESCRIPTION:\n    <empty>" not in output
     for name in fields_of(kind.cls):

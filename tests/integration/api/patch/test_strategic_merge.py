@@ -167,13 +167,13 @@ class Protected(ApiStruct, frozen=True, kw_only=True):
     selector: Annotated[LabelSelector | None, about("Which pods.", strategy="replace")] = None
 
 
-def test_an_object_that_is_replaced_as_a_whole_keeps_nothing() -> None:
+def test_replace_strategy_discards_the_old_value() -> None:
     target = {"selector": {"matchLabels": {"a": "1", "b": "1"}}}
     patch = {"selector": {"matchLabels": {"b": "2", "c": None}}}
     assert strategic_merge_patch(Protected, target, patch) == {"selector": {"matchLabels": {"b": "2"}}}
 
 
-def test_what_meets_nothing_is_added_without_directives() -> None:
+def test_directives_are_stripped_from_newly_added_values() -> None:
     patch = in_template(
         initContainers=[
             {
@@ -207,7 +207,7 @@ def test_what_meets_nothing_is_added_without_directives() -> None:
         ([], "must be a JSON object"),
     ],
 )
-def test_a_senseless_patch_is_refused_and_named(patch: Any, complaint: str) -> None:
+def test_invalid_patch_is_rejected_with_a_reason(patch: Any, complaint: str) -> None:
     with pytest.raises(BadRequest) as caught:
         strategic_merge_patch(Deployment, DEPLOYMENT, patch)
     assert complaint in caught.value.message

@@ -33,7 +33,7 @@ def shown(*command: str | Path) -> str:
     return " ".join(re.sub(r".\x08", "", done.stdout).split())
 
 
-def test_mandoc_finds_nothing_wrong_with_any_page(root):
+def test_every_page_passes_mandoc_lint(root):
     pages = sorted((root / installed_files.PAGES).iterdir())
     assert {f"orchestr8-{verb}.1" for verb in VERBS} < {page.name for page in pages}
     assert shown("mandoc", "-T", "lint", "-W", "warning", *pages) == ""
@@ -51,19 +51,19 @@ def test_man_shows_the_options_and_examples_of_help(root, cli, verb):
     assert [line for line in (*options, *examples.splitlines()[1:]) if " ".join(line.split()) not in page] == []
 
 
-def test_the_first_page_has_every_verb_and_exit_code(root):
+def test_main_page_lists_every_command_and_exit_code(root):
     page = shown("man", "--warnings", "-M", (root / installed_files.PAGES).parent, "orchestr8")
     assert [verb for verb in VERBS if f"orchestr8-{verb}(1)" not in page] == []
     assert [code for code, text in EXIT_CODES.items() if f"{code} {text.replace('`', '')}" not in page] == []
 
 
-def test_text_stays_text(tmp_path):
+def test_roff_syntax_in_help_text_is_escaped(tmp_path):
     odd = ".so /etc/passwd 'a' \"b\" \\fB ~ ^ - é"
     (tmp_path / "page").write_text(man_pages.pages(click.Command("x", help=odd, epilog=f"\b\n{odd}"))["orchestr8.1"])
     assert shown("mandoc", "-T", "utf8", tmp_path / "page").count(odd) == 3
 
 
-def test_a_new_version_replaces_the_files_and_those_of_others_stay(tmp_path):
+def test_install_replaces_our_pages_and_keeps_third_party_pages(tmp_path):
     (pages := tmp_path / installed_files.PAGES).mkdir(parents=True)
     (pages / "orchestr8-gone.1").write_text(man_pages.FIRST_LINE)
     (pages / "orchestr8-plugin.1").write_text(".TH somebody else's")

@@ -36,7 +36,7 @@ async def test_labels_and_annotations(tmp_path: Path) -> None:
         await two("annotate", "deploy", "web", "why-", "-o", "name")
 
 
-async def test_images_and_variables(tmp_path: Path) -> None:
+async def test_set_image_and_env(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two.put(DEPLOYMENTS, web())
         await two.put(PODS, pod("a"))
@@ -51,7 +51,7 @@ async def test_images_and_variables(tmp_path: Path) -> None:
         await two("set", "env", "deploy/web", "A-", "-c", "main")
 
 
-async def test_resources_accounts_and_variables_from_elsewhere(tmp_path: Path) -> None:
+async def test_set_resources_service_account_and_env_from_objects(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two.put(DEPLOYMENTS, web())
         await two.put(CONFIG_MAPS, config_map("c", a="1"))  # one key, because kubectl's key order is random
@@ -101,7 +101,7 @@ async def test_patches(tmp_path: Path) -> None:
         assert await two("patch", "cm", "c", "--patch-file", str(tmp_path / "patch.yaml"), "-o", "jsonpath={.data}")
 
 
-async def test_scale_rollout_and_delete_leave_what_kubectl_leaves(tmp_path: Path) -> None:
+async def test_scale_rollout_and_delete_have_the_same_effect_as_kubectl(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
 
         async def leaves(line: str, **how: Any) -> None:

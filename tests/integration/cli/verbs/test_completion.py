@@ -68,7 +68,7 @@ def environment(cli, api, monkeypatch):
         ("--context nowhere get po", set()),
     ],
 )
-def test_verbs_options_kinds_and_names(environment, typed, offered):
+def test_completes_commands_options_kinds_and_names(environment, typed, offered):
     *before, incomplete = typed.split(" ")
     shell = shells.SHELLS["zsh"](main, {}, completion.PROGRAM, completion.VARIABLE)
     assert {item.value for item in shell.get_completions(before, incomplete)} == offered
@@ -116,7 +116,7 @@ def after_tab(shell: list[str], set_up: str, environment: dict[str, str]) -> lis
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_the_real_shell_finds_the_placed_script_and_completes(environment, shell, tmp_path):
+def test_real_shell_completes_with_the_installed_script(environment, shell, tmp_path):
     placed = tmp_path / installed_files.SCRIPTS[shell]
     placed.parent.mkdir(parents=True)
     placed.write_text(completion.script(main, shell))
@@ -139,13 +139,13 @@ def test_the_real_shell_finds_the_placed_script_and_completes(environment, shell
 
 
 @pytest.mark.parametrize(("shell", "folders"), [("zsh", "$fpath"), ("fish", "$fish_complete_path")])
-def test_the_scripts_are_placed_where_the_shell_looks_by_itself(shell, folders, tmp_path):
+def test_scripts_are_installed_on_the_default_search_path(shell, folders, tmp_path):
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path)}
     searched = subprocess.check_output([shell, "-c", f"echo {folders}"], env=environment, text=True).split()
     assert str(Path("/", installed_files.SCRIPTS[shell]).parent) in searched
 
 
-def test_a_cluster_that_does_not_answer_does_not_hold_the_shell(tmp_path):
+def test_unresponsive_cluster_does_not_block_the_shell(tmp_path):
     asked = {completion.VARIABLE: "bash_complete", "COMP_WORDS": "orchestr8 logs ", "COMP_CWORD": "2"}
     program = "from orchestr8.cli import main; from orchestr8.cli.shell import completion; "
     program += "from orchestr8.cli.transport import http; http.CONNECT_SECONDS = None; completion._ANSWER_SECONDS = 1"

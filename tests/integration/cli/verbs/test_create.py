@@ -83,7 +83,7 @@ REFUSED = """
 
 
 @pytest.mark.parametrize("sort", LINES)
-async def test_create_leaves_the_object_that_kubectl_leaves(tmp_path: Path, sort: str) -> None:
+async def test_create_produces_the_same_object_as_kubectl(tmp_path: Path, sort: str) -> None:
     folder = tmp_path / "folder"
     folder.mkdir()
     (folder / "plain.txt").write_text("one\ntwo\n")
@@ -107,7 +107,7 @@ def _cut(words: list[str]) -> tuple[list[str], list[str], list[str]]:
     return words[:index], words[index : index + 1], words[index + 1 :]
 
 
-async def test_what_makes_no_sense_is_refused(tmp_path: Path) -> None:
+async def test_invalid_arguments_are_rejected(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         for line in REFUSED.strip().splitlines():
             result = await two.cli("create", *shlex.split(line))
@@ -120,7 +120,7 @@ async def _made(two: BothPrograms, *words: str, **how: Any) -> str:
     return await two("create", "-f", "-", *words, **how)
 
 
-async def test_create_makes_what_files_say_and_changes_nothing_that_is_there(tmp_path: Path) -> None:
+async def test_create_from_files_leaves_existing_objects_unchanged(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         text = json.dumps(config_map("a", x="1")) + "\n---\n" + json.dumps(config_map("b", x="1"))
         assert await _made(two, "--dry-run=server", stdin=text)
@@ -131,7 +131,7 @@ async def test_create_makes_what_files_say_and_changes_nothing_that_is_there(tmp
         assert (await two.cli("create")).exit_code == 1
 
 
-async def test_a_token_is_printed_bare(tmp_path: Path) -> None:
+async def test_create_token_prints_only_the_token(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two("create", "sa", "robot")
         result = await two.cli("create", "token", "robot", "--duration=1h")
@@ -140,7 +140,7 @@ async def test_a_token_is_printed_bare(tmp_path: Path) -> None:
         )
 
 
-async def test_the_cluster_can_be_chosen_before_the_verb(tmp_path: Path) -> None:
+async def test_global_options_can_precede_the_command(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two("-n", "other", "create", "configmap", "a")
         await two("create", "-n", "other", "configmap", "b")

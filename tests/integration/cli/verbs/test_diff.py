@@ -32,7 +32,7 @@ async def changes(two: BothPrograms, *documents: dict[str, Any]) -> list[str]:
     return changed_lines
 
 
-async def test_it_shows_what_apply_would_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_diff_shows_what_apply_would_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with both(tmp_path) as two:
         for document in (web(), SECRET):
             assert (await two.cli("apply", "-f", "-", stdin=json.dumps(document))).exit_code == 0

@@ -36,7 +36,7 @@ async def test_a_node_is_cordoned_and_uncordoned(tmp_path: Path) -> None:
         await two("cordon", fails=True)
 
 
-async def test_a_drain_removes_what_others_make_again(tmp_path: Path) -> None:
+async def test_drain_evicts_pods_that_have_a_controller(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await with_nodes(two)
         await two.put(PODS, owned("web", "ReplicaSet"))
@@ -49,7 +49,7 @@ async def test_a_drain_removes_what_others_make_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("namespace", "stays"), [("kube-system", True), ("shop", False)])
-def test_a_proxy_of_the_cluster_stays_and_keeps_no_drain_from_starting(namespace: str, stays: bool) -> None:
+def test_ingress_proxy_is_kept_and_does_not_block_a_drain(namespace: str, stays: bool) -> None:
     proxy = pod("ingress-w1", nodeName="w1", volumes=[{"name": "d", "emptyDir": {}}])
     proxy["metadata"] |= {"namespace": namespace, "labels": {PROXY_LABEL: "proxy"}}
     decision = decide(proxy, DrainRules(), dt.datetime.now(dt.UTC), lambda: False)
@@ -64,7 +64,7 @@ def test_a_proxy_of_the_cluster_stays_and_keeps_no_drain_from_starting(namespace
         (owned("everywhere", "DaemonSet"), "--ignore-daemonsets"),
     ],
 )
-async def test_a_drain_asks_before_it_takes_what_would_be_lost(
+async def test_drain_requires_flags_for_bare_empty_dir_and_daemon_pods(
     tmp_path: Path, document: dict[str, Any], flag: str
 ) -> None:
     async with both(tmp_path) as two:
@@ -79,7 +79,7 @@ async def test_a_drain_asks_before_it_takes_what_would_be_lost(
         await two("drain", "w1", flag)
 
 
-async def test_a_drain_says_which_budget_a_pod_waits_for(tmp_path: Path) -> None:
+async def test_drain_names_the_budget_that_blocks_an_eviction(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await with_nodes(two)
         budget = {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}

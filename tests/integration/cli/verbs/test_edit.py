@@ -22,7 +22,7 @@ def _own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
 
-async def test_what_is_saved_becomes_so(tmp_path: Path) -> None:
+async def test_saved_changes_are_applied(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two.put(DEPLOYMENTS, web())
         await two.put(CONFIG_MAPS, config_map("c", a="1"))
@@ -42,7 +42,7 @@ async def test_what_is_saved_becomes_so(tmp_path: Path) -> None:
         await edit("/bin/false", "cm/c", fails=True)
 
 
-async def test_what_cannot_be_done_comes_back_with_the_reason_and_is_kept(tmp_path: Path) -> None:
+async def test_invalid_edit_reopens_with_the_error_and_is_kept(tmp_path: Path) -> None:
     """The scripted editor introduces an error, and fixes it once the file shows the error message."""
     editor = tmp_path / "editor"
     editor.write_text(
@@ -61,7 +61,7 @@ async def test_what_cannot_be_done_comes_back_with_the_reason_and_is_kept(tmp_pa
         assert result.exit_code == 1 and "replicas: y" in kept.read_text() and kept.stat().st_mode & 0o777 == 0o600
 
 
-async def test_what_others_change_meanwhile_stays(tmp_path: Path) -> None:
+async def test_concurrent_changes_are_not_overwritten(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two.put(CONFIG_MAPS, config_map("c", a="1", b="1"))
         kubectl = f"KUBECONFIG={two.kubeconfig} HOME={tmp_path} {Path(sys.executable).with_name('kubectl')}"
@@ -76,7 +76,7 @@ async def test_what_others_change_meanwhile_stays(tmp_path: Path) -> None:
             await two.patch(f"{CONFIG_MAPS}/c", {"data": {"a": "1"}})
 
 
-def test_the_difference_makes_the_one_of_the_other() -> None:
+def test_merge_patch_between_two_objects_turns_one_into_the_other() -> None:
     dice = random.Random(1)
 
     def value(depth: int) -> Any:

@@ -17,7 +17,7 @@ from orchestr8.cli.main import main
 from orchestr8.worker.agent.host import builtin_images
 
 
-def test_it_prints_objects_that_name_the_image_which_nodes_make() -> None:
+def test_example_uses_the_built_in_image() -> None:
     text = CliRunner().invoke(main, ["example"]).output
     deployment, service = yaml.safe_load_all(text)
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
@@ -25,7 +25,7 @@ def test_it_prints_objects_that_name_the_image_which_nodes_make() -> None:
     assert {each["kind"] for each in (deployment, service)} <= {kind.kind for kind in kinds.KINDS}
 
 
-def test_the_image_answers_with_nothing_but_what_it_holds(tmp_path: Path) -> None:
+def test_example_image_is_self_contained(tmp_path: Path) -> None:
     """The server must load using only the image's files and environment."""
     with tarfile.open(fileobj=io.BytesIO(builtin_images.example_image(builtin_images.EXAMPLE_IMAGE))) as image:
         described = json.load(image.extractfile("config.json") or io.BytesIO())["config"]

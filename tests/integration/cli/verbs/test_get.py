@@ -67,7 +67,7 @@ async def test_get_shows_what_kubectl_shows(tmp_path: Path) -> None:
             assert (await two.cli("get", "cm", "c", "-o", f"jsonpath={path}")).stdout == "8:30"
 
 
-async def test_whole_objects_are_written_as_kubectl_writes_them(tmp_path: Path) -> None:
+async def test_yaml_and_json_output_match_kubectl(tmp_path: Path) -> None:
     """Both programs read from the same server, so that generated metadata is identical."""
     async with both(tmp_path) as two:
         await two.put(CONFIG_MAPS, config_map("c", text="a\nb\n", time="8:30", mode="0o17", yes="y", one="1", line="x"))

@@ -116,7 +116,7 @@ async def test_explain(tmp_path: Path) -> None:
         assert result.exit_code == 1 and '"nope" does not exist' in result.stderr
 
 
-async def test_every_served_version_can_be_named(tmp_path: Path) -> None:
+async def test_every_served_version_can_be_requested(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two.put(DEPLOYMENTS, web())
         reference = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
@@ -133,7 +133,7 @@ async def test_every_served_version_can_be_named(tmp_path: Path) -> None:
         assert (await two.cli("apply", "-f", "-", stdin=json.dumps(scaler))).exit_code == 0
 
 
-async def test_what_the_cluster_knows(tmp_path: Path) -> None:
+async def test_api_resources_and_api_versions(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         for api in (two.theirs, two.ours):
             await define(api)

@@ -10,7 +10,7 @@ from tests.support.cli.rollback import with_revisions
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
-async def test_the_workload_is_left_as_kubectl_leaves_it(tmp_path, kind):
+async def test_rollback_has_the_same_effect_as_kubectl(tmp_path, kind):
     async with both(tmp_path) as two:
         for api in (two.theirs, two.ours):
             await with_revisions(api, kind, "web:1", "web:2", "web:3")
@@ -20,7 +20,7 @@ async def test_the_workload_is_left_as_kubectl_leaves_it(tmp_path, kind):
         assert ours == theirs and ours["spec"]["template"]["spec"]["containers"][0]["image"] == "web:1"
 
 
-async def test_without_a_revision_nothing_changes_until_somebody_picks_one(tmp_path, monkeypatch):
+async def test_nothing_changes_until_a_revision_is_chosen(tmp_path, monkeypatch):
     async with both(tmp_path) as two:
         await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
         before = left_by(two.ours)

@@ -59,7 +59,7 @@ REFUSED = """
 
 
 @pytest.mark.parametrize("verb", LINES)
-async def test_they_leave_the_objects_that_kubectl_leaves(tmp_path: Path, verb: str) -> None:
+async def test_commands_create_the_same_objects_as_kubectl(tmp_path: Path, verb: str) -> None:
     async with both(tmp_path) as two:
         document = web()
         document["metadata"]["labels"] = {"tier": "front"}
@@ -81,7 +81,7 @@ async def test_they_leave_the_objects_that_kubectl_leaves(tmp_path: Path, verb: 
             await two(*words)
 
 
-async def test_what_makes_no_sense_is_refused(tmp_path: Path) -> None:
+async def test_invalid_arguments_are_rejected(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two.put(DEPLOYMENTS, web())
         await two.put(DEPLOYMENTS, deployment("bare"))
@@ -96,7 +96,7 @@ async def test_what_makes_no_sense_is_refused(tmp_path: Path) -> None:
         assert two.ours.store.proposals == before
 
 
-async def test_a_dry_run_of_run_can_be_a_manifest(tmp_path: Path) -> None:
+async def test_dry_run_output_is_a_valid_manifest(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         made = json.loads((await two.cli("run", "a", "--image=b", "--dry-run=client", "-o", "json")).stdout)
         await two("create", "-f", "-", stdin=json.dumps(made))
@@ -112,7 +112,7 @@ async def test_debug_adds_the_container_that_kubectl_adds(tmp_path: Path) -> Non
         await two(*words, "--copy-to=other")
 
 
-async def test_debug_does_without_the_right_to_trace_where_that_is_refused(tmp_path: Path) -> None:
+async def test_debug_falls_back_to_the_baseline_profile_if_ptrace_is_forbidden(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         labels = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}}
         await two.patch("/api/v1/namespaces/default", labels)

@@ -86,7 +86,7 @@ spec:
         ),
     ],
 )
-async def test_they_are_taken_with_kubernetes_warnings(
+async def test_manifests_are_accepted_with_the_kubernetes_warnings(
     api: Api, tmp_path: Path, manifest: str, warnings: list[str]
 ) -> None:
     async with kubectl_for(api, tmp_path) as kubectl:
@@ -96,7 +96,7 @@ async def test_they_are_taken_with_kubernetes_warnings(
             assert ("Warning" in stderr) == bool(warnings), stderr
 
 
-async def test_a_claim_is_of_the_class_that_its_old_annotation_names(api: Api, tmp_path: Path) -> None:
+async def test_claim_uses_the_beta_storage_class_annotation(api: Api, tmp_path: Path) -> None:
     default = {"storageclass.kubernetes.io/is-default-class": "true"}
     api.store.put(StorageClass(metadata=ObjectMeta(name="local", annotations=default), provisioner="x"))
     async with kubectl_for(api, tmp_path) as kubectl:
@@ -106,7 +106,7 @@ async def test_a_claim_is_of_the_class_that_its_old_annotation_names(api: Api, t
         assert "shared" in (await kubectl("get", "pvc", "old-style", "--no-headers")).stdout
 
 
-async def test_an_affinity_that_ends_takes_its_settings_along(api: Api) -> None:
+async def test_disabling_session_affinity_clears_its_config(api: Api) -> None:
     made = await api.made("POST", SERVICES, {**SERVICE, "spec": {**SERVICE["spec"], "sessionAffinity": "ClientIP"}})
     assert made["spec"]["sessionAffinityConfig"]
     made["spec"]["sessionAffinity"] = "None"
@@ -120,7 +120,7 @@ async def test_a_json_patch_without_a_value_means_null(api: Api) -> None:
     assert patched["data"]["a"] == "b"
 
 
-async def test_an_event_may_have_an_empty_source_of_the_old_kind(api: Api) -> None:
+async def test_event_may_have_an_empty_deprecated_source(api: Api) -> None:
     event = {
         "metadata": {"name": "e"},
         "eventTime": "2026-01-01T00:00:00.000000Z",
@@ -133,7 +133,7 @@ async def test_an_event_may_have_an_empty_source_of_the_old_kind(api: Api) -> No
     await api.made("POST", path, {**event, "deprecatedSource": {}})
 
 
-async def test_programs_know_the_words_of_a_port_that_is_taken(api: Api) -> None:
+async def test_allocated_node_port_error_matches_kubernetes(api: Api) -> None:
     ports = {"spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}}
     await api.made("POST", SERVICES, {"metadata": {"name": "a"}, **ports})
     message = (await api.call("POST", SERVICES, {"metadata": {"name": "b"}, **ports})).value["message"]
@@ -148,9 +148,7 @@ async def test_programs_know_the_words_of_a_port_that_is_taken(api: Api) -> None
         (CONFIG_MAPS, config_map("s"), "Status"),
     ],
 )
-async def test_a_deletion_answers_with_what_kubernetes_answers(
-    api: Api, path: str, body: dict[str, Any], kind: str
-) -> None:
+async def test_delete_response_kind_matches_kubernetes(api: Api, path: str, body: dict[str, Any], kind: str) -> None:
     await api.made("POST", path, body)
     taken = (await api.call("POST", path, body)).value["details"]
     assert (taken["name"], taken["kind"]) == ("s", path.rpartition("/")[2])

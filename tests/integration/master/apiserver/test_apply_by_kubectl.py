@@ -40,7 +40,7 @@ async def test_apply_creates_changes_and_drops_fields(api: Api, kubectl: Kubectl
     assert await managers(api, f"{CONFIG_MAPS}/c") == {"kubectl Apply": {"f:data": {"f:a": {}}}}
 
 
-async def test_a_conflict_is_told_and_can_be_forced(api: Api, kubectl: Kubectl) -> None:
+async def test_conflict_is_reported_and_can_be_forced(api: Api, kubectl: Kubectl) -> None:
     await kubectl(*SERVER_SIDE, stdin=json.dumps(deployment()))
     await kubectl("scale", "deployment/web", "--replicas=5")
     stderr = (await kubectl(*SERVER_SIDE, stdin=json.dumps(deployment()), code=1)).stderr
@@ -51,7 +51,7 @@ async def test_a_conflict_is_told_and_can_be_forced(api: Api, kubectl: Kubectl) 
 
 
 @pytest.mark.parametrize("apply", [SERVER_SIDE, ("apply", "-f", "-")])
-async def test_a_scaled_deployment_that_says_no_number_keeps_it(api: Api, kubectl: Kubectl, apply: Any) -> None:
+async def test_apply_without_replicas_keeps_the_scaled_count(api: Api, kubectl: Kubectl, apply: Any) -> None:
     body = deployment()
     del body["spec"]["replicas"]
     await kubectl(*apply, stdin=json.dumps(body))
@@ -62,7 +62,7 @@ async def test_a_scaled_deployment_that_says_no_number_keeps_it(api: Api, kubect
     assert (spec["replicas"], spec["revisionHistoryLimit"]) == (5, 3)
 
 
-async def test_who_used_client_side_apply_passes_over(api: Api, kubectl: Kubectl) -> None:
+async def test_migration_between_client_side_and_server_side_apply(api: Api, kubectl: Kubectl) -> None:
     labels = {"a": "1", "b": "2"}
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(labels=labels, a="1", b="2")))
     assert list(await managers(api, f"{CONFIG_MAPS}/c")) == ["kubectl-client-side-apply Update"]

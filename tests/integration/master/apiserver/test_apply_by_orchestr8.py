@@ -48,7 +48,7 @@ def apply(kubectl: Kubectl, tmp_path: Path) -> Apply:
     return run
 
 
-async def test_apply_creates_leaves_alone_changes_and_drops(api: Api, apply: Apply) -> None:
+async def test_apply_reports_created_unchanged_and_configured(api: Api, apply: Apply) -> None:
     assert await apply(config_map(a="1", b="2"), "--dry-run") == "configmap/c created (dry run)\n"
     assert await apply(config_map(a="1", b="2")) == "configmap/c created\n"
     assert await apply(config_map(a="1", b="2")) == "configmap/c unchanged\n"
@@ -67,7 +67,7 @@ async def test_apply_creates_leaves_alone_changes_and_drops(api: Api, apply: App
         ("apply", "--field-manager=orchestr8-client-side-apply"),
     ],
 )
-async def test_what_the_file_drops_goes_whoever_applied_it(
+async def test_fields_removed_from_the_file_are_pruned_after_any_apply_mode(
     api: Api, kubectl: Kubectl, apply: Apply, before: tuple[str, ...]
 ) -> None:
     probe = {"httpGet": {"path": "/", "port": 80}}
@@ -97,7 +97,7 @@ async def test_what_the_file_drops_goes_whoever_applied_it(
     assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"] == live["spec"]
 
 
-async def test_kubectl_goes_on_where_orchestr8_was(api: Api, kubectl: Kubectl, apply: Apply) -> None:
+async def test_kubectl_apply_works_after_orchestr8_apply(api: Api, kubectl: Kubectl, apply: Apply) -> None:
     await apply(config_map(a="1", b="<2>"))
     result = await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(a="1", b="<2>")))
     assert (result.stdout, result.stderr) == ("configmap/c unchanged\n", "")
@@ -105,7 +105,7 @@ async def test_kubectl_goes_on_where_orchestr8_was(api: Api, kubectl: Kubectl, a
     assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1"}
 
 
-async def test_the_file_is_right_but_what_it_never_said_stays(api: Api, kubectl: Kubectl, apply: Apply) -> None:
+async def test_apply_overwrites_its_own_fields_and_keeps_others(api: Api, kubectl: Kubectl, apply: Apply) -> None:
     await apply(config_map(a="1", b="2"))
     by_hand = {"data": {"a": "7", "b": "7", "theirs": "7"}}
     await kubectl("patch", "configmap", "c", "--type=merge", "-p", json.dumps(by_hand))
@@ -113,7 +113,7 @@ async def test_the_file_is_right_but_what_it_never_said_stays(api: Api, kubectl:
     assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1", "theirs": "7"}
 
 
-async def test_the_number_of_an_autoscaler_is_left_to_it(api: Api, kubectl: Kubectl, apply: Apply) -> None:
+async def test_replicas_are_ignored_while_an_autoscaler_manages_them(api: Api, kubectl: Kubectl, apply: Apply) -> None:
     await apply(deployment(replicas=2))
     scale(api, 5)
     await kubectl("autoscale", "deployment/web", "--max=9")
@@ -129,14 +129,14 @@ async def test_the_number_of_an_autoscaler_is_left_to_it(api: Api, kubectl: Kube
     assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
 
-async def test_who_loses_a_field_is_named(api: Api, apply: Apply) -> None:
+async def test_overwriting_a_field_warns_with_its_previous_manager(api: Api, apply: Apply) -> None:
     await api.call(
         "PATCH", f"{CONFIG_MAPS}/c?fieldManager=helm", config_map(a="1"), content_type="application/apply-patch+yaml"
     )
     assert 'warning: data.a was set by "helm" and has been overwritten' in await apply(config_map(a="2"))
 
 
-async def test_a_variable_that_is_given_twice_is_as_the_file_says(api: Api, apply: Apply) -> None:
+async def test_duplicate_env_variables_are_applied_as_written(api: Api, apply: Apply) -> None:
     def with_modes(*values: str) -> Any:
         body = deployment(replicas=0)
         variables = [{"name": "MODE", "value": value} for value in values]
@@ -165,7 +165,7 @@ async def test_a_port_for_tcp_and_udp_keeps_both(api: Api, apply: Apply) -> None
         ]
 
 
-async def test_large_objects_are_taken(api: Api, apply: Apply) -> None:
+async def test_large_objects_are_applied_without_the_last_applied_annotation(api: Api, apply: Apply) -> None:
     small = config_map(a="1", b="2")
     await apply(small)
     for size in (300_000, 900_000):
@@ -178,7 +178,7 @@ async def test_large_objects_are_taken(api: Api, apply: Apply) -> None:
     assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == small["data"]
 
 
-async def test_an_object_that_fits_only_once_is_taken(api: Api, apply: Apply) -> None:
+async def test_object_too_large_to_duplicate_in_an_annotation_is_applied(api: Api, apply: Apply) -> None:
     many = deployment()
     many["spec"]["template"]["metadata"]["annotations"] = {"a": "x" * 200_000}
     assert await apply(many) == "deployment.apps/web created\n"
@@ -198,15 +198,13 @@ async def test_an_object_that_fits_only_once_is_taken(api: Api, apply: Apply) ->
         ('"name": "web"', '"name": "web/status"', "metadata.name 'web/status' is invalid"),
     ],
 )
-async def test_what_was_mistyped_is_named(apply: Apply, before: str, after: str, message: str) -> None:
+async def test_manifest_typos_get_specific_errors(apply: Apply, before: str, after: str, message: str) -> None:
     text = json.dumps(deployment())
     assert before in text
     assert message in await apply(json.loads(text.replace(before, after, 1)), code=9)
 
 
-async def test_a_kind_and_its_objects_may_stand_in_one_file(
-    api: Api, apply: Apply, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_crd_and_its_objects_can_share_one_file(api: Api, apply: Apply, monkeypatch: pytest.MonkeyPatch) -> None:
     both = {"apiVersion": "v1", "kind": "List", "items": [definition(), crontab(image="i")]}
     monkeypatch.setattr(
         time, "sleep", lambda _: trio.from_thread.run_sync(control, api, custom_resource_definitions)
@@ -214,7 +212,7 @@ async def test_a_kind_and_its_objects_may_stand_in_one_file(
     assert (await apply(both)).splitlines()[1] == "crontab.stable.example.com/c created"
 
 
-async def test_items_of_a_custom_kind_go_too(api: Api, kubectl: Kubectl, apply: Apply) -> None:
+async def test_list_items_are_pruned_from_custom_resources(api: Api, kubectl: Kubectl, apply: Apply) -> None:
     await defined(api)
     first = crontab(steps=[{"name": "a", "run": "x"}, {"name": "b"}], image="i:1")
     await kubectl("apply", "-f", "-", stdin=json.dumps(first))

@@ -25,7 +25,7 @@ MERGE = "application/merge-patch+json"
 
 
 @pytest.mark.parametrize("path", [PODS, "/", "/api", "/openapi/v3", "/readyz/etcd", "/metrics", "/nowhere"])
-async def test_who_cannot_be_told_is_not_let_in(api: Api, path: str) -> None:
+async def test_unauthenticated_request_gets_401(api: Api, path: str) -> None:
     answer = await api.call("GET", path, who=None)
     assert answer.status == 401 and answer.value["reason"] == "Unauthorized"
     assert answer.headers["www-authenticate"].startswith("Bearer")
@@ -50,13 +50,13 @@ def kubernetes_server_status(server, path: str) -> int:
         return client.getresponse().status
 
 
-async def test_why_a_master_is_not_ready_is_withheld_from_strangers(api: Api) -> None:
+async def test_readiness_reason_is_withheld_from_anonymous_clients(api: Api) -> None:
     api.ready = "m2 and m3 do not answer"
     answer = await api.call("GET", "/readyz", who=None)
     assert (answer.status, answer.value["message"]) == (503, "not ready: reason withheld")
 
 
-async def test_what_was_allowed_once_holds_for_no_other_name_and_ends_with_its_binding(api: Api) -> None:
+async def test_allow_decision_does_not_cover_other_names_or_outlive_its_binding(api: Api) -> None:
     rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
     rules = [
         {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"], "resourceNames": ["mine"]},
@@ -76,7 +76,7 @@ async def test_what_was_allowed_once_holds_for_no_other_name_and_ends_with_its_b
     assert await status(f"{PODS}/p") == 403
 
 
-async def test_a_token_lets_in_and_a_wrong_one_does_not(api: Api) -> None:
+async def test_only_a_valid_bearer_token_authenticates(api: Api) -> None:
     async def status(token: str, who: ClientCertificate | None = None) -> int:
         return (await api.call("GET", PODS, who=who, authorization=token)).status
 
@@ -88,7 +88,7 @@ async def test_a_token_lets_in_and_a_wrong_one_does_not(api: Api) -> None:
 
 
 @pytest.mark.parametrize("who", [STRANGER, MASTER, ClientCertificate("", ("system:masters",))])
-async def test_whoever_has_no_rights_may_only_look_at_the_api(api: Api, who: ClientCertificate) -> None:
+async def test_user_without_permissions_can_only_read_discovery_and_health(api: Api, who: ClientCertificate) -> None:
     known = bool(who.common_name)
     for path in ("/version", "/api", "/apis", "/apis/apps/v1", "/openapi/v3", "/healthz"):
         assert (await api.call("GET", path, who=who)).status == (200 if known else 401)
@@ -96,7 +96,7 @@ async def test_whoever_has_no_rights_may_only_look_at_the_api(api: Api, who: Cli
         assert (await api.call("GET", path, who=who)).status == (403 if known else 401)
 
 
-async def test_a_refusal_says_who_may_not_do_what(api: Api) -> None:
+async def test_forbidden_message_names_user_verb_and_resource(api: Api) -> None:
     answer = await api.call("DELETE", f"{DEPLOYMENTS}/web", who=VIEWER)
     assert answer.status == 403 and answer.value["reason"] == "Forbidden"
     assert answer.value["message"] == (
@@ -130,7 +130,7 @@ async def test_a_viewer_reads_everything_but_secrets(api: Api, method: str, path
     assert (await api.call(method, path, body, who=VIEWER, content_type=MERGE)).status == status
 
 
-async def test_who_floods_a_master_is_told_so_and_others_are_served(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_flooding_user_gets_429_while_others_are_served(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HTTP_REQUESTS_PER_USER", 3)
     asleep, statuses = trio.Event(), []
     barrier = api.store.read_barrier

@@ -164,7 +164,7 @@ def shown(table: dict[str, Any]) -> list[tuple[str, str, Any]]:
 
 
 @pytest.mark.parametrize("kind", CHANGES)
-async def test_both_store_refuse_and_show_the_same(api: Api, kubernetes_server: Server, kind: str) -> None:
+async def test_validation_defaults_and_tables_match_kubernetes(api: Api, kubernetes_server: Server, kind: str) -> None:
     good, path = example(kind), path_of(kind)
     one = f"{path}/{good['metadata']['name']}"
     differences = []

@@ -27,7 +27,7 @@ async def make(kubectl: Kubectl, *words: str) -> str:
     return made
 
 
-async def test_roles_are_made_bound_shown_and_asked_about(kubectl: Kubectl) -> None:
+async def test_create_bind_describe_and_check_roles(kubectl: Kubectl) -> None:
     result = await kubectl("auth", "can-i", "list", "pods", who=VERA, code=1)
     assert result.stdout.startswith('no - pods is forbidden: User "vera" cannot list resource "pods"')
     await make(kubectl, "role", "reader", "--verb=get,list", "--resource=pods,deployments.apps")
@@ -49,7 +49,7 @@ async def test_roles_are_made_bound_shown_and_asked_about(kubectl: Kubectl) -> N
     assert "reconciliation required update" in result.stderr and "Name:tom" in result.stderr
 
 
-async def test_somebody_else_is_asked_for_and_as(kubectl: Kubectl) -> None:
+async def test_whoami_and_impersonation(kubectl: Kubectl) -> None:
     assert "kubernetes-admin" in (await kubectl("auth", "whoami")).stdout
     assert "[people crew system:authenticated]" in (await kubectl("auth", "whoami", who=VERA)).stdout
     someone = ("--as=tom", "--as-group=cn=dev, ou=people", "--as-group=ops", "--as-uid=7")

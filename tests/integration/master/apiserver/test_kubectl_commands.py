@@ -26,7 +26,7 @@ async def shown(kubectl: Kubectl, *words: str, **how: Any) -> str:
 
 
 @pytest.mark.conformance("Kubectl, check version v1", "Kubectl, cluster info", "Kubectl, version")
-async def test_of_the_cluster(api: Api, tmp_path: Path) -> None:
+async def test_api_versions_cluster_info_and_version(api: Api, tmp_path: Path) -> None:
     async with kubectl_for(api, tmp_path) as kubectl:
         assert "v1" in (await shown(kubectl, "api-versions")).split()
         assert "Kubernetes control plane" in await shown(kubectl, "cluster-info")
@@ -42,7 +42,7 @@ async def test_of_the_cluster(api: Api, tmp_path: Path) -> None:
     "Kubectl, run pod",
     "Kubectl, server-side dry-run Pod",
 )
-async def test_of_a_pod(api: Api, tmp_path: Path) -> None:
+async def test_run_patch_replace_and_label_a_pod(api: Api, tmp_path: Path) -> None:
     async def image() -> str:
         image_name: str = (await api.made("GET", f"{PODS}/one"))["spec"]["containers"][0]["image"]
         return image_name
@@ -68,7 +68,7 @@ async def test_of_a_pod(api: Api, tmp_path: Path) -> None:
 
 
 @pytest.mark.conformance("Kubectl, create service, replication controller", "Kubectl, describe pod or rc")
-async def test_of_a_replication_controller_and_services_in_front_of_it(api: Api, tmp_path: Path) -> None:
+async def test_expose_and_describe_a_replication_controller(api: Api, tmp_path: Path) -> None:
     template = {**CONTROLLER["spec"]["template"], "spec": pod()["spec"]}  # type: ignore[index]
     controller = {**CONTROLLER, "spec": {**CONTROLLER["spec"], "template": template}}  # type: ignore[dict-item]
     await api.made("POST", PODS, pod("p"))
@@ -90,7 +90,7 @@ async def test_of_a_replication_controller_and_services_in_front_of_it(api: Api,
 
 
 @pytest.mark.conformance("Kubectl, proxy port zero", "Kubectl, proxy socket")
-async def test_of_the_proxy(api: Api, tmp_path: Path) -> None:
+async def test_proxy_on_a_unix_socket_and_on_port_zero(api: Api, tmp_path: Path) -> None:
     socket = tmp_path / "socket"
     async with kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:
         for way in (f"--unix-socket={socket}", "--port=0"):

@@ -147,7 +147,7 @@ async def _cost(api: Api, path: str, obj: dict[str, Any]) -> float:
 
 
 @pytest.mark.parametrize("what", LONG)
-async def test_cost_grows_with_length_not_with_its_square(api: Api, no_collection: None, what: str) -> None:
+async def test_cost_grows_linearly_with_object_size(api: Api, no_collection: None, what: str) -> None:
     path, make, count = LONG[what]
     await define(api, definition(version(spec={"type": "object", "properties": {"tags": TAGS}})))
     await _cost(api, path, make(1))  # warm up: exclude one-time compilation
@@ -158,7 +158,7 @@ async def test_cost_grows_with_length_not_with_its_square(api: Api, no_collectio
 
 
 @pytest.mark.parametrize("grows", [False, True])
-async def test_an_object_without_room_for_its_managers_is_stored_without_them(api: Api, grows: bool) -> None:
+async def test_managed_fields_are_dropped_when_they_do_not_fit(api: Api, grows: bool) -> None:
     path, data = f"{CORE}/configmaps", {f"k{number}": "x" for number in range(110_000)}
     stored = await api.made("POST", path, _named(data={"k0": "x"} if grows else data))
     if grows:
@@ -168,7 +168,7 @@ async def test_an_object_without_room_for_its_managers_is_stored_without_them(ap
     assert changed["data"] == {**data, "k0": "y"}
 
 
-async def test_an_apply_without_room_for_its_managers_names_them(api: Api) -> None:
+async def test_apply_fails_when_managed_fields_do_not_fit(api: Api) -> None:
     config = _named(apiVersion="v1", kind="ConfigMap", data=_keys(65_000))
     path = f"{CORE}/configmaps/x?fieldManager=test"
     answer = await api.call("PATCH", path, config, content_type="application/apply-patch+yaml")
@@ -188,7 +188,7 @@ async def _share_of_the_loop(api: Api, method: str, path: str, body: bytes, **ho
     return steps.longest_seconds / whole, answer
 
 
-async def test_the_loop_goes_on_while_a_long_object_is_worked_on(api: Api, no_collection: None) -> None:
+async def test_large_object_does_not_block_the_event_loop(api: Api, no_collection: None) -> None:
     """Use dry runs, because the test store applies a real write to two states in turn on the event loop."""
     path, make, count = LONG["labels"]
     await _cost(api, path, make(1))  # warm up: exclude one-time compilation
@@ -203,7 +203,7 @@ async def test_the_loop_goes_on_while_a_long_object_is_worked_on(api: Api, no_co
     assert patched.status == 200 and share < 0.2
 
 
-async def test_what_is_far_too_long_is_refused_before_it_grows(api: Api, no_collection: None) -> None:
+async def test_oversized_object_is_rejected_before_defaulting(api: Api, no_collection: None) -> None:
     """The body has 1.7 MB of containers, which defaulting would expand to 10 MB."""
     await _cost(api, f"{CORE}/pods", _pod())
     body = json.dumps(_pod(*(_container(f"c{number}") for number in range(55_000)))).encode()

@@ -103,7 +103,7 @@ def test_one_object_has_a_bounded_number_of_series():
 
 
 @pytest.mark.program("promtool", "ran its main job", "validates the output of a master's /metrics")
-async def test_promtool_finds_nothing_in_the_series_of_every_kind():
+async def test_promtool_accepts_the_metrics_of_every_kind():
     api = Api()
     led_by(api, "m1")
     for name in WRITERS:
@@ -115,7 +115,7 @@ async def test_promtool_finds_nothing_in_the_series_of_every_kind():
     assert (checked.returncode, checked.stdout + checked.stderr) == (0, b"")
 
 
-async def test_of_all_masters_one_tells_of_objects_unless_another_is_asked_to():
+async def test_only_the_leader_exports_object_metrics_by_default():
     api = Api()
     for leader, query, count in (("m1", "", 2), ("m2", "", 0), (None, "", 0), ("m2", "?objects=true", 2)):
         led_by(api, leader)
@@ -124,7 +124,7 @@ async def test_of_all_masters_one_tells_of_objects_unless_another_is_asked_to():
     assert not values(await scraped(api, "?objects=false"), "kube_namespace_status_phase")
 
 
-async def test_series_of_a_kind_go_only_to_those_who_may_list_it():
+async def test_object_metrics_require_list_permission():
     api = Api()
     led_by(api, "m1")
     await api.made("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "bank"}})

@@ -67,7 +67,7 @@ async def test_custom_kinds_are_published_as_kubernetes_publishes_them(api: Api,
         assert ours[name] | {"description": ""} == theirs[name] | {"description": ""}
 
 
-async def test_the_document_is_whole_and_has_nothing_of_version_3(api: Api) -> None:
+async def test_document_has_no_dangling_refs_or_openapi_v3_constructs(api: Api) -> None:
     await define(api)
     document = await api.made("GET", "/openapi/v2")
     assert document["swagger"] == "2.0"

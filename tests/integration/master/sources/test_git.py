@@ -31,7 +31,7 @@ async def failure_of(repository, data=None, **spec):
     return f"{caught.value.cause}. {caught.value.remedy}"
 
 
-async def test_the_manifests_below_the_path_are_read_and_an_unmoved_branch_is_not_fetched(repository):
+async def test_manifests_under_the_path_are_read_and_an_unchanged_branch_is_not_fetched(repository):
     wanted = {"k8s/a.yaml": b"a\n\n", "k8s/deep/b ü.YML": b"", "k8s/c.json": b"\r\n{}"}
     others = {"k8s/README.md": b"x", "k8s/.github/ci.yml": b"x", "k8s2/d.yaml": b"x", "*/e.yaml": b"star"}
     commit = repository.commit(wanted | others, "Open the shop")
@@ -49,7 +49,7 @@ async def test_the_manifests_below_the_path_are_read_and_an_unmoved_branch_is_no
 
 
 @pytest.mark.parametrize("link", ["k8s", "k8s/more", "k8s/a.yaml"])
-async def test_no_link_is_followed(repository, tmp_path, link):
+async def test_symlinks_are_not_followed(repository, tmp_path, link):
     (tmp_path / "outside.yaml").write_text("secret")
     (repository.folder / link).parent.mkdir(exist_ok=True)
     (repository.folder / link).symlink_to(tmp_path / "outside.yaml")
@@ -72,7 +72,7 @@ async def test_size_and_time_are_bounded(repository, monkeypatch):
 
 
 @pytest.mark.parametrize(("status", "words"), [(302, "the URL that this one redirects to"), (500, "error: 500")])
-async def test_a_server_neither_leads_git_elsewhere_nor_gets_its_pages_shown(repository, status, words):
+async def test_redirects_are_not_followed_and_error_pages_are_not_shown(repository, status, words):
     def answer(request):
         request.send_response(status)
         request.send_header("location", f"{repository.url}/elsewhere")
@@ -85,7 +85,7 @@ async def test_a_server_neither_leads_git_elsewhere_nor_gets_its_pages_shown(rep
     assert words in failure and "masters only" not in failure and len(repository.requests) == 1
 
 
-async def test_a_private_repository_needs_the_right_password_and_authority(tmp_path):
+async def test_private_repository_needs_the_right_password_and_ca(tmp_path):
     with git_server(tmp_path, tls=True) as repository:
         repository.login, commit = "ann:s3cret", repository.commit({"a.yaml": b"a"})
         secret = {"username": b"ann", "password": b"s3cret\n", "ca.crt": repository.authority_pem}
@@ -105,13 +105,13 @@ def only_we_know(monkeypatch):
     monkeypatch.setattr(trio.socket, "getaddrinfo", getaddrinfo)
 
 
-async def test_git_calls_the_address_that_was_checked_and_does_not_resolve_the_name_again(tmp_path, only_we_know):
+async def test_git_connects_to_the_checked_address_without_resolving_again(tmp_path, only_we_know):
     with git_server(tmp_path, host="127.0.0.2") as repository:
         commit, url = repository.commit({"a.yaml": b"a"}), repository.url.replace("127.0.0.2", "LocalHost")
         assert (await git.read_commit(SourceSpec(url=url), {}, None, None)).id == commit
 
 
-async def test_ssh_calls_the_address_that_was_checked(nursery, only_we_know):
+async def test_ssh_connects_to_the_checked_address(nursery, only_we_know):
     greetings = []
 
     async def hear(stream):
@@ -145,7 +145,7 @@ async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
         ("secret", "../x"),
     ],
 )
-def test_what_git_could_take_for_more_than_text_is_refused(field, text):
+def test_unsafe_url_branch_path_and_secret_are_rejected(field, text):
     with pytest.raises(BadRequest, match=f"^{field}") as caught:
         checked("shop", SourceSpec(**{"url": "https://h/r", field: text}))
     assert "s3cret" not in caught.value.message
@@ -160,6 +160,6 @@ def test_what_git_could_take_for_more_than_text_is_refused(field, text):
         ("git@[::1]://a@b/c", ("::1", 22)),
     ],
 )
-def test_usual_spellings_are_taken(url, server):
+def test_common_url_formats_are_accepted(url, server):
     assert SourceSpec(url=url).server == server
     assert checked("shop", SourceSpec(url=url, branch="release/1.2", path="./k8s/", secret="s")).path == "k8s"

@@ -95,7 +95,7 @@ async def leader(repository, nursery):
     return await Leader(Api(), repository, nursery).start()
 
 
-async def test_commits_are_applied_and_pruned_also_by_the_next_leader_and_a_quiet_run_writes_nothing(leader):
+async def test_commits_are_applied_and_pruned_across_a_leader_change(leader):
     await leader.api.made("POST", CONFIG_MAPS, config_map("mine"))
     status = await leader.add()
     assert (status.commit, status.error) == (leader.repository.git("rev-parse", "HEAD"), "")
@@ -124,7 +124,7 @@ async def test_commits_are_applied_and_pruned_also_by_the_next_leader_and_a_quie
         (None, "error: 503"),
     ],
 )
-async def test_nothing_is_pruned_after_a_failed_or_empty_read_and_the_failure_is_a_problem(leader, files, words):
+async def test_failed_or_empty_read_prunes_nothing_and_is_reported(leader, files, words):
     good = await leader.add()
     if files is None:
         leader.repository.answer = lambda request: request.send_error(503)
@@ -137,7 +137,7 @@ async def test_nothing_is_pruned_after_a_failed_or_empty_read_and_the_failure_is
     assert set(leader.maps()) == {"a"} and not leader.problems()
 
 
-async def test_drift_is_put_back_and_shown_until_the_next_commit_but_an_autoscaler_keeps_its_replicas(leader):
+async def test_drift_is_reverted_and_reported_but_autoscaled_replicas_are_kept(leader):
     api, target = leader.api, {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     scaler = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}}
     leader.repository.commit(
@@ -154,7 +154,7 @@ async def test_drift_is_put_back_and_shown_until_the_next_commit_but_an_autoscal
     assert api.store.view().get(Deployment, "default", "web").spec.replicas == 7
 
 
-async def test_a_new_kind_is_waited_for_and_what_holds_data_or_is_anothers_is_not_pruned(leader, nursery):
+async def test_sync_waits_for_new_crds_and_does_not_prune_data_or_foreign_objects(leader, nursery):
     deps, version = leader.api.deps, {"name": "v1", "served": True, "storage": True}
     wanted = [
         each
@@ -179,7 +179,7 @@ async def test_a_new_kind_is_waited_for_and_what_holds_data_or_is_anothers_is_no
     assert "b" in leader.maps() and not deps.store.view().get(Namespace, "", "tea").metadata.deletion_timestamp
 
 
-async def test_a_source_has_the_rights_of_whoever_added_it_for_as_long_as_they_last(leader):
+async def test_source_runs_with_the_current_permissions_of_its_creator(leader):
     api, binding, spec = leader.api, role_binding("ann", "edit"), {"url": leader.repository.url}
     await api.made("POST", collection_of(binding), binding)
     await api.made("PUT", f"{SOURCES}/other/theirs", spec | {"path": "none"})
@@ -204,7 +204,7 @@ async def test_a_source_has_the_rights_of_whoever_added_it_for_as_long_as_they_l
     assert "has lost access" in (await leader.sync()).error and leader.maps()["a"] == {"k": "1"}
 
 
-async def test_only_an_administrators_source_calls_the_masters_own_host(leader):
+async def test_only_an_administrators_source_may_connect_to_loopback(leader):
     leader.is_guarded, binding = True, role_binding("ann", "edit")
     await leader.api.made("POST", collection_of(binding), binding)
     assert "127.0.0.1 points to a loopback" in (await leader.add(who=ANN)).error
@@ -212,7 +212,7 @@ async def test_only_an_administrators_source_calls_the_masters_own_host(leader):
     assert not (await leader.add()).error and set(leader.maps()) == {"a", "b"}
 
 
-async def test_a_source_ends_with_its_service_account_even_if_another_gets_the_name(leader):
+async def test_source_loses_access_when_its_service_account_is_recreated(leader):
     api, accounts = leader.api, "/api/v1/namespaces/default/serviceaccounts"
     user, account = "system:serviceaccount:default:deployer", {"metadata": {"name": "deployer"}}
     await api.made("POST", accounts, account)
@@ -225,14 +225,14 @@ async def test_a_source_ends_with_its_service_account_even_if_another_gets_the_n
     assert "has lost access" in (await leader.sync()).error and leader.maps()["a"] == {"k": "1"}
 
 
-async def test_refused_commits_do_not_add_to_the_list_of_objects(leader):
+async def test_rejected_commits_do_not_accumulate_in_the_object_list(leader):
     await leader.add()
     for name in ("Bad", "Worse"):
         status = await leader.sync({"b.yaml": config_map(name)})
     assert status.error and [each.name for each in status.objects] == ["Worse", "a", "b"]
 
 
-async def test_a_webhook_needs_its_token_and_only_wakes_the_source(leader):
+async def test_webhook_requires_its_token_and_only_triggers_a_sync(leader):
     await leader.add()
     leader.repository.commit({"b.yaml": None})
     token = leader.webhook.rpartition("=")[2]
@@ -244,7 +244,7 @@ async def test_a_webhook_needs_its_token_and_only_wakes_the_source(leader):
     assert set(leader.maps()) == {"a"}
 
 
-async def test_the_command_line_adds_lists_runs_and_removes(repository, tmp_path, nursery):
+async def test_cli_adds_lists_syncs_and_removes_a_source(repository, tmp_path, nursery):
     async with both(tmp_path) as two:
         leader = await Leader(two.ours, repository, nursery).start()
         added = await two.cli("source", "add", repository.url, "--branch", "main", "--every", "1h")

@@ -118,7 +118,7 @@ def places(name: str) -> Iterator[int]:
 
 
 @pytest.mark.parametrize("damage", (torn, zeroed, hole))
-def test_in_the_last_write_it_is_cut_away(damage: Damage) -> None:
+def test_damage_in_the_last_write_is_truncated(damage: Damage) -> None:
     files, begins = folder()
     content = files[SEGMENTS[1]]
     for place in range(begins, len(content)):
@@ -127,7 +127,7 @@ def test_in_the_last_write_it_is_cut_away(damage: Damage) -> None:
         check_prefix(recovered, LAST - 1)
 
 
-def test_a_flipped_bit_in_the_last_write_is_cut_away_or_refused() -> None:
+def test_flipped_bit_in_the_last_write_is_truncated_or_rejected() -> None:
     files, begins = folder()
     content = files[SEGMENTS[1]]
     started = 0
@@ -140,7 +140,7 @@ def test_a_flipped_bit_in_the_last_write_is_cut_away_or_refused() -> None:
 
 
 @pytest.mark.parametrize("damage", (flipped, hole))
-def test_before_the_last_write_it_is_refused(damage: Damage) -> None:
+def test_damage_before_the_last_write_is_rejected(damage: Damage) -> None:
     files, begins = folder()
     for name, end in ((SEGMENTS[0], len(files[SEGMENTS[0]])), (SEGMENTS[1], begins)):
         for place in range(end):
@@ -150,7 +150,7 @@ def test_before_the_last_write_it_is_refused(damage: Damage) -> None:
 
 
 @pytest.mark.parametrize("damage", (torn, zeroed))
-def test_an_older_segment_cut_short_anywhere_is_refused(damage: Damage) -> None:
+def test_truncated_older_segment_is_rejected(damage: Damage) -> None:
     files, _ = folder()
     for place in places(SEGMENTS[0]):
         damaged = damage(files[SEGMENTS[0]], place)
@@ -159,7 +159,7 @@ def test_an_older_segment_cut_short_anywhere_is_refused(damage: Damage) -> None:
 
 
 @pytest.mark.parametrize("damage", KINDS)
-def test_a_snapshot_is_whole_or_refused(damage: Damage) -> None:
+def test_damaged_snapshot_is_rejected(damage: Damage) -> None:
     files, _ = folder()
     name = snapshot.newest(list(files))
     assert name is not None
@@ -171,7 +171,7 @@ def test_a_snapshot_is_whole_or_refused(damage: Damage) -> None:
 
 @pytest.mark.parametrize("damage", KINDS)
 @pytest.mark.parametrize("name", ["node-id", "founding"])
-def test_what_names_the_master_is_whole_or_refused_or_harmless(name: str, damage: Damage) -> None:
+def test_damaged_identity_file_is_rejected_or_harmless(name: str, damage: Damage) -> None:
     files, _ = folder()
     for place in places(name):
         recovered = start({**files, name: damage(files[name], place)})
@@ -179,7 +179,7 @@ def test_what_names_the_master_is_whole_or_refused_or_harmless(name: str, damage
             check_prefix(recovered, LAST)
 
 
-def test_an_unfinished_file_of_any_length_is_nothing() -> None:
+def test_unfinished_file_of_any_length_is_ignored() -> None:
     files, _ = folder()
     name = snapshot.newest(list(files))
     assert name is not None
@@ -204,7 +204,7 @@ _EDITS = st.lists(
 @given(_EDITS)
 @example([(SEGMENTS[0], "gone", 0.0), (SEGMENTS[1], "torn", 0.5)])
 @example([(SEGMENTS[0], "gone", 0.0), (SEGMENTS[1], "gone", 0.0), (f"snapshot-{SNAPSHOT_AT:020d}", "gone", 0.0)])
-def test_no_damage_invents_an_entry_or_ends_in_anything_but_a_refusal(edits: list[tuple[str, str, float]]) -> None:
+def test_random_damage_never_invents_an_entry_or_crashes(edits: list[tuple[str, str, float]]) -> None:
     files = dict(folder()[0])
     for name, what, where in edits:
         content = files.get(name, b"")

@@ -50,9 +50,7 @@ class SlowHost(FakeHost):
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_files_follow_config_maps_and_secrets_that_change_at_any_moment(
-    autojump_clock: MockClock, seed: int
-) -> None:
+async def test_files_converge_after_random_config_map_and_secret_changes(autojump_clock: MockClock, seed: int) -> None:
     rng = random.Random(seed)
     async with world(seed, agent=False) as w:
         w.host = host = SlowHost(rng)
@@ -106,7 +104,7 @@ class SlowNetwork(FakeNetwork):
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_rules_of_the_kernel_follow_what_changes_at_any_moment(autojump_clock: MockClock, seed: int) -> None:
+async def test_kernel_rules_converge_after_random_changes(autojump_clock: MockClock, seed: int) -> None:
     """The final rules must equal those that a newly started agent installs."""
     rng = random.Random(seed)
     async with world(seed, agent=False) as w:
@@ -148,7 +146,7 @@ def some_policy(number: int, step: int) -> NetworkPolicy:
 
 
 @pytest.mark.parametrize("seed", range(6))
-async def test_pods_end_as_they_were_asked_last(autojump_clock: MockClock, seed: int) -> None:
+async def test_pods_converge_after_random_changes(autojump_clock: MockClock, seed: int) -> None:
     """Create, update, delete, restore and remove pods at random times, while the runtime sometimes fails."""
     rng = random.Random(seed)
     async with world(seed) as w:
@@ -185,7 +183,7 @@ async def test_pods_end_as_they_were_asked_last(autojump_clock: MockClock, seed:
         assert all(map(w.cluster.ready, wanted))
 
 
-async def test_a_change_that_comes_while_files_cannot_be_written_is_tried_at_once(autojump_clock: MockClock) -> None:
+async def test_change_during_a_failing_write_is_retried_at_once(autojump_clock: MockClock) -> None:
     async with world() as w:
         write = w.host.write_files
 
@@ -204,7 +202,7 @@ async def test_a_change_that_comes_while_files_cannot_be_written_is_tried_at_onc
         assert trio.current_time() - began < 1
 
 
-def test_an_old_look_at_a_container_never_brings_it_back() -> None:
+def test_stale_inspection_never_revives_an_exited_container() -> None:
     """Two inspections can be in progress at once, and the older one can finish last."""
     running = RuntimeContainer(
         id="c1", name="main", attempt=0, phase=ContainerPhase.RUNNING, image=IMAGE, created_at=dt.datetime.now(dt.UTC)
@@ -215,9 +213,7 @@ def test_an_old_look_at_a_container_never_brings_it_back() -> None:
 
 @pytest.mark.parametrize("policy", ["Always", "Never"])
 @pytest.mark.parametrize("moment", ["at once", "while it ends", "when it has ended", "when it is gone"])
-async def test_a_deleted_pod_that_comes_back_undeleted_starts_again(
-    autojump_clock: MockClock, policy: str, moment: str
-) -> None:
+async def test_deleted_pod_starts_again_when_restored(autojump_clock: MockClock, policy: str, moment: str) -> None:
     """This happens when a backup is restored."""
     async with world() as w:
         web = pod(restart_policy=policy)
@@ -240,7 +236,7 @@ async def test_a_deleted_pod_that_comes_back_undeleted_starts_again(
         assert "Failed" not in [status.phase for _, _, status in w.cluster.told]
 
 
-async def test_a_pod_that_leaves_the_set_for_a_moment_starts_again(autojump_clock: MockClock) -> None:
+async def test_briefly_unassigned_pod_starts_again(autojump_clock: MockClock) -> None:
     """This happens when a node gets its assignments from a lagging master."""
     async with world() as w:
         web = pod()

@@ -26,7 +26,7 @@ def members(data: bytes) -> dict[str, bytes]:
         return {member.name: (tar.extractfile(member) or io.BytesIO()).read() for member in tar if member.isfile()}
 
 
-def test_it_holds_the_program_its_libraries_and_nothing_that_depends_on_when_it_was_made() -> None:
+def test_image_is_reproducible_and_holds_the_program_and_libraries() -> None:
     first, second = (
         builtin_images.proxy_image("localhost/p:1", PROGRAM),
         builtin_images.proxy_image("localhost/p:1", PROGRAM),
@@ -42,12 +42,12 @@ def test_it_holds_the_program_its_libraries_and_nothing_that_depends_on_when_it_
     assert "bin/sh" in files and any(name.rpartition("/")[2].startswith("libc.so") for name in files)
 
 
-def test_without_the_package_there_is_none() -> None:
+def test_no_image_is_built_without_the_program() -> None:
     assert builtin_images.proxy_image("localhost/p:1", "/usr/bin/no-such-program") is None
 
 
 @pytest.mark.parametrize(("namespace", "mounted"), [("kube-system", ["/usr", "/etc/ssl/certs"]), ("default", [])])
-async def test_only_the_clusters_own_proxy_sees_the_hosts_programs(namespace, mounted, autojump_clock) -> None:
+async def test_only_the_kube_system_proxy_mounts_host_programs(namespace, mounted, autojump_clock) -> None:
     async with world(agent=False) as w:
 
         async def making(reference: str) -> bytes | None:
@@ -62,7 +62,7 @@ async def test_only_the_clusters_own_proxy_sees_the_hosts_programs(namespace, mo
         assert [each.source for each in spec.mounts if each.source == each.target and each.read_only] == mounted
 
 
-async def test_a_pod_whose_image_the_node_cannot_make_says_what_to_install(autojump_clock: MockClock) -> None:
+async def test_failed_image_build_reports_the_package_to_install(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
 
         async def lacking(reference: str) -> bytes | None:
@@ -81,7 +81,7 @@ async def test_a_pod_whose_image_the_node_cannot_make_says_what_to_install(autoj
         await w.cluster.until(lambda: waiting_message() == "install the package of localhost/p:1")
 
 
-async def test_an_image_that_the_node_makes_is_loaded_once_for_all_its_pods(autojump_clock: MockClock) -> None:
+async def test_built_image_is_loaded_once_for_all_pods(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
 
         async def making(reference: str) -> bytes | None:

@@ -12,12 +12,12 @@ from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.commands import CommandRunner
 
 
-async def test_a_command_that_the_system_does_not_start_is_a_failure_of_the_network() -> None:
+async def test_command_that_cannot_start_raises_network_failed() -> None:
     with pytest.raises(NetworkFailed, match="cannot start"):
         await CommandRunner().run("ip", "x" * 10_000_000)
 
 
-async def test_links_that_end_while_a_host_begins_to_forward_are_passed_over(
+async def test_vanished_links_are_skipped_when_enabling_ipv6_forwarding(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     conf = tmp_path / "ipv6/conf"

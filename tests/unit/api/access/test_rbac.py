@@ -56,24 +56,24 @@ REFUSED: list[tuple[str, str, Any, str, str]] = [
 
 
 @pytest.mark.parametrize(("kind", "path", "value", "field", "message"), REFUSED)
-def test_a_broken_rule_is_named_by_its_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
+def test_validation_error_names_the_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
     (cause,) = validate_create(changed(kind, path, value))
     assert cause.field == field and message in cause.message
 
 
 @pytest.mark.parametrize("kind", ["RoleBinding", "ClusterRoleBinding"])
-def test_a_binding_keeps_its_role(kind: str) -> None:
+def test_role_ref_is_immutable(kind: str) -> None:
     (cause,) = validate_update(good(kind), changed(kind, "roleRef.name", "other"))
     assert cause.field == "roleRef" and "create it again" in cause.message
 
 
-def test_groups_of_role_and_subjects_are_filled_in() -> None:
+def test_api_groups_of_role_ref_and_subjects_are_defaulted() -> None:
     binding = apply_defaults(good("RoleBinding"))
     assert binding.role_ref.api_group == GROUP
     assert [subject.api_group for subject in binding.subjects] == [GROUP, GROUP, None, None]
 
 
-def test_tables_show_when_a_role_was_made_and_whom_a_binding_is_for() -> None:
+def test_tables_show_role_creation_time_and_binding_subjects() -> None:
     assert cells("ClusterRole") == ["x", "2024-05-01T11:55:00Z"]
     binding = codec.to_builtins(good("RoleBinding"))
     shown = cells("RoleBinding", roleRef=binding["roleRef"], subjects=binding["subjects"])
@@ -173,9 +173,7 @@ RULES = st.lists(
 
 @settings(deadline=None)
 @given(RULES, RULES)
-def test_what_exceeds_ones_own_rules_is_found_as_by_looking_at_every_single_thing(
-    wanted: list[PolicyRule], held: list[PolicyRule]
-) -> None:
+def test_find_uncovered_agrees_with_brute_force(wanted: list[PolicyRule], held: list[PolicyRule]) -> None:
     beyond = [one for one in single(wanted) if not any(covers(each, one) for each in held)]
     assert bool(find_uncovered(wanted, held)) is bool(beyond)
 
@@ -196,14 +194,14 @@ PATHS = st.lists(st.builds(PolicyRule, verbs=some("get", "*"), non_resource_urls
 
 @settings(deadline=None)
 @given(RULES, PATHS, ASKED)
-def test_many_rules_allow_what_each_of_them_allows(
+def test_rule_index_agrees_with_checking_each_rule(
     of_resources: list[PolicyRule], of_paths: list[PolicyRule], asked: Attributes
 ) -> None:
     rules = [*of_resources, *of_paths]
     assert RuleIndex(rules).allow(asked) is any(allows(rule, asked) for rule in rules)
 
 
-def test_what_exceeds_is_told_in_words() -> None:
+def test_find_uncovered_describes_the_missing_permission() -> None:
     assert (
         find_uncovered([rule("get delete", "jobs", "batch", "a")], [rule("get", "*", "*")]) == "delete jobs.batch 'a'"
     )
@@ -211,11 +209,11 @@ def test_what_exceeds_is_told_in_words() -> None:
     assert find_uncovered([rule(urls="/api/*")], [rule(urls="/api/v1/*")]) == "get /api/*"
 
 
-def test_a_star_among_names_is_the_name_of_an_object() -> None:
+def test_star_in_resource_names_is_not_a_wildcard() -> None:
     assert find_uncovered([rule("get", "pods", "core", "a")], [rule("get", "pods", "", "*")]) == "get pods 'a'"
 
 
-def test_many_rules_are_compared_with_many_in_a_time_that_grows_with_their_number() -> None:
+def test_rule_comparison_scales_linearly() -> None:
     def cost(count: int) -> float:
         rules = [rule("get", "pods", "core", f"a{number}") for number in range(count)]
         seconds = []

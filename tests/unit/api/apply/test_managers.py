@@ -69,7 +69,7 @@ def store() -> Store:
 # -- field ownership -----------------------------------------------------------------------------------------
 
 
-def test_who_applies_manages_what_he_says(store: Store) -> None:
+def test_applier_owns_the_fields_it_specifies(store: Store) -> None:
     config = web(image="a", ports=[{"containerPort": 80}], args=["x"], securityContext={})
     config["spec"] |= {"nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "a"}]}
     config["metadata"] = {"labels": {"app": "web"}, "finalizers": ["a/b"]}
@@ -87,7 +87,7 @@ def test_who_applies_manages_what_he_says(store: Store) -> None:
     assert store.managed == {"me": {"f:spec": spec, "f:metadata": metadata}}
 
 
-def test_who_creates_manages_the_containers_too() -> None:
+def test_creator_also_owns_the_enclosing_maps() -> None:
     value = {"metadata": {"labels": {"app": "web"}}, **web(resources={"limits": {"cpu": "1"}})}
     (entry,) = after_create(layout_of(Pod), {"metadata": {}, "spec": {"containers": []}}, value, by("me", "Update"))
     limits = {".": {}, "f:limits": {".": {}, "f:cpu": {}}}
@@ -97,7 +97,7 @@ def test_who_creates_manages_the_containers_too() -> None:
     }
 
 
-def test_an_update_takes_fields_over_and_whoever_has_none_left_is_gone(store: Store) -> None:
+def test_update_takes_ownership_and_drops_empty_managers(store: Store) -> None:
     store.apply("one", web(image="a"))
     store.apply("two", pod(hostname="h"))
     store.update("edit", {**web(image="b"), "status": {}}, minute=1)
@@ -114,7 +114,7 @@ def test_an_update_that_changes_nothing_leaves_the_managers_alone(store: Store) 
     assert store.entries is before
 
 
-def test_of_many_updaters_the_oldest_become_one(store: Store) -> None:
+def test_oldest_updaters_are_merged_into_ancient_changes(store: Store) -> None:
     store.apply("one", pod(hostname="h"))
     for number in range(15):
         labels = {f"l{other}": "x" for other in range(number + 1)}
@@ -140,7 +140,7 @@ def test_of_many_updaters_the_oldest_become_one(store: Store) -> None:
         ),
     ],
 )
-def test_a_client_may_reset_the_managers_but_not_spoil_them(by_client: Entries, kept: bool) -> None:
+def test_client_can_reset_but_not_corrupt_managed_fields(by_client: Entries, kept: bool) -> None:
     entries = (by("one").entry({"f:spec": {}}),)
     assert initial_entries(entries, by_client) == (entries if kept else ())
 
@@ -150,7 +150,7 @@ def test_a_client_may_replace_the_managers() -> None:
     assert initial_entries((by("one").entry({"f:spec": {}}),), other) == other
 
 
-def test_an_object_of_our_controllers_has_no_managers_until_somebody_applies() -> None:
+def test_controller_created_object_has_no_managers_until_first_apply() -> None:
     store = Store(layout_of(Pod), web(image="a"))
     store.update("edit", web(image="b"))
     assert store.entries == ()
@@ -163,7 +163,7 @@ def test_an_object_of_our_controllers_has_no_managers_until_somebody_applies() -
 # -- conflicts -----------------------------------------------------------------------------------------------
 
 
-def test_one_conflict_is_told_in_a_line(store: Store) -> None:
+def test_single_conflict_is_reported_on_one_line(store: Store) -> None:
     store.apply("one", web(image="a"))
     with pytest.raises(Conflict) as caught:
         store.apply("two", web(image="b"))
@@ -197,7 +197,7 @@ def test_force_takes_fields_over(store: Store) -> None:
 
 
 @pytest.mark.parametrize("cpu", ["500m", "0.5", 0.5])
-def test_the_same_value_is_shared_however_it_is_written(store: Store, cpu: Any) -> None:
+def test_equal_quantities_share_ownership_in_any_notation(store: Store, cpu: Any) -> None:
     store.apply("one", web(resources={"limits": {"cpu": "500m"}}))
     store.apply("two", web(resources={"limits": {"cpu": cpu}}))
     store.apply("one", web())
@@ -207,19 +207,19 @@ def test_the_same_value_is_shared_however_it_is_written(store: Store, cpu: Any) 
 # -- omitted fields ------------------------------------------------------------------------------------------
 
 
-def test_a_field_that_is_dropped_goes_unless_somebody_else_has_it(store: Store) -> None:
+def test_dropped_field_is_removed_unless_another_manager_owns_it(store: Store) -> None:
     store.apply("one", pod(hostname="a", subdomain="s", restartPolicy="Never"))
     store.apply("two", pod(subdomain="s"))
     assert store.apply("one", pod(restartPolicy="Never")) == pod(subdomain="s", restartPolicy="Never")
 
 
-def test_an_object_goes_with_the_defaults_in_it(store: Store) -> None:
+def test_dropped_object_is_removed_with_its_defaults(store: Store) -> None:
     store.apply("one", web(image="a", livenessProbe={"httpGet": {"port": 80}}))
     container_of(store.value)["livenessProbe"] |= {"periodSeconds": 10, "httpGet": {"port": 80, "scheme": "HTTP"}}
     assert container_of(store.apply("one", web(image="a"))) == {"name": "web", "image": "a"}
 
 
-def test_what_controllers_wrote_beside_it_stays(store: Store) -> None:
+def test_unowned_fields_written_by_controllers_are_kept(store: Store) -> None:
     meta = {"annotations": {"mine": "1"}, "finalizers": ["my/own"], "labels": {}}
     store.apply("one", {"metadata": meta, "status": {"conditions": [{"type": "Mine"}]}})
     store.value = {
@@ -236,14 +236,14 @@ def test_what_controllers_wrote_beside_it_stays(store: Store) -> None:
     }
 
 
-def test_an_item_goes_though_others_manage_parts_of_it(store: Store) -> None:
+def test_dropped_item_is_removed_even_if_others_own_its_fields(store: Store) -> None:
     store.apply("one", pod(containers=[{"name": "web", "image": "a"}, {"name": "log", "image": "b"}]))
     store.update("edit", pod(containers=[{"name": "web", "image": "a"}, {"name": "log", "image": "b", "tty": True}]))
     assert store.apply("one", web(image="a")) == web(image="a")
     assert list(store.managed) == ["one"]
 
 
-def test_null_says_nothing_of_what_others_have(store: Store) -> None:
+def test_null_does_not_remove_fields_of_other_managers(store: Store) -> None:
     """Templates often render a key without a value."""
     store.apply("one", {"metadata": {"annotations": {"a": "1"}}, **pod(hostname="h")})
     store.apply("two", {"metadata": {"annotations": {"b": "1"}}, **pod(containers=None, volumes=None)})
@@ -252,14 +252,14 @@ def test_null_says_nothing_of_what_others_have(store: Store) -> None:
         store.apply("two", pod(hostname=None))
 
 
-def test_an_item_stays_for_who_manages_it_too(store: Store) -> None:
+def test_dropped_item_is_kept_if_another_applier_owns_it(store: Store) -> None:
     store.apply("one", pod(containers=[{"name": "web", "image": "a"}, {"name": "log", "image": "b"}]))
     store.apply("two", pod(containers=[{"name": "log", "tty": True}]))
     container_of(store.value)["imagePullPolicy"] = "Always"
     assert store.apply("one", pod(hostname="h")) == pod(containers=[{"name": "log", "tty": True}], hostname="h")
 
 
-def test_another_source_of_a_volume_takes_the_place_of_the_first(store: Store) -> None:
+def test_new_volume_source_replaces_the_old_one(store: Store) -> None:
     store.apply("one", pod(volumes=[{"name": "v", "configMap": {"name": "c"}}]))
     store.value["spec"]["volumes"][0]["configMap"]["defaultMode"] = 420
     assert store.apply("one", pod(volumes=[{"name": "v", "emptyDir": {}}])) == pod(
@@ -274,7 +274,7 @@ def test_another_source_of_a_volume_takes_the_place_of_the_first(store: Store) -
     ("live", "config", "merged"),
     [("abc", "xc", "abxc"), ("abc", "ca", "bca"), ("ab", "x", "abx"), ("", "ab", "ab"), ("abcd", "db", "acdb")],
 )
-def test_applied_items_stand_in_their_order_among_the_others(live: str, config: str, merged: str) -> None:
+def test_applied_items_keep_their_relative_order(live: str, config: str, merged: str) -> None:
     def env(names: str) -> Value:
         return web(env=[{"name": name} for name in names])
 
@@ -282,7 +282,7 @@ def test_applied_items_stand_in_their_order_among_the_others(live: str, config: 
     assert store.apply("me", env(config)) == env(merged)
 
 
-def test_ports_are_told_apart_by_number_and_protocol() -> None:
+def test_ports_are_keyed_by_number_and_protocol() -> None:
     store = Store(layout_of(Service))
     store.apply("one", {"spec": {"ports": [{"port": 53, "name": "a"}, {"port": 53, "protocol": "UDP", "name": "b"}]}})
     store.apply("two", {"spec": {"ports": [{"port": 53, "protocol": "TCP", "targetPort": 5353}]}})
@@ -292,7 +292,7 @@ def test_ports_are_told_apart_by_number_and_protocol() -> None:
     ]
 
 
-def test_an_item_may_be_there_twice_but_not_be_applied_twice(store: Store) -> None:
+def test_duplicate_items_can_be_stored_but_not_applied(store: Store) -> None:
     twice = web(env=[{"name": "A", "value": "1"}, {"name": "A", "value": "2"}])
     store.apply("one", pod(hostname="h"))
     store.update("edit", {"spec": {**twice["spec"], "hostname": "h"}})
@@ -305,7 +305,7 @@ def test_an_item_may_be_there_twice_but_not_be_applied_twice(store: Store) -> No
 # -- kinds without a class -----------------------------------------------------------------------------------
 
 
-def test_a_schema_says_what_is_granular_where_there_is_no_class() -> None:
+def test_schema_defines_granularity_for_kinds_without_a_class() -> None:
     def field(name: str, shape: Shape, **more: Any) -> FieldInfo:
         return FieldInfo(name=name, attribute=name, shape=shape, required=False, **more)
 
@@ -361,7 +361,7 @@ configs = st.fixed_dictionaries(
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(st.sampled_from(["one", "two", "edit"]), configs), min_size=1, max_size=6))
-def test_after_any_history_the_object_is_what_its_managers_say(history: list[tuple[str, Value]]) -> None:
+def test_object_and_managed_fields_agree_after_any_history(history: list[tuple[str, Value]]) -> None:
     store = Store(layout_of(Pod))
     for manager, config in history:
         if manager == "edit":

@@ -27,7 +27,7 @@ from tests.support.api.cel.against_kubernetes import EXPRESSIONS
     ],
     ids=lambda text: text[:30],
 )
-def test_it_holds(text: str) -> None:
+def test_expression_evaluates_to_true(text: str) -> None:
     assert compile_expression(text, ()).evaluate({}) is True
 
 
@@ -52,7 +52,7 @@ def _doubled(first: str, double: str, last: str) -> str:
     ],
     ids=lambda text: text.rstrip(")")[-30:],
 )
-def test_an_evaluation_cannot_take_all_time_or_memory(text: str) -> None:
+def test_cost_limit_bounds_time_and_memory(text: str) -> None:
     with pytest.raises(EvaluationFailed, match="cost limit exceeded"):
         compile_expression(text, ("long",)).evaluate_to_json({"long": "a" * 500_000})
 
@@ -63,7 +63,7 @@ def test_an_expression_that_is_too_deep_is_refused(text: str) -> None:
         compile_expression(text, ())
 
 
-def test_a_refusal_names_line_and_column() -> None:
+def test_compile_error_names_line_and_column() -> None:
     with pytest.raises(BadRequest, match=r"<input>:2:4: undeclared reference to 'nobody'"):
         compile_expression("true\n|| nobody", ())
 
@@ -76,7 +76,7 @@ ODD_VALUES = (
 )
 
 
-def test_no_call_and_no_damaged_text_fails_in_an_unforeseen_way() -> None:
+def test_odd_arguments_and_corrupted_expressions_raise_only_expected_errors() -> None:
     rng = random.Random(14)
     for (name, _), overloads in OVERLOADS.items():
         for _ in range(60):

@@ -41,6 +41,6 @@ def test_objects_become_maps(text: str, value: Any) -> None:
     "text",
     ["Object{", "Object{a: 1}}", "Object{a}", "Object{a: nobody}", "Other{a: 1}", "Objects{a: 1}", "Object{a: 'x}"],
 )
-def test_what_makes_no_object_is_refused(text: str) -> None:
+def test_invalid_object_literal_is_rejected(text: str) -> None:
     with pytest.raises(BadRequest):
         compile_object(text, ("object",))

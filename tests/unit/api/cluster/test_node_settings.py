@@ -75,6 +75,6 @@ def test_durations_are_read(text: str, expected: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "5", "s", "5 s", "-1s", "1d", "1s1"])
-def test_what_is_no_duration_is_refused(text: str) -> None:
+def test_invalid_duration_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
         durations.parse_seconds(text)

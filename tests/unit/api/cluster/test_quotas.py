@@ -21,7 +21,7 @@ from tests.support.api.valid_objects import META, changed
         ({"min": {"cpu": "100m"}, "max": {"cpu": "1"}, "defaultRequest": {"cpu": "200m"}}, "1", "200m"),
     ],
 )
-def test_containers_are_given_what_the_bounds_say(item: dict[str, Any], default: str | None, asked: str) -> None:
+def test_container_defaults_are_derived_from_min_and_max(item: dict[str, Any], default: str | None, asked: str) -> None:
     limit_range = codec.from_builtins(
         "LimitRange", {"metadata": META, "spec": {"limits": [{"type": "Container", **item}]}}
     )
@@ -41,12 +41,12 @@ def test_containers_are_given_what_the_bounds_say(item: dict[str, Any], default:
         ({"type": "Pod", "maxLimitRequestRatio": {"cpu": "500m"}}, "maxLimitRequestRatio[cpu]", "is less than 1"),
     ],
 )
-def test_a_limit_range_that_makes_no_sense_is_refused(item: dict[str, Any], field: str, message: str) -> None:
+def test_invalid_limit_range_is_rejected(item: dict[str, Any], field: str, message: str) -> None:
     (cause, *_) = validate_create(changed("LimitRange", "spec.limits", [item]))
     assert cause.field == f"spec.limits[0].{field}" and message in cause.message
 
 
-def test_each_sort_is_bounded_once() -> None:
+def test_duplicate_limit_type_is_rejected() -> None:
     (cause,) = validate_create(changed("LimitRange", "spec.limits", [{"type": "Pod"}, {"type": "Pod"}]))
     assert cause.field == "spec.limits[1].type" and "Duplicate" in cause.message
 
@@ -82,13 +82,13 @@ def selected(scope: str, operator: str, *values: str) -> dict[str, Any]:
         ),
     ],
 )
-def test_a_quota_that_makes_no_sense_is_refused(spec: dict[str, Any], field: str, message: str) -> None:
+def test_invalid_quota_is_rejected(spec: dict[str, Any], field: str, message: str) -> None:
     (cause,) = validate_create(changed("ResourceQuota", "spec", spec))
     assert cause.field == f"spec.{field}" and message in cause.message
 
 
 @pytest.mark.parametrize(("field", "value"), [("scopes", ["Terminating"]), ("scopeSelector", {"matchExpressions": []})])
-def test_a_quota_keeps_its_scopes(field: str, value: Any) -> None:
+def test_quota_scopes_are_immutable(field: str, value: Any) -> None:
     old = changed("ResourceQuota", "spec.hard", {"pods": "5"})
     new = changed("ResourceQuota", "spec", {"hard": {"pods": "5"}, field: value})
     (cause,) = validate_update(old, new)

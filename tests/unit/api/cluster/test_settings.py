@@ -13,14 +13,14 @@ from orchestr8.api.validation.objects import validate_create
 from orchestr8.worker.agent.assignments import Assignments
 
 
-def test_there_is_one_object_of_a_given_name() -> None:
+def test_settings_object_must_have_the_singleton_name() -> None:
     assert validate_create(DEFAULTS) == ()
     (cause,) = validate_create(ClusterSettings(metadata=ObjectMeta(name="mine")))
     assert cause.field == "metadata.name"
     assert f'named "{NAME}"' in cause.message
 
 
-def test_a_node_that_was_told_of_no_settings_uses_the_defaults() -> None:
+def test_node_uses_defaults_until_it_receives_settings() -> None:
     assert Assignments().settings() is DEFAULTS
     cluster_settings = ClusterSettings(metadata=ObjectMeta(name=NAME, labels={"a": "b"}))
     message = {
@@ -46,7 +46,7 @@ def test_a_node_that_was_told_of_no_settings_uses_the_defaults() -> None:
          "spec.dns.domains[1].suffix", "Duplicate"),
     ],
 )  # fmt: skip
-def test_what_is_wrong_with_dns_is_named(dns: dict[str, Any], field: str, complaint: str) -> None:
+def test_dns_validation_error_names_the_field(dns: dict[str, Any], field: str, complaint: str) -> None:
     value = {"metadata": {"name": NAME}, "spec": {"dns": dns}}
     (cause,) = validate_create(codec.from_builtins("ClusterSettings", value))
     assert (cause.field, complaint in cause.message) == (field, True), cause.message

@@ -38,7 +38,7 @@ def broken(value: Any, *rules: dict[str, Any], old: Any = NEW, **where: Any) -> 
         ({"rule": "self.a == 1"}, {"a": 1}, {}),
     ],
 )
-def test_a_rule_holds_or_is_named(rule: dict[str, Any], good: Any, bad: Any) -> None:
+def test_violation_message_quotes_the_rule(rule: dict[str, Any], good: Any, bad: Any) -> None:
     fields = {key: {"type": "integer"} for key in ("a", "min", "max", "my-field")}
     where = {"properties": {**fields, "namespace": {"type": "string"}, "ratio": {"type": "number"}}}
     assert broken(good, rule, **where) == []
@@ -46,13 +46,13 @@ def test_a_rule_holds_or_is_named(rule: dict[str, Any], good: Any, bad: Any) -> 
     assert field == "spec" and rule["rule"] in message
 
 
-def test_a_complaint_is_told_as_the_rule_says() -> None:
+def test_violation_uses_field_path_reason_and_message_expression() -> None:
     rule = {"rule": "self.a < 3", "fieldPath": ".a", "reason": "FieldValueForbidden", "message": "unused"}
     expression = {"messageExpression": "'not ' + string(self.a)"}
     assert broken({"a": 3}, {**rule, **expression}) == [("spec.a", "Forbidden: not 3")]
 
 
-def test_transition_rules_are_asked_of_what_was_there_before() -> None:
+def test_transition_rules_compare_with_the_old_value() -> None:
     rule = {"rule": "self.size >= oldSelf.size"}
     assert broken({"size": 1}, rule) == []
     assert broken({"size": 2}, rule, old={"size": 1}) == []
@@ -62,7 +62,7 @@ def test_transition_rules_are_asked_of_what_was_there_before() -> None:
     assert len(broken({"size": 1}, optional, old={"size": 2})) == 1
 
 
-def test_items_of_a_map_list_are_followed_by_their_keys() -> None:
+def test_map_list_items_are_correlated_by_key() -> None:
     items = {"type": "object", "x-kubernetes-validations": [{"rule": "self.v >= oldSelf.v"}]}
     where = {"properties": {"all": {**LIST, "items": items}}}
     old = {"all": [{"name": "a", "v": 1}, {"name": "b", "v": 5}]}
@@ -72,13 +72,13 @@ def test_items_of_a_map_list_are_followed_by_their_keys() -> None:
     assert [field for field, _ in violations] == ["spec.all[0]"]
 
 
-def test_a_rule_that_got_stricter_spares_what_did_not_change() -> None:
+def test_stricter_rule_ignores_unchanged_values() -> None:
     rule = {"rule": "self.a < 3"}
     assert broken({"a": 3}, rule, old={"a": 3}) == []
     assert len(broken({"a": 4}, rule, old={"a": 3})) == 1
 
 
-def test_whoever_asks_may_end_it() -> None:
+def test_pause_callback_can_abort_validation() -> None:
     def pause() -> None:
         raise Invalid("too long")
 
@@ -109,13 +109,13 @@ def test_functions(expression: str) -> None:
     assert compile_expression(expression, ()).evaluate({}) is True
 
 
-def test_an_evaluation_ends() -> None:
+def test_expensive_evaluation_hits_the_cost_limit() -> None:
     expression = compile_expression("self.all(a, self.all(b, self.all(c, a + b + c >= 0)))", ("self",))
     with pytest.raises(EvaluationFailed, match="cost limit exceeded"):
         expression.evaluate({"self": list(range(1_000))})
 
 
 @pytest.mark.parametrize("text", ["self.", "nobody == 1", "self.look('a')", "x" * 40_000])
-def test_what_is_no_expression_is_refused(text: str) -> None:
+def test_invalid_expression_is_rejected(text: str) -> None:
     with pytest.raises(BadRequest):
         compile_expression(text, ("self",))

@@ -107,7 +107,7 @@ def test_schemas_are_structural(schema: dict[str, Any], where: list[str]) -> Non
     assert fields(definition(**schema)) == where
 
 
-def test_versions_are_preferred_as_kubernetes_does() -> None:
+def test_version_priority_matches_kubernetes() -> None:
     names = ["foo1", "v1alpha1", "v10beta3", "v2", "v1", "v11alpha2", "v10", "v3beta1", "foo10", "v12alpha1"]
     wanted = ["v10", "v2", "v1", "v10beta3", "v3beta1", "v12alpha1", "v11alpha2", "v1alpha1", "foo1", "foo10"]
     assert sorted(names, key=version_sort_key) == wanted

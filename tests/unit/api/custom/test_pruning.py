@@ -28,7 +28,7 @@ OPEN = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
         ),
     ],
 )
-def test_unknown_fields_go(fields: dict[str, Any], value: Any, kept: Any, unknown: list[str]) -> None:
+def test_unknown_fields_are_pruned(fields: dict[str, Any], value: Any, kept: Any, unknown: list[str]) -> None:
     pruned_paths: list[str] = []
     assert prune(schema(**fields), value, pruned_paths) == kept
     assert pruned_paths == unknown
@@ -47,7 +47,7 @@ def test_unknown_fields_go(fields: dict[str, Any], value: Any, kept: Any, unknow
         ({"a": {"items": {"properties": {"b": {"default": 2}}}}}, {"a": [{}]}, {"a": [{"b": 2}]}),
     ],
 )
-def test_defaults_stand_where_nothing_is_said(fields: dict[str, Any], value: Any, filled: Any) -> None:
+def test_defaults_fill_absent_fields(fields: dict[str, Any], value: Any, filled: Any) -> None:
     given = schema(properties=fields)
     assert fill_defaults(given, value) == filled
     assert fill_defaults(given, filled) == filled

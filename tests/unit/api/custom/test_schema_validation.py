@@ -57,18 +57,18 @@ def complaints(fields: dict[str, Any], value: Any, old: Any = NEW) -> list[str]:
         ({"not": {"enum": [3]}}, 2, 3, "(not)"),
     ],
 )
-def test_each_rule_of_a_schema(fields: dict[str, Any], good: Any, bad: Any, why: str) -> None:
+def test_each_schema_keyword_is_enforced(fields: dict[str, Any], good: Any, bad: Any, why: str) -> None:
     assert complaints(fields, good) == []
     if why:
         (complaint,) = complaints(fields, bad)
         assert why in complaint
 
 
-def test_what_did_not_change_is_not_judged_again() -> None:
+def test_unchanged_fields_are_not_revalidated() -> None:
     fields = {"properties": {"a": {"maximum": 1}, "b": {"maximum": 1}}}
     assert complaints(fields, {"a": 5, "b": 1}, old={"a": 5, "b": 0}) == []
     assert len(complaints(fields, {"a": 6, "b": 5}, old={"a": 5, "b": 5})) == 1
 
 
-def test_a_pattern_takes_linear_time_whatever_the_text() -> None:
+def test_pattern_matching_does_not_backtrack_exponentially() -> None:
     assert not matches("^(a+)+$", "a" * 100_000 + "!")

@@ -37,12 +37,12 @@ def test_equal_objects_give_equal_bytes_whatever_the_order_of_their_keys() -> No
     assert canonical.encode(one) == canonical.encode(other) == msgspec.json.encode(one, order="deterministic")
 
 
-def test_what_has_no_long_map_is_not_copied() -> None:
+def test_value_without_a_large_map_is_not_copied() -> None:
     value = {"a": [{"b": "c" * 9000}]}
     assert canonical.sorted_maps(value) is value
 
 
-def test_only_what_cannot_change_is_remembered() -> None:
+def test_only_immutable_values_are_cached() -> None:
     value = {"a": "1"}
     assert canonical.unsorted(value) == b'{"a":"1"}'
     value["a"] = "22"

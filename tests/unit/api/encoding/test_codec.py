@@ -69,7 +69,7 @@ def nouns(cls: type[ApiStruct], depth: int) -> st.SearchStrategy[Any]:
 
 @settings(max_examples=150, deadline=None)
 @given(st.sampled_from(kinds.KINDS).flatmap(lambda kind: nouns(kind.cls, 5)))
-def test_every_object_reads_back_as_it_was_written(obj: Any) -> None:
+def test_every_object_round_trips(obj: Any) -> None:
     data = codec.encode(obj)
     again = codec.decode(obj.kind, data)
     assert codec.encode(again) == data
@@ -91,7 +91,7 @@ def is_within(small: Any, large: Any) -> bool:
 
 @settings(max_examples=100, deadline=None)
 @given(st.sampled_from(kinds.KINDS).flatmap(lambda kind: nouns(kind.cls, 4)))
-def test_reading_invents_nothing_and_is_stable(obj: Any) -> None:
+def test_reading_adds_no_fields_and_is_idempotent(obj: Any) -> None:
     value = codec.to_builtins(obj)
     read, unknown = codec.read(obj.kind, value)
     assert unknown == []
@@ -124,7 +124,7 @@ def test_null_and_zero_of_an_optional_field_are_absent() -> None:
     assert pod.metadata.labels == {"x": ""}
 
 
-def test_numbers_stand_for_quantities_and_are_spelled_as_kubernetes_does() -> None:
+def test_numeric_quantities_are_accepted_and_canonicalised() -> None:
     value = {"spec": {"containers": [{"resources": {"limits": {"cpu": 0.5, "memory": 2048, "x": "1024Mi"}}}]}}
     pod = codec.from_builtins("Pod", value)
     assert pod.spec.containers[0].resources.limits == {"cpu": "500m", "memory": "2048", "x": "1Gi"}
@@ -150,7 +150,7 @@ def test_numbers_stand_for_quantities_and_are_spelled_as_kubernetes_does() -> No
         ("Pod", [], "expected an object, got list"),
     ],
 )
-def test_a_value_of_the_wrong_type_is_refused_by_its_path(kind: str, value: Any, complaint: str) -> None:
+def test_wrong_type_error_includes_the_field_path(kind: str, value: Any, complaint: str) -> None:
     with pytest.raises(BadRequest) as caught:
         codec.read(kind, value)
     assert complaint in caught.value.message
@@ -170,7 +170,7 @@ WITH_BYTES: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("kind", WITH_BYTES)
-def test_base64_may_have_line_ends(kind: str) -> None:
+def test_base64_may_contain_line_breaks(kind: str) -> None:
     data = bytes(range(200))
     whole, wrapped = base64.b64encode(data).decode(), base64.encodebytes(data).decode()
     assert wrapped.count("\n") > 2
@@ -181,7 +181,7 @@ def test_base64_may_have_line_ends(kind: str) -> None:
         codec.from_builtins(kind, of(f" {whole}"))
 
 
-def test_unknown_fields_are_named_wherever_they_are() -> None:
+def test_unknown_fields_are_reported_at_any_depth() -> None:
     value = {
         "metdata": {},
         "metadata": {"labels": {"anything": "goes"}, "annotation": {}},
@@ -211,7 +211,7 @@ def test_a_micro_time_always_has_its_six_digits() -> None:
     assert {event["eventTime"], event["series"]["lastObservedTime"]} == {"2024-05-01T12:00:00.000000Z"}
 
 
-def test_keys_given_twice_are_named_and_the_last_one_counts() -> None:
+def test_duplicate_keys_are_reported_and_the_last_wins() -> None:
     value, twice = codec.load_json(b'{"a": 1, "b": [{"c": 1, "c": 2, "c": 3}], "a": {"d": 1, "d": 2}}')
     assert value == {"a": {"d": 2}, "b": [{"c": 3}]}
     assert sorted(twice) == ["a", "a.d", "b[0].c"]
@@ -234,7 +234,7 @@ def test_keys_given_twice_are_named_and_the_last_one_counts() -> None:
         b"[" * (JSON_DEPTH + 2) + b"]" * (JSON_DEPTH + 2),
     ],
 )
-def test_what_is_no_json_or_too_deep_is_a_bad_request(data: bytes) -> None:
+def test_invalid_or_deeply_nested_json_is_a_bad_request(data: bytes) -> None:
     with pytest.raises(BadRequest):
         codec.load_json(data)
 
@@ -244,7 +244,7 @@ def test_the_deepest_allowed_nesting_is_read() -> None:
 
 
 @given(st.binary(max_size=40))
-def test_no_bytes_make_the_reader_fail_otherwise(data: bytes) -> None:
+def test_arbitrary_bytes_parse_or_are_a_bad_request(data: bytes) -> None:
     try:
         value, _ = codec.load_json(data)
     except BadRequest:

@@ -8,7 +8,7 @@ from orchestr8.api.encoding.type_errors import type_errors
 from orchestr8.api.pods.pod import Pod
 
 
-def test_all_are_named_by_their_paths_in_the_order_of_the_fields() -> None:
+def test_every_type_error_is_reported_with_its_path() -> None:
     value = {
         "metadata": {"labels": {"a": "b", "c": 1, "d.e/f": []}, "name": 5},
         "spec": {
@@ -31,7 +31,7 @@ def test_all_are_named_by_their_paths_in_the_order_of_the_fields() -> None:
     ]
 
 
-def test_their_number_has_a_bound() -> None:
+def test_number_of_errors_is_limited() -> None:
     labels = {str(index): index for index in range(limits.FIELD_ERRORS * 2)}
     assert len(type_errors(Pod, {"metadata": {"labels": labels}})) == limits.FIELD_ERRORS
 

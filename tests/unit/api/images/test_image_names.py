@@ -28,11 +28,11 @@ DIGEST = f"sha256:{'a1' * 32}"
         (f"registry.lab:5000/web:1.2@{DIGEST}", f"registry.lab:5000/web@{DIGEST}"),
     ],
 )
-def test_a_name_is_completed_to_what_the_runtime_is_asked_for(text: str, exact: str) -> None:
+def test_name_is_expanded_to_a_full_reference(text: str, exact: str) -> None:
     assert complete(text) == exact
 
 
-def test_a_tag_beside_a_digest_is_kept_as_what_the_user_wrote() -> None:
+def test_tag_is_kept_alongside_a_digest() -> None:
     reference = parse(f"registry.lab/web:1.2@{DIGEST}")
     assert (reference.tag, reference.digest) == ("1.2", DIGEST)
 
@@ -40,14 +40,14 @@ def test_a_tag_beside_a_digest_is_kept_as_what_the_user_wrote() -> None:
 @pytest.mark.parametrize(
     "text", ["", "Web", "web:", "web:-x", "web@sha256:12", "a//b", "registry.lab:5000/", "web:1:2", "-a/b", "x" * 300]
 )
-def test_what_is_no_name_is_refused_with_the_name_in_the_message(text: str) -> None:
+def test_invalid_name_is_rejected_and_quoted(text: str) -> None:
     with pytest.raises(InvalidImageName) as refused:
         parse(text)
     assert f'"{text}"' in refused.value.message
 
 
 @given(st.text(max_size=80))
-def test_any_text_is_either_completed_to_something_stable_or_refused(text: str) -> None:
+def test_normalising_arbitrary_text_is_idempotent_or_rejected(text: str) -> None:
     try:
         exact = complete(text)
     except InvalidImageName:

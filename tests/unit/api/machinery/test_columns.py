@@ -37,7 +37,7 @@ from tests.support.api.columns import MADE, NOW, cells
         (3000 * 86400, "8y"),
     ],
 )
-def test_a_duration_is_told_in_two_figures_at_most(seconds: float, text: str) -> None:
+def test_duration_uses_at_most_two_units(seconds: float, text: str) -> None:
     assert duration(seconds) == text
 
 
@@ -171,7 +171,7 @@ LEAVING = {**MADE, "deletionTimestamp": "2024-05-01T12:00:00Z"}
         (ONE, {"phase": "Running", "reason": "NodeLost"}, LEAVING, "0/1", "Unknown"),
     ],
 )
-def test_a_pod_is_told_in_one_word(
+def test_pod_ready_and_status_columns(
     spec: dict[str, Any], pod_state: dict[str, Any], meta: dict[str, Any], ready: str, word: str
 ) -> None:
     pod = codec.from_builtins("Pod", {"metadata": meta, "spec": spec, "status": pod_state})
@@ -179,7 +179,7 @@ def test_a_pod_is_told_in_one_word(
     assert (f"{summary.ready}/{summary.total}", summary.reason) == (ready, word)
 
 
-def test_a_pods_row_has_its_restarts_and_its_place() -> None:
+def test_pod_row_shows_restarts_ip_and_node() -> None:
     ended = {"terminated": {"exitCode": 1, "finishedAt": "2024-05-01T11:59:00Z"}}
     row = cells(
         "Pod",
@@ -310,7 +310,7 @@ def node(conditions: list[dict[str, str]], **spec: Any) -> list[Cell]:
     )
 
 
-def test_a_node_shows_whether_it_works_and_takes_pods() -> None:
+def test_node_row_shows_readiness_and_schedulability() -> None:
     assert node([{"type": "Ready", "status": "True"}]) == [
         "x",
         "Ready",

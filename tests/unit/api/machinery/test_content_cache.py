@@ -6,7 +6,7 @@ from orchestr8.api.machinery.content_cache import cached_by_content
 from orchestr8.api.pods.pod import Container, PodSpec
 
 
-def test_equal_objects_are_asked_for_once_and_others_each() -> None:
+def test_result_is_cached_for_equal_objects_unless_they_are_large() -> None:
     asked = []
 
     @cached_by_content

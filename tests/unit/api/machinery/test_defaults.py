@@ -41,7 +41,7 @@ def test_a_pod_gets_its_defaults() -> None:
     assert pod["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
 
 
-def test_a_container_gets_the_defaults_of_its_parts() -> None:
+def test_nested_container_fields_are_defaulted() -> None:
     container = {
         "name": "c",
         "image": "i:1",
@@ -95,7 +95,7 @@ def test_volumes_get_a_source_and_a_mode() -> None:
     ]
 
 
-def test_a_pod_requests_what_it_limits_and_a_template_does_not() -> None:
+def test_requests_default_to_limits_in_pods_but_not_templates() -> None:
     resources = {"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}}
     spec = {"containers": [{"name": "c", "image": "i:1", "resources": resources}]}
     pod = defaulted("Pod", {"spec": spec})
@@ -134,7 +134,7 @@ def test_a_deployment_gets_its_defaults() -> None:
     }
 
 
-def test_what_was_said_is_kept() -> None:
+def test_explicit_values_are_kept() -> None:
     spec = {"replicas": 0, "revisionHistoryLimit": 0, "strategy": {"type": "Recreate"}}
     defaulted_spec = defaulted("Deployment", {"spec": spec})["spec"]
     assert {key: defaulted_spec[key] for key in spec} == spec
@@ -191,7 +191,7 @@ GIVEN = {
         ({"type": "ExternalName", "externalName": "a.b"}, None, []),
     ],
 )
-def test_a_replaced_service_keeps_what_it_was_given(
+def test_replaced_service_keeps_its_cluster_ip_and_node_ports(
     spec: dict[str, Any], cluster_ip: str | None, node_ports: list[int | None]
 ) -> None:
     old, new = (apply_defaults(codec.from_builtins("Service", {"spec": each})) for each in (GIVEN, spec))
@@ -200,7 +200,7 @@ def test_a_replaced_service_keeps_what_it_was_given(
     assert [port.node_port for port in carried.spec.ports] == node_ports
 
 
-def test_a_namespace_is_held_by_its_finalizer_until_it_is_being_deleted() -> None:
+def test_namespace_gets_its_finalizer_unless_being_deleted() -> None:
     namespace = defaulted("Namespace", {"metadata": {"name": "a"}})
     assert namespace["spec"] == {"finalizers": ["kubernetes"]}
     assert namespace["status"] == {"phase": "Active"}
@@ -209,14 +209,14 @@ def test_a_namespace_is_held_by_its_finalizer_until_it_is_being_deleted() -> Non
     assert leaving["spec"] == {}
 
 
-def test_the_texts_of_a_secret_become_its_data() -> None:
+def test_secret_string_data_is_merged_into_data() -> None:
     secret = defaulted("Secret", {"data": {"a": "eA==", "b": "eA=="}, "stringData": {"b": "new"}})
     assert secret["data"] == {"a": "eA==", "b": "bmV3"}
     assert secret["type"] == "Opaque"
     assert "stringData" not in secret
 
 
-def test_a_node_offers_all_it_has() -> None:
+def test_node_allocatable_defaults_to_capacity() -> None:
     assert defaulted("Node", {"status": {"capacity": {"cpu": "2"}}})["status"]["allocatable"] == {"cpu": "2"}
 
 
@@ -233,6 +233,6 @@ FULL: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("kind", [kind.kind for kind in kinds.KINDS])
-def test_defaults_applied_twice_change_nothing_more(kind: str) -> None:
+def test_defaulting_is_idempotent(kind: str) -> None:
     once = apply_defaults(codec.from_builtins(kind, {"metadata": {"name": "a"}, **FULL.get(kind, {})}))
     assert apply_defaults(once) == once

@@ -35,11 +35,11 @@ def marked(obj: Object, options: DeleteOptions = PLAIN, now: dt.datetime = NOW) 
     return marked_object
 
 
-def test_what_nobody_holds_is_gone_at_once() -> None:
+def test_object_without_finalizers_is_removed_at_once() -> None:
     assert delete(CONFIG, PLAIN, NOW) == RemoveNow()
 
 
-def test_a_finalizer_holds_an_object_until_it_lets_go() -> None:
+def test_finalizer_delays_removal() -> None:
     held = marked(with_metadata(CONFIG, finalizers=("x/a",)))
     assert held.metadata.deletion_timestamp == NOW.replace(microsecond=0)
     assert held.metadata.deletion_grace_period_seconds == 0
@@ -59,21 +59,21 @@ def test_a_finalizer_holds_an_object_until_it_lets_go() -> None:
         (pod(grace=0), DeleteOptions()),
     ],
 )
-def test_a_pod_with_nothing_to_stop_is_gone_at_once(victim: Pod, options: DeleteOptions) -> None:
+def test_pod_with_nothing_to_stop_is_removed_at_once(victim: Pod, options: DeleteOptions) -> None:
     assert delete(victim, options, NOW) == RemoveNow()
 
 
 @pytest.mark.parametrize(
     ("grace", "asked", "seconds"), [(10, None, 10), (None, None, 30), (0, 5, 5), (10, 60, 60), (10, 1, 1)]
 )
-def test_a_pod_on_a_node_gets_its_grace(grace: int | None, asked: int | None, seconds: int) -> None:
+def test_scheduled_pod_gets_its_grace_period(grace: int | None, asked: int | None, seconds: int) -> None:
     held = marked(pod(grace=grace), DeleteOptions(grace_period_seconds=asked))
     assert held.metadata.deletion_grace_period_seconds == seconds
     assert held.metadata.deletion_timestamp == NOW.replace(microsecond=0) + dt.timedelta(seconds=seconds)
     assert not is_finished(held)
 
 
-def test_a_second_delete_only_brings_the_end_nearer() -> None:
+def test_second_delete_can_only_shorten_the_grace_period() -> None:
     held = marked(pod())
     assert marked(held, DeleteOptions(grace_period_seconds=60), LATER) == held
     sooner = marked(held, DeleteOptions(grace_period_seconds=2), LATER)
@@ -95,12 +95,12 @@ def test_a_namespace_is_terminating_until_its_finalizers_are_gone() -> None:
     ("policy", "finalizers"),
     [("Foreground", ("x/a", "foregroundDeletion")), ("Orphan", ("x/a", "orphan")), ("Background", ("x/a",))],
 )
-def test_the_policy_leaves_its_finalizer(policy: str, finalizers: tuple[str, ...]) -> None:
+def test_propagation_policy_sets_its_finalizer(policy: str, finalizers: tuple[str, ...]) -> None:
     victim = with_metadata(CONFIG, finalizers=("x/a", "orphan"))
     assert marked(victim, DeleteOptions(propagation_policy=policy)).metadata.finalizers == finalizers
 
 
-def test_the_older_option_says_the_same() -> None:
+def test_orphan_dependents_maps_to_a_propagation_policy() -> None:
     assert propagation(PLAIN) == "Background"
     assert propagation(DeleteOptions(orphan_dependents=True)) == "Orphan"
     assert propagation(DeleteOptions(orphan_dependents=False)) == "Background"
@@ -113,7 +113,7 @@ def test_the_older_option_says_the_same() -> None:
         DeleteOptions(propagation_policy="Orphan", orphan_dependents=True),
     ],
 )
-def test_options_that_make_no_sense_are_invalid(options: DeleteOptions) -> None:
+def test_invalid_delete_options_are_rejected(options: DeleteOptions) -> None:
     with pytest.raises(Invalid):
         delete(pod(), options, NOW)
 
@@ -130,6 +130,6 @@ def test_a_precondition_that_holds_lets_the_delete_through() -> None:
 
 
 @pytest.mark.parametrize(("given", "seconds"), [(-1, 1), (2**62, 2**31 - 1)])
-def test_any_grace_period_ends_at_a_date_that_exists(given: int, seconds: int) -> None:
+def test_out_of_range_grace_period_is_clamped(given: int, seconds: int) -> None:
     for held in (marked(pod(grace=given)), marked(pod(), DeleteOptions(grace_period_seconds=given))):
         assert held.metadata.deletion_timestamp == NOW.replace(microsecond=0) + dt.timedelta(seconds=seconds)

@@ -41,12 +41,12 @@ def test_paths_lead_to_values(path: str, expected: list[Any]) -> None:
     assert jsonpath.parse(path).find(POD) == expected
 
 
-def test_only_a_path_of_plain_fields_can_be_written_by() -> None:
+def test_only_a_plain_field_path_is_writable() -> None:
     assert jsonpath.parse(".spec.replicas").fields == ("spec", "replicas")
     assert jsonpath.parse(".spec.ports[0].port").fields is None
 
 
 @pytest.mark.parametrize("path", ["spec", ".spec.ports[", "..", ".a b", '.a[?(@.b=="c)]', ".a[?(@.b==c)]"])
-def test_what_is_no_path_is_named(path: str) -> None:
+def test_invalid_path_is_rejected(path: str) -> None:
     with pytest.raises(BadRequest, match=r"syntax error at|neither a quoted string"):
         jsonpath.parse(path)

@@ -40,7 +40,7 @@ def test_a_quantity_has_the_exact_value(text: str, value: Fraction | int) -> Non
 
 
 @pytest.mark.parametrize("text", ["", "m", "1 Gi", "1gi", "1KiB", "0x10", "NaN", "1e", "--1", "1.2.3", "1" * 100, "١"])
-def test_what_is_no_quantity_is_refused_with_an_example(text: str) -> None:
+def test_invalid_quantity_is_rejected_with_an_example(text: str) -> None:
     assert not quantity.is_valid(text)
     with pytest.raises(ValueError, match="such as 500m, 2 or 128Mi"):
         quantity.parse(text)
@@ -62,19 +62,19 @@ def test_what_is_no_quantity_is_refused_with_an_example(text: str) -> None:
         ("512", "512"),
     ],
 )
-def test_the_canonical_spelling_is_that_of_kubernetes(text: str, canonical: str) -> None:
+def test_canonical_form_matches_kubernetes(text: str, canonical: str) -> None:
     assert quantity.canonical(text) == canonical
 
 
 @example("3437.5Ki")
 @given(quantities)
-def test_the_canonical_spelling_keeps_the_value_and_is_its_own(text: str) -> None:
+def test_canonical_form_keeps_the_value_and_is_idempotent(text: str) -> None:
     canonical = quantity.canonical(text)
     assert quantity.parse(canonical) == quantity.parse(text)
     assert quantity.canonical(canonical) == canonical
 
 
-def test_cpu_and_memory_are_rounded_up_to_what_can_be_set() -> None:
+def test_cpu_and_memory_round_up_to_millicores_and_bytes() -> None:
     assert quantity.cpu_millis("0.0001") == 1
     assert quantity.cpu_millis("2") == 2000
     assert quantity.memory_bytes("1500m") == 2

@@ -67,7 +67,7 @@ def test_a_malformed_label_selector_is_a_bad_request_that_quotes_it(text: str) -
         selectors.parse_labels(text)
 
 
-def test_more_requirements_than_the_bound_are_refused() -> None:
+def test_too_many_requirements_are_rejected() -> None:
     with pytest.raises(BadRequest, match="at most 256"):
         selectors.parse_labels(",".join(["a"] * 300))
 
@@ -101,7 +101,7 @@ objects = st.builds(
 
 
 @given(objects, st.dictionaries(words, words, max_size=5))
-def test_the_text_of_a_selector_object_selects_the_same(selector: LabelSelector, labels: dict[str, str]) -> None:
+def test_formatted_selector_matches_the_same_labels(selector: LabelSelector, labels: dict[str, str]) -> None:
     text = selectors.format_object(selector)
     assert selectors.parse_labels(text).matches(labels) == selectors.from_object(selector).matches(labels)
 
@@ -132,6 +132,6 @@ def test_a_field_selector_selects_pods(text: str, selected: bool) -> None:
 
 
 @pytest.mark.parametrize("text", ["metadata.name", "=a", "spec.nodeName>n", "spec.hostname=x"])
-def test_a_field_that_cannot_be_selected_by_is_a_bad_request(text: str) -> None:
+def test_invalid_or_unsupported_field_selector_is_a_bad_request(text: str) -> None:
     with pytest.raises(BadRequest):
         kinds.check_fields(kinds.by_name("Pod"), selectors.parse_fields(text))

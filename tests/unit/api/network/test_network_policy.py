@@ -31,16 +31,16 @@ def made(**spec: Any) -> NetworkPolicy:
         ({"egress": [{}], "policyTypes": ["Egress"]}, ("Egress",)),
     ],
 )
-def test_directions_follow_from_the_rules_unless_they_are_named(spec: dict[str, Any], types: tuple[str, ...]) -> None:
+def test_policy_types_default_from_the_rules(spec: dict[str, Any], types: tuple[str, ...]) -> None:
     assert made(**spec).spec.policy_types == types
 
 
-def test_ports_are_tcp_unless_they_say_otherwise() -> None:
+def test_port_protocol_defaults_to_tcp() -> None:
     spec = made(ingress=[{"ports": [{"port": 80}, {"port": 53, "protocol": "UDP"}]}], egress=[{"ports": [{}]}]).spec
     assert [port.protocol for port in (*spec.ingress[0].ports, *spec.egress[0].ports)] == ["TCP", "UDP", "TCP"]
 
 
-def test_what_users_wrote_comes_back_as_they_wrote_it() -> None:
+def test_spec_round_trips_unchanged() -> None:
     spec = {
         "podSelector": {},
         "policyTypes": ["Ingress"],
@@ -76,17 +76,17 @@ BLOCK = "spec.ingress[0].from[0].ipBlock"
         ),
     ],
 )
-def test_what_is_wrong_is_named(rule: dict[str, Any], field: str, complaint: str) -> None:
+def test_validation_error_names_the_field(rule: dict[str, Any], field: str, complaint: str) -> None:
     causes = validate_create(made(ingress=[rule]))
     assert [(cause.field, complaint in cause.message) for cause in causes] == [(field, True)]
 
 
-def test_directions_are_ingress_and_egress() -> None:
+def test_policy_types_must_be_ingress_or_egress() -> None:
     fields = [cause.field for cause in validate_create(made(policyTypes=["Ingress", "Sideways", "Egress"]))]
     assert fields == ["spec.policyTypes", "spec.policyTypes[1]"]
 
 
-def test_the_table_shows_which_pods_are_meant() -> None:
+def test_table_shows_the_pod_selector() -> None:
     now = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
     assert [column.name for column in kinds.by_name("NetworkPolicy").columns] == ["Name", "Pod-Selector", "Age"]
     assert kinds.by_name("NetworkPolicy").row(made(podSelector={"matchLabels": {"app": "web"}}), now)[:2] == [
@@ -96,7 +96,7 @@ def test_the_table_shows_which_pods_are_meant() -> None:
     assert kinds.by_name("NetworkPolicy").row(made(), now)[:2] == ["p", "<none>"]
 
 
-def test_a_named_port_is_a_selection_of_its_own_for_those_who_are_reached() -> None:
+def test_named_egress_port_gets_its_own_peer_selection() -> None:
     peer = {"podSelector": {"matchLabels": {"app": "db"}}}
     ports = [{"port": "sql"}, {"port": 80}]
     assert [each.port for each in peer_selections(made(ingress=[{"from": [peer], "ports": ports}]))] == [None]

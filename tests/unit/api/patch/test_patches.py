@@ -34,7 +34,7 @@ RFC_7386: list[tuple[Any, Any, Any]] = [
 
 
 @pytest.mark.parametrize(("target", "change", "result"), RFC_7386)
-def test_a_merge_patch_does_what_the_rfc_shows(target: Any, change: Any, result: Any) -> None:
+def test_merge_patch_matches_the_rfc_examples(target: Any, change: Any, result: Any) -> None:
     before = json.dumps(target)
     assert patch.merge_patch(target, change) == result
     assert json.dumps(target) == before
@@ -63,7 +63,7 @@ def difference(before: dict[str, Any], after: dict[str, Any]) -> dict[str, Any]:
 
 
 @given(documents, documents)
-def test_a_merge_patch_made_of_a_difference_leads_there(before: dict[str, Any], after: dict[str, Any]) -> None:
+def test_applying_a_diff_as_a_merge_patch_gives_the_target(before: dict[str, Any], after: dict[str, Any]) -> None:
     assert patch.merge_patch(before, difference(before, after)) == after
     assert patch.strategic_merge_patch(None, before, difference(before, after)) == after
 
@@ -99,7 +99,7 @@ def test_a_json_patch_is_applied(operations: list[dict[str, Any]], result: Any) 
         ([{"op": "replace", "path": "", "value": 1}], "is not a JSON object"),
     ],
 )
-def test_a_json_patch_that_does_not_fit_is_invalid(operations: Any, complaint: str) -> None:
+def test_inapplicable_json_patch_is_invalid(operations: Any, complaint: str) -> None:
     with pytest.raises(Invalid) as caught:
         patch.json_patch(TARGET, operations)
     assert complaint in caught.value.message
@@ -128,7 +128,7 @@ def test_copies_cannot_grow_a_document_without_bound() -> None:
         patch.json_patch({"list": ["x" * 1000]}, wide)
 
 
-def test_copies_over_each_other_are_counted_too() -> None:
+def test_overwriting_copies_count_towards_the_limit() -> None:
     again = [{"op": "copy", "from": "/list", "path": "/other"}] * 10_000
     with pytest.raises(Invalid, match="copies more than"):
         patch.json_patch({"list": ["x" * 100_000]}, again)
@@ -140,6 +140,6 @@ def test_a_merge_patch_of_an_object_must_be_an_object(change: Any) -> None:
         patch.apply_patch(patch.MERGE_PATCH, Pod, {}, change)
 
 
-def test_an_unknown_content_type_names_those_that_are_known() -> None:
+def test_unknown_content_type_error_lists_the_supported_types() -> None:
     with pytest.raises(BadRequest, match=r"application/merge-patch\+json"):
         patch.apply_patch("application/patch", Pod, {}, {})

@@ -19,7 +19,7 @@ from orchestr8.api.pods.host_paths import covering_prefix
         ("/srv/../etc", ""),
     ],
 )
-def test_a_path_is_compared_part_by_part_and_the_widest_prefix_counts(path: str, expected: str) -> None:
+def test_paths_match_by_component_and_the_shortest_prefix_wins(path: str, expected: str) -> None:
     assert covering_prefix(path, ("/srv/deeper", "/srv/", "/var/log")) == expected
 
 

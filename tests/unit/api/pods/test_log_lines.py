@@ -32,7 +32,7 @@ def reader(**search):
         ("[\u0131nfo] \u017fevere: letters that only look alike", ""),
     ],
 )
-def test_the_level_is_what_the_line_says_first(text, level):
+def test_first_level_in_a_line_wins(text, level):
     assert level_of(text.encode()) == level
 
 
@@ -41,7 +41,7 @@ def test_a_stack_trace_has_the_level_of_its_first_line():
     assert [line.text for line in reader(level="error").feed(text)] == [b"ERROR boom", b"\tat Main"]
 
 
-def test_a_search_ignores_case_and_colours_wherever_the_pieces_are_cut():
+def test_search_ignores_case_colours_and_chunk_boundaries():
     text = STAMP + "GRO\x1b[1mSSE \u00c4\r\n".encode() + STAMP + b"other\n" + STAMP + "gro\u00dfe \u00e4".encode()
     for cut in range(len(text)):
         each = reader(match="grosse \u00e4")
@@ -50,7 +50,7 @@ def test_a_search_ignores_case_and_colours_wherever_the_pieces_are_cut():
         assert {line.at for line in lines} == {1_767_225_600.0}
 
 
-def test_a_line_without_an_end_is_passed_on_in_parts():
+def test_unterminated_line_is_emitted_in_parts():
     each, piece = reader(), b"x y" * 20_000
     lines = each.feed(STAMP) + [line for _ in range(40) for line in each.feed(piece)] + each.flush()
     assert b"".join(line.text for line in lines) == piece * 40

@@ -56,7 +56,7 @@ def highest(wanted: PodSpec) -> str:
         spec(ephemeralContainers=[{"name": "e", "securityContext": {"privileged": True}}]),
     ],
 )
-def test_only_privileged_lets_in_what_reaches_the_node(wanted: PodSpec) -> None:
+def test_only_privileged_allows_host_access(wanted: PodSpec) -> None:
     assert highest(wanted) == "privileged"
 
 
@@ -74,7 +74,7 @@ def test_only_privileged_lets_in_what_reaches_the_node(wanted: PodSpec) -> None:
         spec(volumes=[{"name": "v", "nfs": {"server": "s", "path": "/"}}]),
     ],
 )
-def test_baseline_lets_in_what_is_usual_and_restricted_does_not(wanted: PodSpec) -> None:
+def test_baseline_allows_ordinary_pods_that_restricted_rejects(wanted: PodSpec) -> None:
     assert highest(wanted) == "baseline"
 
 
@@ -88,11 +88,11 @@ def test_baseline_lets_in_what_is_usual_and_restricted_does_not(wanted: PodSpec)
         spec({"ports": [{"containerPort": 80}], "livenessProbe": {"httpGet": {"port": 80}}}),
     ],
 )
-def test_restricted_lets_in_what_needs_nothing(wanted: PodSpec) -> None:
+def test_restricted_allows_hardened_pods(wanted: PodSpec) -> None:
     assert highest(wanted) == "restricted"
 
 
-def test_what_is_broken_is_said_with_the_containers_that_break_it() -> None:
+def test_violation_message_names_the_containers() -> None:
     text = pod_security.describe_violations(spec(context(privileged=True), hostPID=True), "baseline")
     assert text == (
         'violates PodSecurity "baseline:latest": host namespaces (hostPID=true), '
@@ -100,7 +100,7 @@ def test_what_is_broken_is_said_with_the_containers_that_break_it() -> None:
     )
 
 
-def test_a_namespace_without_label_lets_in_all_and_one_with_a_slip_nearly_nothing() -> None:
+def test_missing_label_means_privileged_and_a_typo_means_restricted() -> None:
     assert pod_security.level_of({}, "enforce") == "privileged"
     assert pod_security.level_of({"pod-security.kubernetes.io/enforce": "baseline"}, "enforce") == "baseline"
     assert pod_security.level_of({"pod-security.kubernetes.io/enforce": "basline"}, "enforce") == "restricted"

@@ -21,7 +21,7 @@ BEFORE, NOW = datetime(2024, 1, 1, tzinfo=UTC), datetime(2024, 1, 2, tzinfo=UTC)
 
 @pytest.mark.parametrize("phase", [None, "Pending", "Running", "Succeeded", "Failed", "Unknown"])
 @pytest.mark.parametrize("ready", ["True", "False", "Unknown", None])
-def test_the_command_line_judges_a_pods_json_as_masters_judge_the_pod(phase, ready):
+def test_json_and_model_helpers_agree_on_pod_status(phase, ready):
     conditions = (PodCondition(type="Ready", status=ready),) if ready is not None else ()
     pod = Pod(status=PodStatus(phase=phase, conditions=(PodCondition(type="Initialized", status="True"), *conditions)))
     document = msgspec.json.decode(codec.encode(pod))
@@ -30,7 +30,7 @@ def test_the_command_line_judges_a_pods_json_as_masters_judge_the_pod(phase, rea
     assert condition_status(pod, "Ready") == (ready or "Unknown")
 
 
-def test_the_time_of_a_transition_stays_while_the_status_does():
+def test_transition_time_changes_only_with_the_status():
     condition = PodCondition(type="Ready", status="True", last_transition_time=BEFORE)
     assert transition_time(condition, "True", NOW) == BEFORE
     assert transition_time(condition, "False", NOW) == NOW
@@ -38,7 +38,7 @@ def test_the_time_of_a_transition_stays_while_the_status_does():
     assert transition_time(PodCondition(type="Ready", status="True"), "True", NOW) == NOW
 
 
-def test_a_condition_takes_the_place_of_the_one_of_its_type():
+def test_condition_replaces_the_one_of_the_same_type():
     first, second = PodCondition(type="Initialized", status="False"), PodCondition(type="Ready", status="False")
     changed = PodCondition(type="Initialized", status="True")
     assert replace_condition((first, second), changed) == (changed, second)

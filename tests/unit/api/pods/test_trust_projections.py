@@ -33,7 +33,7 @@ def refused(*sources: dict[str, Any]) -> list[str]:
         ("podCertificate", {"signerName": "kubernetes.io/a", "maxExpirationSeconds": 86_401}, ".maxExpirationSeconds"),
     ],
 )
-def test_what_is_refused(source: str, change: dict[str, Any], field: str) -> None:
+def test_validation_error_names_the_field(source: str, change: dict[str, Any], field: str) -> None:
     good = BUNDLE if source == "clusterTrustBundle" else OWN
     assert refused({source: good}) == []
     assert refused({source: good | change}) == [f"[0].{source}{field}"]

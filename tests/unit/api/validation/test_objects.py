@@ -23,13 +23,13 @@ def test_a_good_object_passes(kind: str) -> None:
 
 
 @pytest.mark.parametrize(("kind", "path", "value", "field", "message"), BROKEN)
-def test_a_broken_rule_is_named_by_its_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
+def test_validation_error_names_the_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
     causes = validate_create(changed(kind, path, value))
     assert any(cause.field == field and message in cause.message for cause in causes), causes
 
 
 @pytest.mark.parametrize(("kind", "path", "value", "field", "message"), BROKEN)
-def test_an_update_is_refused_for_a_broken_rule_only_if_it_changes_the_field(
+def test_update_is_rejected_only_if_it_changes_the_invalid_field(
     kind: str, path: str, value: Any, field: str, message: str
 ) -> None:
     stored = changed(kind, path, value)
@@ -41,7 +41,7 @@ def test_an_update_is_refused_for_a_broken_rule_only_if_it_changes_the_field(
         assert any(cause.field == field and message in cause.message for cause in causes), causes
 
 
-def test_a_pod_with_users_of_its_own_shares_no_namespace_of_its_node() -> None:
+def test_pod_with_a_user_namespace_cannot_share_host_namespaces() -> None:
     shared = {"hostUsers": False, "hostNetwork": True, "hostPID": True, "hostIPC": True}
     spec = {"containers": [{"name": "c", "image": "i"}], **shared}
     pod = codec.from_builtins("Pod", {"metadata": {"name": "a", "namespace": "b"}, "spec": spec})
@@ -49,7 +49,7 @@ def test_a_pod_with_users_of_its_own_shares_no_namespace_of_its_node() -> None:
     assert fields == {"spec.hostNetwork", "spec.hostPID", "spec.hostIPC"}
 
 
-def test_every_broken_rule_is_named_at_once() -> None:
+def test_all_errors_are_reported_together() -> None:
     pod = codec.from_builtins("Pod", {"metadata": {"name": "A"}, "spec": {"containers": [{"name": "B"}]}})
     fields = {cause.field for cause in validate_create(apply_defaults(pod))}
     assert fields == {"metadata.name", "metadata.namespace", f"{C}.name", f"{C}.image"}
@@ -74,7 +74,7 @@ FROZEN: list[tuple[str, str, Any, str]] = [
 
 
 @pytest.mark.parametrize(("kind", "path", "value", "field"), FROZEN)
-def test_what_never_changes_is_refused_in_an_update(kind: str, path: str, value: Any, field: str) -> None:
+def test_immutable_fields_cannot_change(kind: str, path: str, value: Any, field: str) -> None:
     causes = validate_update(good(kind), changed(kind, path, value))
     assert field in {cause.field for cause in causes}
 
@@ -92,7 +92,7 @@ def test_what_never_changes_is_refused_in_an_update(kind: str, path: str, value:
         ("Node", "spec.unschedulable", True),
     ],
 )
-def test_what_may_change_passes(kind: str, path: str, value: Any) -> None:
+def test_mutable_fields_can_change(kind: str, path: str, value: Any) -> None:
     assert validate_update(good(kind), changed(kind, path, value)) == ()
 
 
@@ -102,7 +102,7 @@ def test_a_toleration_may_be_added_and_its_seconds_changed() -> None:
     assert validate_update(good("Pod"), changed("Pod", "spec.tolerations", more)) == ()
 
 
-def test_a_service_keeps_its_address_unless_it_gives_it_up() -> None:
+def test_cluster_ip_is_immutable_except_when_switching_to_external_name() -> None:
     before = changed("Service", "spec.clusterIP", "10.0.0.1")
     assert validate_update(good("Service"), before) == ()
     moved = validate_update(before, changed("Service", "spec.clusterIP", "10.0.0.2"))
@@ -113,7 +113,7 @@ def test_a_service_keeps_its_address_unless_it_gives_it_up() -> None:
 
 @pytest.mark.conformance("ConfigMap Volume, immutability", "Secrets Volume, immutability")
 @pytest.mark.parametrize("kind", ["ConfigMap", "Secret"])
-def test_immutable_data_stays(kind: str) -> None:
+def test_immutable_data_cannot_change(kind: str) -> None:
     before = changed(kind, "immutable", True)
     assert validate_update(before, before) == ()
     assert {cause.field for cause in validate_update(before, good(kind))} == {"immutable"}
@@ -123,13 +123,13 @@ def test_immutable_data_stays(kind: str) -> None:
     }
 
 
-def test_a_node_keeps_its_range_of_addresses() -> None:
+def test_node_pod_cidr_is_immutable_once_set() -> None:
     before = changed("Node", "spec.podCIDR", "10.1.0.0/24")
     assert validate_update(good("Node"), before) == ()
     assert [cause.field for cause in validate_update(before, good("Node"))] == ["spec.podCIDR"]
 
 
-def test_no_finalizer_joins_an_object_that_is_being_deleted() -> None:
+def test_finalizers_cannot_be_added_during_deletion() -> None:
     leaving = {**META, "deletionTimestamp": "2024-01-01T00:00:00Z", "finalizers": ["x/a"]}
     before = changed("ConfigMap", "metadata", leaving)
     more = changed("ConfigMap", "metadata", {**leaving, "finalizers": ["x/a", "x/b"]})
@@ -160,7 +160,7 @@ def test_class_and_volume_of_a_claim_may_be_filled_in_but_not_changed() -> None:
     assert [cause.field for cause in validate_update(claim(), claim(accessModes=["ReadWriteMany"]))] == ["spec"]
 
 
-def test_where_a_volume_is_never_changes() -> None:
+def test_volume_source_and_node_affinity_are_immutable() -> None:
     moved = changed("PersistentVolume", "spec.local.path", "/srv/other")
     assert {cause.field for cause in validate_update(good("PersistentVolume"), moved)} == {"spec.local"}
     pinned = changed("PersistentVolume", "spec.nodeAffinity.required.nodeSelectorTerms[0].matchExpressions", [])
@@ -181,7 +181,7 @@ def test_where_a_volume_is_never_changes() -> None:
         ({"images": {"highThresholdPercent": 50}}, "spec.images.lowThresholdPercent"),
     ],
 )
-def test_settings_of_images_that_make_no_sense_name_their_field(spec: dict[str, Any], field: str) -> None:
+def test_invalid_image_settings_name_the_field(spec: dict[str, Any], field: str) -> None:
     cluster_settings = codec.from_builtins("ClusterSettings", {"metadata": {"name": "cluster"}, "spec": spec})
     assert [cause.field for cause in validate_create(apply_defaults(cluster_settings))] == [field]
 

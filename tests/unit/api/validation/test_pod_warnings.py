@@ -48,7 +48,7 @@ def test_ports(ports: list[dict[str, Any]], warnings: list[str]) -> None:
 @pytest.mark.parametrize(
     ("second", "warns"), [("b", True), ("$(MODE)", True), ("$(MODE)b", False), ("$(OTHER)b", True)]
 )
-def test_a_variable_that_hides_another(second: str, warns: bool) -> None:
+def test_shadowed_env_variable_warns(second: str, warns: bool) -> None:
     actual = warnings_for({}, env=[{"name": "MODE", "value": "a"}, {"name": "MODE", "value": second}])
     text = 'spec.containers[0].env[1]: hides previous definition of "MODE", which may be dropped when using apply'
     assert actual == ([text] if warns else [])
@@ -80,11 +80,11 @@ def test_a_variable_that_hides_another(second: str, warns: bool) -> None:
         ),
     ],
 )
-def test_the_rest_of_a_pod(spec: dict[str, Any], warning: str) -> None:
+def test_other_pod_spec_warnings(spec: dict[str, Any], warning: str) -> None:
     assert warnings_for(spec) == [warning]
 
 
-def test_a_template_is_judged_where_it_stands() -> None:
+def test_template_warnings_use_the_template_path() -> None:
     secrets = {"containers": [{"name": "main", "image": "i"}], "imagePullSecrets": [{"name": ""}]}
     job = {"template": {"spec": secrets}}
     for kind, spec, path in (

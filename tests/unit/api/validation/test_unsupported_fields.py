@@ -41,11 +41,11 @@ C = "spec.containers[0]"
         (container(volumeDevices=[{"name": "d", "devicePath": "/dev/x"}]), f"{C}.volumeDevices"),
     ],
 )
-def test_what_would_be_unsafe_to_ignore_is_refused(spec: dict[str, Any], path: str) -> None:
+def test_fields_that_are_unsafe_to_ignore_are_rejected(spec: dict[str, Any], path: str) -> None:
     assert judged("Pod", spec) == ([], [path])
 
 
-def test_what_has_no_effect_is_named_in_a_warning() -> None:
+def test_fields_without_effect_cause_a_warning() -> None:
     assert judged("Pod", pod(schedulerName="mine")) == ([], [])
     assert judged("Pod", pod(schedulingGroup={"podGroupName": "a"})) == (["spec.schedulingGroup"], [])
     label = {"seLinuxOptions": {"type": "spc_t"}}
@@ -77,11 +77,11 @@ def test_what_has_no_effect_is_named_in_a_warning() -> None:
         ),
     ],
 )
-def test_what_is_run_passes_in_silence(spec: dict[str, Any]) -> None:
+def test_supported_fields_cause_no_warning(spec: dict[str, Any]) -> None:
     assert judged("Pod", spec) == ([], [])
 
 
-def test_a_template_is_judged_under_its_own_path_and_the_warning_says_why() -> None:
+def test_template_findings_have_the_full_path_and_a_reason() -> None:
     template = {"spec": pod(schedulingGroup={"podGroupName": "a"}, os={"name": "windows"})}
     warnings, refusals = find_unsupported(codec.from_builtins("Deployment", {"spec": {"template": template}}))
     assert warnings == (
@@ -91,7 +91,7 @@ def test_a_template_is_judged_under_its_own_path_and_the_warning_says_why() -> N
     assert refusals[0].reason == "FieldValueForbidden"
 
 
-def test_a_host_port_on_the_loopback_of_ipv6_is_named() -> None:
+def test_host_port_on_ipv6_loopback_warns() -> None:
     ports = [{"containerPort": 80, "hostPort": 80, "hostIP": ip} for ip in ("127.0.0.1", "10.0.0.1", "::1")]
     named = [f"{C}.ports[2].hostIP"]
     assert judged("Pod", container(ports=ports)) == (named, [])
@@ -127,7 +127,7 @@ def test_every_rule_names_a_field_that_exists() -> None:
         ("PersistentVolume", {"csi": {"driver": "d"}}, "spec.csi"),
     ],
 )
-def test_storage_that_is_not_made_or_mounted_is_refused(kind: str, spec: dict[str, Any], path: str) -> None:
+def test_unsupported_storage_is_rejected(kind: str, spec: dict[str, Any], path: str) -> None:
     assert judged(kind, spec) == ([], [path])
 
 
@@ -212,7 +212,7 @@ RUN_CONTAINER = {
 @pytest.mark.parametrize(
     ("cls", "prefix", "run"), [(PodSpec, "", RUN_POD), (Container, "containers[].", RUN_CONTAINER)]
 )
-def test_every_field_is_run_or_in_the_table(cls: Any, prefix: str, run: set[str]) -> None:
+def test_every_field_is_supported_or_listed_as_unsupported(cls: Any, prefix: str, run: set[str]) -> None:
     listed = {
         rule.path.removeprefix(prefix).split(".")[0].split("[")[0]
         for rule in UNSUPPORTED_POD_FIELDS

@@ -19,7 +19,7 @@ def test_three_in_a_row_are_written_as_a_range(numbers: tuple[int, ...], text: s
 
 
 @given(SETS, SETS, st.integers(0, 45))
-def test_they_are_a_set(some: frozenset[int], more: frozenset[int], bound: int) -> None:
+def test_indexes_behave_like_a_set(some: frozenset[int], more: frozenset[int], bound: int) -> None:
     indexes = Indexes.of(some)
     assert Indexes.parse(str(indexes)) == indexes
     assert len(indexes) == len(some)
@@ -30,11 +30,11 @@ def test_they_are_a_set(some: frozenset[int], more: frozenset[int], bound: int) 
 
 
 @pytest.mark.parametrize("text", ["a", "1,", "-1", "01", "3-2", "2-2", "1,1", "4,2", "1-5,3"])
-def test_what_is_no_list_of_indexes_is_refused(text: str) -> None:
+def test_invalid_index_list_is_rejected(text: str) -> None:
     with pytest.raises(ValueError):
         Indexes.parse(text)
 
 
-def test_nonsense_in_a_status_counts_for_nothing() -> None:
+def test_lenient_parsing_skips_invalid_entries() -> None:
     assert Indexes.parse_leniently("5-7,web,0,3-2") == Indexes.of((0, 5, 6, 7))
     assert Indexes.parse_leniently(None) == Indexes()

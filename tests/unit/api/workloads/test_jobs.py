@@ -25,7 +25,7 @@ def job(metadata: dict[str, Any] = META, **spec: Any) -> Any:
     return apply_defaults(codec.from_builtins("Job", {"metadata": metadata, "spec": {"template": TEMPLATE, **spec}}))
 
 
-def test_a_job_gets_a_selector_that_no_other_job_has() -> None:
+def test_job_gets_a_unique_selector() -> None:
     made = job()
     labels = {
         "batch.kubernetes.io/controller-uid": "u1",
@@ -64,7 +64,7 @@ def test_a_job_gets_its_defaults(spec: dict[str, Any], expected: dict[str, Any])
     assert {name: defaulted_spec.get(name) for name in expected} == expected
 
 
-def test_a_selector_of_ones_own_is_taken_when_it_is_said_so() -> None:
+def test_custom_selector_requires_manual_selector() -> None:
     selector = {"matchLabels": {"app": "sum"}}
     template = {**TEMPLATE, "metadata": {"labels": {"app": "sum"}}}
     own = job(manualSelector=True, selector=selector, template=template)
@@ -120,7 +120,7 @@ BROKEN: list[tuple[str, str, Any, str, str]] = [
 
 
 @pytest.mark.parametrize(("kind", "path", "value", "field", "message"), BROKEN)
-def test_a_broken_rule_is_named_by_its_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
+def test_validation_error_names_the_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
     causes = validate_create(changed(kind, path, value))
     assert any(cause.field == field and message in cause.message for cause in causes), causes
 
@@ -144,17 +144,17 @@ def test_a_broken_rule_is_named_by_its_field(kind: str, path: str, value: Any, f
         ("spec.maxFailedIndexes", 1, None),
     ],
 )
-def test_what_a_job_does_is_settled_and_its_pace_is_not(path: str, value: Any, field: str | None) -> None:
+def test_only_mutable_job_fields_can_change(path: str, value: Any, field: str | None) -> None:
     fields = {cause.field for cause in validate_update(good("Job"), changed("Job", path, value))}
     assert field in fields if field else not fields
 
 
-def test_an_indexed_job_grows_in_both_numbers_together() -> None:
+def test_indexed_job_can_scale_completions_with_parallelism() -> None:
     before, after = (job(completionMode="Indexed", completions=size, parallelism=size) for size in (2, 7))
     assert validate_update(before, after) == ()
 
 
-def test_what_places_pods_may_change_before_there_are_any() -> None:
+def test_scheduling_fields_can_change_before_the_job_starts() -> None:
     before, placed, other = (
         job(suspend=True, template={"spec": {**TEMPLATE["spec"], **more}})
         for more in ({}, {"nodeSelector": {"a": "b"}}, {"hostNetwork": True})
@@ -165,7 +165,7 @@ def test_what_places_pods_may_change_before_there_are_any() -> None:
     assert [cause.field for cause in validate_update(started, placed)] == ["spec.template"]
 
 
-def test_fields_of_a_template_that_have_no_effect_are_named_in_full() -> None:
+def test_unsupported_template_field_is_reported_with_its_full_path() -> None:
     warnings, refusals = find_unsupported(changed("CronJob", f"{OF_JOB}.template.spec.os", {"name": "windows"}))
     assert warnings == () and refusals[0].field == f"{OF_JOB}.template.spec.os.name"
 
@@ -190,13 +190,13 @@ DONE = {**STARTED, "completionTime": "2024-05-01T11:58:10Z", "succeeded": 1, "co
         ({}, {"conditions": [condition("Suspended")]}, ["Suspended", "0/1", ""]),
     ],
 )
-def test_a_row_of_a_job(spec: dict[str, Any], status: dict[str, Any], cells: list[Cell]) -> None:
+def test_job_table_row(spec: dict[str, Any], status: dict[str, Any], cells: list[Cell]) -> None:
     whole = codec.to_builtins(job({**META, "creationTimestamp": "2024-05-01T11:55:00Z"}, **spec))
     row = kinds.by_name("Job").row(codec.from_builtins("Job", {**whole, "status": status}), NOW)
     assert row == ["sum", *cells, "5m", "main", "sum:1", "batch.kubernetes.io/controller-uid=u1"]
 
 
-def test_a_row_of_a_cron_job() -> None:
+def test_cron_job_table_row() -> None:
     status = {"active": [{"name": "a"}], "lastScheduleTime": "2024-05-01T11:59:00Z"}
     row = kinds.by_name("CronJob").row(changed("CronJob", "status", status), NOW)
     assert row[1:7] == ["*/5 3 * * mon-fri", "Europe/Berlin", "False", 1, "60s", "<unknown>"]

@@ -60,7 +60,7 @@ def test_the_next_run(text: str, after: str, run: str | None) -> None:
         ("0 * * * *", "2026-03-08T01:00:00-05:00", "2026-03-08T03:00:00-04:00"),
     ],
 )
-def test_runs_around_a_change_of_clocks(text: str, after: str, run: str) -> None:
+def test_runs_around_daylight_saving_changes(text: str, after: str, run: str) -> None:
     assert parse(text).after(at(after), zone(NEW_YORK)) == at(run)
 
 
@@ -81,7 +81,7 @@ def test_runs_around_a_change_of_clocks(text: str, after: str, run: str) -> None
         ("TZ=UTC 0 0 * * *", "use timeZone"),
     ],
 )
-def test_a_schedule_that_cannot_be_read_says_where(text: str, message: str) -> None:
+def test_invalid_schedule_error_names_the_field(text: str, message: str) -> None:
     with pytest.raises(ValueError) as raised:
         parse(text)
     assert message in str(raised.value)
@@ -115,7 +115,7 @@ def _fits(schedule: Schedule, local: datetime) -> bool:
     "* * * * *", "America/St_Johns", (at("2008-11-02T00:00:00+00:00") - at("2000-01-01T00:00:00+00:00")).days * 1440
 )
 @example("0 0 * * *", "Pacific/Apia", (at("2011-12-29T00:00:00+00:00") - at("2000-01-01T00:00:00+00:00")).days * 1440)
-def test_the_next_run_is_the_first_minute_that_fits(text: str, name: str, minutes: int) -> None:
+def test_next_run_is_the_first_matching_minute(text: str, name: str, minutes: int) -> None:
     schedule, place = parse(text), zone(name)
     after = at("2000-01-01T00:00:00+00:00") + timedelta(minutes=minutes)
     run = schedule.after(after, place)
@@ -130,7 +130,7 @@ def test_the_next_run_is_the_first_minute_that_fits(text: str, name: str, minute
 
 @settings(max_examples=60, deadline=None)
 @given(SCHEDULES, st.sampled_from(ZONES), MINUTES, st.integers(1, 4 * 1440))
-def test_the_latest_run_is_the_last_of_all(text: str, name: str, minutes: int, length: int) -> None:
+def test_latest_run_is_the_last_in_the_interval(text: str, name: str, minutes: int, length: int) -> None:
     schedule, place = parse(text), zone(name)
     after = at("2000-01-01T00:00:00+00:00") + timedelta(minutes=minutes)
     until = after + timedelta(minutes=length)

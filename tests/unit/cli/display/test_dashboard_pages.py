@@ -60,7 +60,7 @@ from tests.support.cli.terminal import (
         ("exec web-1 -- true", ""),
     ],
 )
-def test_the_page_of_a_command(line, page):
+def test_command_maps_to_its_dashboard_page(line, page):
     assert page_of(f"orchestr8 {line}") == page
 
 
@@ -76,7 +76,7 @@ def test_the_page_of_a_command(line, page):
         ("ns//shop", "history/-/namespace/shop"),
     ],
 )
-def test_the_page_of_apply_is_that_of_the_files_objects(objects, page):
+def test_apply_maps_to_the_page_of_the_applied_objects(objects, page):
     applied = [(CATALOGUE.find(kind), *rest) for kind, *rest in (each.split("/") for each in objects.split())]
     assert page_of("orchestr8 apply -f web.yaml", applied) == page
 
@@ -91,7 +91,7 @@ def test_the_table_names_only_verbs_and_pages_that_exist():
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
-def test_only_a_terminal_gets_the_address_and_not_behind_json_or_an_error(hostile, monkeypatch):  # noqa: F811
+def test_url_is_printed_only_on_a_terminal_and_not_after_json_or_errors(hostile, monkeypatch):  # noqa: F811
     assert re.search(r"\nIn the dashboard: https://\S+/ui/#/logs/default/pod/web\n$", typed("logs web", monkeypatch))
     assert "/ui/" not in typed("get pod web -o json", monkeypatch) + typed("get pod none", monkeypatch)
     piped = CliRunner().invoke(main, ["logs", "web"]).output
@@ -99,7 +99,7 @@ def test_only_a_terminal_gets_the_address_and_not_behind_json_or_an_error(hostil
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
-def test_apply_and_an_answer_with_bad_news_end_with_their_address(hostile, tmp_path, monkeypatch):  # noqa: F811
+def test_write_commands_and_a_failed_status_check_print_their_url(hostile, tmp_path, monkeypatch):  # noqa: F811
     file = tmp_path / "pod.yaml"
     file.write_text(file.read_text().replace('"default"', '"shop"'))
     assert typed(f"apply -f {file}", monkeypatch).endswith("/ui/#/pod/shop/new\n")
@@ -112,7 +112,7 @@ def test_apply_and_an_answer_with_bad_news_end_with_their_address(hostile, tmp_p
     assert typed("status --check", monkeypatch).endswith("/ui/#/problems\n")
 
 
-def test_the_first_pages_command_also_answers_a_user_of_one_namespace(cli):
+def test_status_works_for_a_user_limited_to_one_namespace(cli):
     cli.api.canned[("GET", "/orchestr8/v1/status")] = (403, api_server.status(403, "Forbidden", "jo may not"))
     assert "jo may not" in cli("status").stderr  # an older master has no other list
     problem = {"reason": "Failed", "cause": "it has failed", "hurts": "pod shop/a", "remedy": "orchestr8 logs a"}

@@ -26,7 +26,7 @@ def answer_in_turn(api, monkeypatch, *answers):
     monkeypatch.setattr(redraw, "time", type("Pauses", (), {"sleep": step}))
 
 
-def test_a_pipe_gets_each_change_once_and_is_told_when_nobody_answers(cli, monkeypatch):
+def test_pipe_gets_each_change_once_including_an_unreachable_cluster(cli, monkeypatch):
     gone = (503, api_server.status(503, "ServiceUnavailable", "m1 is starting"))
     answer_in_turn(cli.api, monkeypatch, (200, WELL), (200, WELL), gone, (200, {**WELL, "warnings": ["w1 is silent"]}))
     lines = cli("status --watch").stdout.splitlines()
@@ -40,7 +40,7 @@ def test_a_pipe_gets_each_change_once_and_is_told_when_nobody_answers(cli, monke
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
-def test_a_terminal_is_wiped_for_each_picture_and_keeps_its_first_line(hostile, monkeypatch):  # noqa: F811
+def test_terminal_is_cleared_for_each_frame_and_keeps_the_first_line(hostile, monkeypatch):  # noqa: F811
     monkeypatch.setenv("LINES", "20")
     monkeypatch.setenv("COLUMNS", "200")
     answer_in_turn(hostile, monkeypatch, (200, WELL), (200, {**WELL, "warnings": 50 * ["w1 is silent"]}))

@@ -21,7 +21,7 @@ from orchestr8.cli.display import suggested_commands
         (["/v/orchestr8", "init", "--recovery-key=O8R-A"], "sudo /v/orchestr8 init"),
     ],
 )
-def test_the_sudo_line_names_the_program_and_its_arguments_but_no_recovery_key(
+def test_sudo_suggestion_repeats_the_command_without_the_recovery_key(
     monkeypatch: pytest.MonkeyPatch, argv: list[str], expected: str
 ) -> None:
     monkeypatch.setattr(sys, "argv", argv)

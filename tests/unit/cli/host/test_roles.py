@@ -22,7 +22,7 @@ from orchestr8.release import tree
         (True, False, True, True, True),
     ],
 )
-def test_only_the_file_starts_a_role_unasked(monkeypatch, asked, from_file, systemd, own_places, starts):
+def test_only_the_release_binary_starts_a_role_by_default(monkeypatch, asked, from_file, systemd, own_places, starts):
     monkeypatch.setattr(tree, "running_tree", lambda: Path("/tree") if from_file else None)
     monkeypatch.setattr(units, "is_systemd_running", lambda: systemd)
     assert installation.will_start(asked, has_custom_paths=own_places) is starts
@@ -39,13 +39,13 @@ def test_only_the_file_starts_a_role_unasked(monkeypatch, asked, from_file, syst
     ],
     ids=["restart", "slow host", "one crash", "crash loop", "stopped"],
 )
-def test_a_start_is_awaited_while_the_unit_is_activating_unless_it_keeps_crashing(states, outcome):
+def test_start_waits_for_an_activating_unit_unless_it_keeps_crashing(states, outcome):
     start, keys = starting.UnitStart(), ("ActiveState", "SubState", "Result", "NRestarts", "Job")
     judged = [start.classify(dict(zip(keys, state.split(), strict=False))) for state in states]
     assert judged == ["starting"] * (len(states) - 1) + [outcome]
 
 
-def test_a_start_without_systemd_is_refused(monkeypatch):
+def test_start_without_systemd_is_rejected(monkeypatch):
     monkeypatch.setattr(units, "is_systemd_running", lambda: False)
     with pytest.raises(Failure, match="systemd is not running"):
         installation.will_start(True, has_custom_paths=False)
@@ -62,9 +62,7 @@ def test_a_start_without_systemd_is_refused(monkeypatch):
         ("learner", "m2", False, False, "master m2 is catching up"),
     ],
 )
-def test_a_new_master_waits_for_nothing_that_only_absent_ones_can_bring(
-    own_role, connected, quorum, must_vote, awaited
-):
+def test_new_master_does_not_wait_for_a_quorum_of_absent_masters(own_role, connected, quorum, must_vote, awaited):
     masters = [
         {"name": name, "role": own_role if name == "m2" else "voter", "connected": name in connected}
         for name in ("m1", "m2", "m3")

@@ -26,7 +26,7 @@ def cells(table):
     return [re.split(r"\s{3,}", re.sub(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d", "T", line)) for line in table.splitlines()]
 
 
-async def test_a_change_and_a_deletion_are_found_compared_and_reverted(api, cli):
+async def test_updates_and_deletions_can_be_listed_diffed_and_reverted(api, cli):
     await cli("apply -f -", stdin=json.dumps(deployment()))
     assert "no earlier version" in await cli("revert deploy/web", code=3)
     await cli("set image deploy/web web=nginx:2")
@@ -56,7 +56,7 @@ async def test_a_change_and_a_deletion_are_found_compared_and_reverted(api, cli)
     assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
 
-async def test_apply_goes_on_where_a_revert_has_left_the_object(api, cli):
+async def test_apply_after_revert_merges_with_the_reverted_object(api, cli):
     def file(**data):
         return json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": data})
 
@@ -69,7 +69,7 @@ async def test_apply_goes_on_where_a_revert_has_left_the_object(api, cli):
     assert (await api.made("GET", "/api/v1/namespaces/default/configmaps/c"))["data"] == {"a": "3"}
 
 
-async def test_mistakes_get_words(api, cli):
+async def test_mistakes_get_clear_errors(api, cli):
     await cli("apply -f -", stdin=json.dumps(deployment()))
     await cli("scale deploy/web --replicas 3")
     await api.grant("vera", "view", "default")

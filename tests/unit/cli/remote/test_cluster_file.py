@@ -22,7 +22,7 @@ def hosts_of(tmp_path, text, encoding="utf-8"):
 
 
 @pytest.mark.parametrize(("encoding", "line_end"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])
-def test_the_file_of_the_page_in_any_spelling(tmp_path, encoding, line_end):
+def test_documented_example_parses_in_any_encoding(tmp_path, encoding, line_end):
     (text,) = re.findall(r"```toml\n(.*?)```", PAGE.read_text(), re.DOTALL)
     assert hosts_of(tmp_path, text.replace("\n", line_end), encoding) == [
         WantedHost(Login("m1", "root"), ("master",), "first", "10.0.0.1"),
@@ -49,25 +49,25 @@ def test_the_file_of_the_page_in_any_spelling(tmp_path, encoding, line_end):
         ('masters = ["m1"]\n[ssh]\nuser = "-oX=y"', "is not a valid SSH user name"),
     ],
 )
-def test_a_mistake_is_named_with_its_remedy(tmp_path, text, remedy):
+def test_config_errors_suggest_a_fix(tmp_path, text, remedy):
     with pytest.raises(ConfigError, match=remedy):
         hosts_of(tmp_path, text)
 
 
 @pytest.mark.parametrize("text", ["m1", "a.b-c@m1.lan:2222", "10.0.0.1", "root@[fd00::1]:22"])
-def test_a_host_is_written_as_it_was_read(text):
+def test_login_round_trips(text):
     assert str(cluster_file.parse_login(text)) == text
 
 
 @pytest.mark.parametrize(
     "text", ["-oProxyCommand=x", "-l@m1", "a@-m1", "m1;id", "$(id)", "m 1", "m1\nm2", "m1:0", "", "::1"]
 )
-def test_what_could_be_an_option_or_code_is_no_host(text):
+def test_host_that_looks_like_an_option_or_shell_code_is_rejected(text):
     with pytest.raises(ConfigError, match="is not a valid host"):
         cluster_file.parse_login(text)
 
 
-def test_arguments_stay_text_in_the_login_shell(tmp_path, monkeypatch):
+def test_arguments_are_quoted_for_the_login_shell(tmp_path, monkeypatch):
     """The remote side passes the last argument of ssh to a shell."""
     monkeypatch.setattr(ssh.shutil, "which", lambda name: name)
     odd = ["a b", "$(touch x)", "'; touch x; '", "-n", "", "*", "ä\\\n"]
@@ -78,6 +78,6 @@ def test_arguments_stay_text_in_the_login_shell(tmp_path, monkeypatch):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_port_of_this_host_may_be_a_tunnel_to_another():
+def test_loopback_with_a_custom_port_is_not_treated_as_this_host():
     assert ssh.is_this_host(Login("127.0.0.1"))
     assert not ssh.is_this_host(Login("127.0.0.1", port=2222))

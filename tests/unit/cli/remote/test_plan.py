@@ -59,7 +59,7 @@ def all_joined(**facts):
     return [joined(name, **facts) for name in ("m1", "m2", "m3", "w1")]
 
 
-def test_bare_hosts_all_get_the_file_before_the_cluster_is_made():
+def test_binary_is_installed_on_all_hosts_before_init():
     steps = plan.plan_growth([bare("m1", "master", "worker"), bare("m2"), bare("w1")], None, FILE)
     assert said(steps) == [
         *("install m1", "install m2", "install w1", "init m1 master"),
@@ -67,11 +67,11 @@ def test_bare_hosts_all_get_the_file_before_the_cluster_is_made():
     ]
 
 
-def test_what_is_as_it_shall_be_needs_no_step_and_no_file():
+def test_converged_cluster_needs_no_steps_or_binary():
     assert plan.plan_growth(all_joined(), cluster(), None) == []
 
 
-def test_a_run_that_was_interrupted_goes_on_where_it_ended():
+def test_interrupted_run_resumes_where_it_stopped():
     installed = bare("m3", has_program=True, has_units=True, file_version=FILE.version)
     hosts = [joined("m1"), joined("m2"), installed, joined("w1", running=False), bare("w2")]
     steps = plan.plan_growth(hosts, cluster("m1 m2", ""), FILE)
@@ -80,7 +80,7 @@ def test_a_run_that_was_interrupted_goes_on_where_it_ended():
 
 @pytest.mark.parametrize("wanted_roles", [("master", "worker"), ("master",), ()], ids=["both", "master", "add"])
 @pytest.mark.parametrize(("version", "first"), [(FILE.version, []), ("0.1.5", ["install m1"]), ("", ["install m1"])])
-def test_the_cluster_of_up_is_adopted_before_others_join(wanted_roles, version, first):
+def test_cluster_created_by_up_is_adopted_before_others_join(wanted_roles, version, first):
     hosts = [bare("m2"), of_up("m1", *wanted_roles, file_version=version), bare("w1")]
     assert said(plan.plan_growth(hosts, None, FILE)) == [*first, "adopt m1 master"]
 
@@ -92,13 +92,13 @@ def test_an_interrupted_init_or_join_is_repeated():
     assert said(plan.plan_growth(hosts, cluster("m1 m2?"), FILE)) == ["join m2 master", "join w1 worker"]
 
 
-def test_a_first_master_that_lost_its_disk_joins_and_founds_nothing():
+def test_first_master_that_lost_its_disk_rejoins_without_init():
     hosts = [bare("m1", "master", "worker"), joined("m2"), joined("m3")]
     steps = plan.plan_growth(hosts, cluster("m1? m2 m3", "m1", leader="m2"), FILE)
     assert said(steps) == ["install m1", "delete node m1 worker", "join m1 master", "join m1 worker"]
 
 
-def test_stopped_masters_are_started_before_anything_is_decided():
+def test_stopped_masters_are_started_before_further_planning():
     hosts = [joined("m1", running=False), joined("m2", running=False), bare("m3")]
     assert said(plan.plan_growth(hosts, None, FILE)) == ["start m1 master", "start m2 master"]
 
@@ -112,7 +112,7 @@ def test_stopped_masters_are_started_before_anything_is_decided():
         (bare("m1", reached_at="fe80::1", addresses=("fe80::1",)), bare("w1"), ""),
     ],
 )
-def test_the_first_master_takes_the_address_of_the_ssh_connections(first, other, address):
+def test_first_master_uses_the_address_of_the_ssh_connections(first, other, address):
     assert [step.address for step in plan.plan_growth([first, other], None, FILE) if step.action == "init"] == [address]
 
 
@@ -147,34 +147,34 @@ def test_the_first_master_takes_the_address_of_the_ssh_connections(first, other,
         ),
     ],
 )
-def test_what_stands_in_the_way_is_refused(hosts, state, program, remedy):
+def test_unsafe_growth_is_rejected(hosts, state, program, remedy):
     with pytest.raises(Conflict, match=remedy):
         plan.plan_growth(hosts, state, program)
 
 
-def test_hosts_are_of_one_cluster_while_its_ca_changes():
+def test_hosts_count_as_one_cluster_during_ca_rotation():
     hosts = [joined("m1", authorities=OURS | {b"next"}), joined("w1")]
     assert plan.plan_growth(hosts, cluster("m1"), FILE) == []
 
 
-def test_what_the_file_does_not_name_is_listed_and_stays():
+def test_members_missing_from_the_cluster_file_are_reported():
     assert plan.unlisted([joined("m1"), joined("m2"), joined("m3")], cluster(nodes="m3 w1")) == ["node m3", "node w1"]
 
 
 @pytest.mark.parametrize(("leader", "order"), [("m1", "m2 m3 m1 w1"), ("m2", "m1 m3 m2 w1")])
-def test_hosts_of_a_virtual_environment_are_upgraded_by_ssh_with_the_leader_last(leader, order):
+def test_virtualenv_hosts_are_upgraded_over_ssh_with_the_leader_last(leader, order):
     hosts = all_joined(file_version="")
     steps = plan.plan_upgrade([hosts[3], *hosts[:3]], cluster(leader=leader, version="0.1.0"), FILE)
     assert said(steps) == ["back up m1", *(f"replace {name}" for name in order.split())]
 
 
-def test_a_host_that_has_the_file_and_still_runs_its_old_version_is_restarted():
+def test_host_with_the_new_binary_but_an_old_process_is_restarted():
     state = cluster()
     state.nodes["w1"] = ObservedMember(ADDRESSES["w1"], "0.1.0")
     assert said(plan.plan_upgrade(all_joined(), state, FILE)) == ["back up m1", "replace w1"]
 
 
-def test_hosts_that_run_the_file_upgrade_themselves():
+def test_hosts_that_run_the_release_binary_upgrade_themselves():
     assert said(plan.plan_upgrade(all_joined(file_version="0.1.5"), cluster(version="0.1.5"), FILE)) == ["upgrade m1"]
     assert plan.plan_upgrade(all_joined(), cluster(), FILE) == []
 
@@ -189,12 +189,12 @@ def test_hosts_that_run_the_file_upgrade_themselves():
         (all_joined(file_version="", running=False), cluster(version="0.1.0"), {}, "the worker on w1 is not running"),
     ],
 )
-def test_an_upgrade_that_is_unsafe_is_refused(hosts, state, changes, remedy):
+def test_unsafe_upgrade_is_rejected(hosts, state, changes, remedy):
     with pytest.raises(Conflict, match=remedy):
         plan.plan_upgrade(hosts, state, msgspec.structs.replace(FILE, **changes))
 
 
-def test_masters_are_destroyed_last_and_never_those_of_two_clusters():
+def test_destroy_removes_masters_last_and_rejects_mixed_clusters():
     assert said(plan.plan_destruction([joined("m1"), joined("w1"), bare("w2")])) == [
         "uninstall w1",
         "uninstall m1 master",
@@ -203,7 +203,7 @@ def test_masters_are_destroyed_last_and_never_those_of_two_clusters():
         plan.plan_destruction([joined("m1"), joined("m2", authorities=frozenset({b"x"}))])
 
 
-def test_hosts_are_found_once_each_at_their_addresses_and_must_be_members():
+def test_discovered_hosts_are_deduplicated_and_must_be_members():
     master = joined("m1", wanted=WantedHost(Login("gate", "admin", 2222)))
     found = plan.other_hosts(master, cluster(nodes="m1 m3 w1"))
     assert sorted(str(each.login) for each in found) == ["admin@10.0.0.2", "admin@10.0.0.3", "admin@10.0.0.4"]

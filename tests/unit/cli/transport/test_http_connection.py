@@ -66,7 +66,7 @@ def _pythons(answer):
     ],
     ids=["length", "long", "chunks", "no length", "no content"],
 )
-def test_an_answer_is_read_as_by_python(answer):
+def test_response_is_parsed_like_http_client(answer):
     assert _ours(answer) == _pythons(answer)
 
 
@@ -84,7 +84,7 @@ def test_an_answer_is_read_as_by_python(answer):
     ],
     ids=["nothing", "ssh", "no status", "short", "no last chunk", "no size", "many headers", "long header"],
 )
-def test_what_python_refuses_is_an_error_of_the_connection(answer):
+def test_response_that_http_client_rejects_is_a_connection_error(answer):
     with pytest.raises(http.client.HTTPException):
         _pythons(answer)
     with pytest.raises(OSError, match=r"HTTP|response|closed"):
@@ -92,7 +92,7 @@ def test_what_python_refuses_is_an_error_of_the_connection(answer):
 
 
 @pytest.mark.parametrize(("body", "length"), [(None, b"0"), (b"{}", b"2")])
-def test_a_request_is_understood_and_has_names_in_utf_8(body, length):
+def test_request_is_valid_http_with_utf_8_header_values(body, length):
     with (
         _answering(_EMPTY) as (port, tls, events),
         contextlib.closing(HttpsConnection("127.0.0.1", port, tls, 60)) as to,
@@ -105,7 +105,7 @@ def test_a_request_is_understood_and_has_names_in_utf_8(body, length):
 
 
 @pytest.mark.parametrize(("path", "user"), [("/a b", "jo"), ("/a\r\nb: c", "jo"), ("/é", "jo"), ("/", "jo\r\nb: c")])
-def test_text_that_would_change_the_request_is_refused_before_a_byte_leaves(path, user):
+def test_request_injection_is_rejected_before_sending(path, user):
     with (
         _answering(_EMPTY) as (port, tls, events),
         contextlib.closing(HttpsConnection("127.0.0.1", port, tls, 60)) as asked,

@@ -32,7 +32,7 @@ def lines(*values: Any) -> bytes:
     return b"".join(json.dumps(value).encode() + b"\n" for value in values)
 
 
-def test_list_shows_all_masters_and_those_that_do_not_answer(cli, api):
+def test_list_shows_backups_and_warns_about_unreachable_masters(cli, api):
     entry = {"name": NAME, "bytes": 5 << 20, "header": HEADER}
     masters = [{"master": "m1", "entries": [entry]}, {"master": "m2", "entries": [], "problem": "m2 does not answer"}]
     api.canned[("GET", PATH)] = (200, {"masters": masters})
@@ -41,14 +41,14 @@ def test_list_shows_all_masters_and_those_that_do_not_answer(cli, api):
     assert "5.0 MiB" in result.output and "daily" in result.output and "warning: m2 does not answer" in result.output
 
 
-def test_create_says_what_was_made(cli, api):
+def test_create_prints_the_new_backup(cli, api):
     made = {"name": NAME, "bytes": 5000, "header": HEADER}
     api.canned[("POST", PATH)] = (200, lines({"step": {"doing": "x"}}, {}, {"result": made}))
     assert f"{NAME} created on m1 (5 KiB)" in cli.ok("backup create --reason upgrade")
     assert asked(api, "POST", PATH) == [{"reason": "upgrade"}]
 
 
-def test_restore_asks_first_and_says_where_the_present_state_is(cli, api):
+def test_restore_asks_for_confirmation_and_names_the_safety_backup(cli, api):
     api.canned[("POST", f"{PATH}/latest/restore")] = (200, lines({"step": {"doing": "swapping"}}, {"result": DONE}))
     assert cli("backup restore latest", stdin="n\n").exit_code != 0
     assert not asked(api, "POST", f"{PATH}/latest/restore")
@@ -56,7 +56,7 @@ def test_restore_asks_first_and_says_where_the_present_state_is(cli, api):
     assert result.exit_code == 0 and "4 objects" in result.output and "backup restore b.o8b" in result.output
 
 
-def test_a_newer_backup_that_cannot_be_had_is_told_before_the_question(cli, api):
+def test_restore_warns_about_an_unreachable_newer_backup_before_asking(cli, api):
     def entry(day, reason="daily"):
         return {"name": NAME.replace("1124", f"11{day}"), "bytes": 1, "header": {**HEADER, "reason": reason}}
 
@@ -72,7 +72,7 @@ def test_a_newer_backup_that_cannot_be_had_is_told_before_the_question(cli, api)
     assert f"{entry(25)['name']} is on m2, which is unreachable from here: trying m1" in warnings
 
 
-def test_a_refusal_ends_with_its_exit_code_and_says_that_nothing_was_changed(cli, api):
+def test_rejected_restore_has_its_exit_code_and_reports_no_change(cli, api):
     status = {"kind": "Status", "code": 409, "reason": "Conflict", "message": "master m3 runs an older version"}
     api.canned[("POST", f"{PATH}/latest/restore")] = (200, lines({"step": {"doing": "reading"}}, {"error": status}))
     result = cli("backup restore latest --yes")
@@ -81,7 +81,7 @@ def test_a_refusal_ends_with_its_exit_code_and_says_that_nothing_was_changed(cli
     )
 
 
-def test_a_connection_lost_while_swapping_is_an_unknown_outcome_and_before_that_is_not(cli, api):
+def test_lost_connection_is_an_unknown_outcome_only_during_the_swap(cli, api):
     path = ("POST", f"{PATH}/latest/restore")
     api.canned[path] = (200, lines({"step": {"doing": "staging", "done": 1, "of": 3}}))
     assert cli("backup restore latest --yes").exit_code == 6
@@ -89,7 +89,7 @@ def test_a_connection_lost_while_swapping_is_an_unknown_outcome_and_before_that_
     assert cli("backup restore latest --yes").exit_code == 8
 
 
-def test_a_file_is_sent_in_pieces_and_restored(cli, api, tmp_path: Path, monkeypatch):
+def test_local_file_is_uploaded_in_chunks_and_restored(cli, api, tmp_path: Path, monkeypatch):
     file = build.backup(tmp_path)
     pieces: list[bytes] = []
     answer = api.answer
@@ -111,7 +111,7 @@ def test_a_file_is_sent_in_pieces_and_restored(cli, api, tmp_path: Path, monkeyp
     assert b"".join(pieces) == file.read_bytes() and len(pieces) == 3
 
 
-def test_a_file_is_verified_here_without_the_cluster(cli, api, tmp_path: Path):
+def test_local_file_is_verified_without_the_cluster(cli, api, tmp_path: Path):
     file, key = build.backup(tmp_path), tmp_path / "key"
     key.write_text(KEY.text(), encoding="utf-16")
     assert "is valid: 4 objects at revision 4" in cli.ok(f"backup verify {file} --recovery-key-file {key}")
@@ -120,7 +120,7 @@ def test_a_file_is_verified_here_without_the_cluster(cli, api, tmp_path: Path):
     assert not asked(api, "POST", f"{PATH}/latest/verify")
 
 
-def test_get_writes_a_private_file_only_if_it_is_whole(cli, api, tmp_path: Path):
+def test_get_writes_a_private_file_only_if_it_is_complete(cli, api, tmp_path: Path):
     whole = build.backup(tmp_path).read_bytes()
     api.canned[("GET", f"{PATH}/{NAME}")] = (200, whole)
     cli.ok(f"backup get {NAME} -o {tmp_path}/a.o8b")
@@ -131,7 +131,7 @@ def test_get_writes_a_private_file_only_if_it_is_whole(cli, api, tmp_path: Path)
     assert not (tmp_path / "b.o8b").exists()
 
 
-def test_get_latest_is_named_by_what_came(cli, api, tmp_path: Path):
+def test_get_latest_names_the_file_after_the_downloaded_backup(cli, api, tmp_path: Path):
     file = build.backup(tmp_path)
     api.canned[("GET", f"{PATH}/latest")] = (200, file.read_bytes())
     (tmp_path / "usb").mkdir()
@@ -146,7 +146,7 @@ def test_examples_are_shown(cli):
         assert "--restore FILE" in cli.ok(line)
 
 
-def test_a_file_that_cannot_be_restored_is_named_before_anything_is_sent_or_asked(cli, api, tmp_path: Path):
+def test_invalid_file_is_reported_before_any_request_or_prompt(cli, api, tmp_path: Path):
     file = build.backup(tmp_path)
     whole = file.read_bytes()
     cases = {

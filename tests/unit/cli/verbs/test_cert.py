@@ -30,7 +30,7 @@ def answered(api):
     api.canned[("POST", f"{PATH}/rotate")] = (200, ROTATION)
 
 
-def test_status_shows_every_kind_and_what_is_left_to_do(cli):
+def test_status_shows_all_certificates_and_pending_actions(cli):
     lines = [" ".join(line.split()) for line in cli.ok("cert status").splitlines()]
     assert lines[1].startswith("ca one") and "2100-01-01" in lines[1] and lines[1].endswith("signs for servers")
     assert lines[2].endswith("offline") and lines[3].endswith("needs a new kubeconfig")
@@ -38,13 +38,13 @@ def test_status_shows_every_kind_and_what_is_left_to_do(cli):
     assert {"jo", "shop/operator", f"Rotation: {ROTATION['line']}"} < set(lines)
 
 
-def test_a_drop_that_waits_for_a_host_fails_with_the_way_past_it(cli, api):
+def test_finish_blocked_by_a_host_suggests_shut_out(cli, api):
     result = cli("cert rotate-ca --finish --shut-out w3,w4 --timeout 0.1s")
     assert result.exit_code == 7 and "next:  " in result.stderr and "rotate-ca --shut-out w2" in result.stderr
     assert api.requests[1][2] == {"overlapSeconds": None, "finish": True, "shutOut": ["w3", "w4"]}
 
 
-def test_a_kubeconfig_that_ends_meanwhile_is_no_failure(cli, api, monkeypatch):
+def test_kubeconfig_invalidated_by_the_rotation_is_not_a_failure(cli, api, monkeypatch):
     answer = api.answer
 
     def refusing_after_the_request(method, *more):
@@ -58,11 +58,11 @@ def test_a_kubeconfig_that_ends_meanwhile_is_no_failure(cli, api, monkeypatch):
 
 
 @pytest.mark.parametrize("words", ["--finish --overlap 1h", "--overlap soon", "--timeout soon"])
-def test_bad_options_start_nothing(cli, api, words):
+def test_invalid_options_send_no_request(cli, api, words):
     assert cli(f"cert rotate-ca {words}").exit_code == 2 and not api.requests
 
 
-def test_an_older_master_is_named(cli, api):
+def test_older_master_is_reported(cli, api):
     api.canned[("POST", f"{PATH}/revoke")] = (404, status(404, "NotFound", "no such path"))
     result = cli("cert revoke jo")
     assert result.exit_code == 4 and "runs an older version" in result.stderr

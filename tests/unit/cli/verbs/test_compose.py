@@ -95,7 +95,7 @@ async def running() -> AsyncIterator[Shop]:
         nursery.cancel_scope.cancel()
 
 
-async def test_up_again_changes_only_what_changed() -> None:
+async def test_second_up_applies_only_the_changes() -> None:
     async with running() as shop:
         await shop("--profile debug up -d")
         revision = shop.api.store.revision
@@ -110,7 +110,7 @@ async def test_up_again_changes_only_what_changed() -> None:
         assert "Deployment/debug" in shop.names(), "a profile that is not asked for stays as it is"
 
 
-async def test_only_what_is_the_projects_is_removed_and_volumes_only_if_asked() -> None:
+async def test_only_project_objects_are_removed_and_volumes_only_on_request() -> None:
     async with running() as shop:
         await shop("up")
         await shop.api.made("POST", f"{SHOP}/configmaps", {"metadata": {"name": "mine"}})
@@ -150,7 +150,7 @@ async def test_a_project_that_cannot_run_changes_nothing(text: str, code: int, m
         assert shop.api.store.revision == revision
 
 
-async def test_a_service_waits_for_its_dependencies_and_a_failed_job_is_run_again() -> None:
+async def test_service_waits_for_dependencies_and_a_failed_job_is_rerun() -> None:
     async with running() as shop:
         shop.failing.add("setup:1")
         assert (
@@ -164,7 +164,7 @@ async def test_a_service_waits_for_its_dependencies_and_a_failed_job_is_run_agai
         assert {"Job/web", "Deployment/web"} & shop.names() == {"Job/web"}
 
 
-async def test_bind_mounts_stay_on_the_node_that_this_machine_was() -> None:
+async def test_bind_mounts_pin_pods_to_the_local_or_chosen_node() -> None:
     write({"compose.yaml": one_service("volumes: [./data:/data]")})
     here = {"bootID": "/proc/sys/kernel/random/boot_id", "machineID": "/etc/machine-id"}
     info = {key: Path(path).read_text().strip() if Path(path).exists() else "" for key, path in here.items()}
@@ -183,7 +183,7 @@ async def test_bind_mounts_stay_on_the_node_that_this_machine_was() -> None:
         await shop("up --bind-node w3", code=3)
 
 
-def test_convert_needs_no_cluster_and_says_what_apply_will_not_do() -> None:
+def test_convert_needs_no_cluster_and_warns_about_start_order() -> None:
     def convert(*words: str) -> tuple[list[dict], str]:
         result = CliRunner().invoke(main, ["compose", "-f-", "convert", *words], PROJECT, {"KUBECONFIG": "/nowhere"})
         assert result.exit_code == 0, result.output
@@ -196,6 +196,6 @@ def test_convert_needs_no_cluster_and_says_what_apply_will_not_do() -> None:
     assert [each["metadata"]["namespace"] for each in convert("-n", "other")[0]] == ["other"] * len(objects)
 
 
-def test_a_verb_that_only_docker_has_names_ours() -> None:
+def test_docker_only_command_suggests_the_equivalent() -> None:
     result = CliRunner().invoke(main, ["compose", "exec", "web", "sh"])
     assert result.exit_code == 2 and "orchestr8 exec -n PROJECT" in result.stderr

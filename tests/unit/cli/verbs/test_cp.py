@@ -32,7 +32,7 @@ def fetched(home: Path, *members: Member) -> Path:
     return home / "logs"
 
 
-def test_a_folder_comes_whole(tmp_path: Path) -> None:
+def test_directory_is_copied_with_its_links(tmp_path: Path) -> None:
     destination = fetched(
         tmp_path,
         ("logs", FOLDER, ""),
@@ -43,7 +43,7 @@ def test_a_folder_comes_whole(tmp_path: Path) -> None:
     assert [(destination / name).read_text() for name in ("a/one", "soft", "hard")] == ["1", "1", "1"]
 
 
-def test_a_file_comes_under_the_name_that_was_asked_for(tmp_path: Path) -> None:
+def test_file_is_copied_to_the_requested_name(tmp_path: Path) -> None:
     assert fetched(tmp_path, ("logs", FILE, "text")).read_text() == "text"
 
 
@@ -57,7 +57,7 @@ def test_a_file_comes_under_the_name_that_was_asked_for(tmp_path: Path) -> None:
     ],
     ids=["a name that climbs", "a link beside it", "a link in its place", "a hard link"],
 )
-def test_nothing_beside_the_target_is_touched(tmp_path: Path, members: list[Member]) -> None:
+def test_nothing_outside_the_destination_is_modified(tmp_path: Path, members: list[Member]) -> None:
     (tmp_path / ".ssh").mkdir()
     (tmp_path / ".ssh" / "keys").write_text("mine")
     with contextlib.suppress(OSError, tarfile.TarError):  # a malformed archive may also abort the copy

@@ -23,7 +23,7 @@ def api():
     return WithLinks()
 
 
-def test_the_link_opens_on_an_object_at_an_address_that_other_hosts_reach(cli):
+def test_link_opens_the_object_at_an_externally_reachable_address(cli):
     server, _, page = cli.ok("dashboard").partition("/ui/")
     assert page == "#/?login=CODE\n"
     write_kubeconfig(cli.kubeconfig, [server, "https://127.0.0.2:6443"])
@@ -33,7 +33,7 @@ def test_the_link_opens_on_an_object_at_an_address_that_other_hosts_reach(cli):
     assert "login=" not in cli.ok("run web --image=nginx")
 
 
-def test_an_older_master_is_named(cli):
+def test_older_master_is_reported(cli):
     cli.api.link = (404, api_server.status(404, "NotFound", "the server could not find the requested resource"))
     assert "without the dashboard: orchestr8 upgrade" in cli("dashboard").stderr
 

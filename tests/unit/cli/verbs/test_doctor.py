@@ -40,7 +40,7 @@ def on_a_worker(monkeypatch):
         ((SLOW, OFF), 11, "FAIL seen", "Found one failure and one warning."),
     ],
 )
-def test_the_exit_code_is_that_of_the_worst_problem(cli, api, problems, exit_code, cell, last):
+def test_exit_code_reflects_the_worst_problem(cli, api, problems, exit_code, cell, last):
     report = doctor_report([answer("w1", *problems), *(answer(f"x{n}") for n in range(6))], (), ())
     api.canned[DOCTOR] = (200, as_json(report))
     result = cli("doctor --all")
@@ -54,13 +54,13 @@ def test_the_exit_code_is_that_of_the_worst_problem(cli, api, problems, exit_cod
     assert (in_json.exit_code, json.loads(in_json.stdout)) == (exit_code, as_json(report) | {"problems": named})
 
 
-def test_it_says_of_a_problem_what_status_says(cli, api):
+def test_doctor_and_status_describe_a_problem_identically(cli, api):
     api.canned[STATUS] = (200, {"quorum": True, "problems": as_json([SLOW]), "warnings": [SLOW.text()]})
     (line,) = cli("status").stderr.splitlines()
     assert line in cli("doctor").stdout.splitlines()
 
 
-def test_older_masters_are_named_and_their_warnings_shown(cli, api):
+def test_older_masters_are_reported_with_their_warnings(cli, api):
     api.canned[DOCTOR] = (404, api_server.status(404, "NotFound", "the server could not find the requested resource"))
     api.canned[STATUS] = (200, {"quorum": True, "warnings": ["m2 is away"]})
     result = cli("doctor --all")
@@ -68,7 +68,7 @@ def test_older_masters_are_named_and_their_warnings_shown(cli, api):
     assert all(words in result.stdout for words in ("masters run an older version", "m2 is away", "here"))
 
 
-def test_who_may_not_check_all_is_refused(cli, api):
+def test_checking_all_hosts_requires_permission(cli, api):
     api.canned[DOCTOR] = (403, api_server.status(403, "Forbidden", "jo may not"))
     assert cli("doctor --all").exit_code == 5
 
@@ -81,7 +81,7 @@ def test_without_any_master_this_host_is_still_checked(cli, line):
     assert "failure: the cluster is unreachable" in result.stdout and "seen" in result.stdout
 
 
-def test_a_host_in_no_cluster_is_checked_alone(cli):
+def test_host_without_a_cluster_gets_only_local_checks(cli):
     cli.kubeconfig.unlink()
     result = cli("doctor --json")
     assert (result.exit_code, json.loads(result.stdout)["hosts"][0]["name"]) == (0, "here")

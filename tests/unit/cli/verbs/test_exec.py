@@ -17,7 +17,7 @@ __all__ = ["web_1"]  # fixtures
 EXEC = f"{PODS}/web-1/exec"
 
 
-def test_output_goes_to_stdout_and_stderr_and_the_exit_code_is_the_commands(cli, api):
+def test_exec_relays_stdout_stderr_and_the_exit_code(cli, api):
     api.shell = lambda heard: [b"\x01out\n", b"\x02err\n", ended(7)]
     result = cli("exec web-1 -c app -- sh -c exit")
     assert (result.exit_code, result.stdout, result.stderr) == (7, "out\n", "err\n")
@@ -34,7 +34,7 @@ def test_options_after_the_command_belong_to_it(cli, api):
 
 
 @pytest.mark.parametrize("what", ["pod/web-1", "deploy/web", "svc/web", "sts/web"])
-def test_a_pod_behind_another_object_is_taken(cli, api, what):
+def test_exec_resolves_a_workload_or_service_to_a_pod(cli, api, what):
     selector = {"app": "web"}
     for group, plural, spec_selector in (
         ("api/v1", "services", selector),
@@ -49,7 +49,7 @@ def test_a_pod_behind_another_object_is_taken(cli, api, what):
     assert (path, parse_qs(query)["container"]) == (EXEC, ["app"])
 
 
-def test_standard_input_is_passed_on_and_closed(cli, api, monkeypatch):
+def test_stdin_is_forwarded_and_closed(cli, api, monkeypatch):
     read, write = os.pipe()
     os.write(write, b"hello\n")
     os.close(write)
@@ -64,14 +64,14 @@ def test_standard_input_is_passed_on_and_closed(cli, api, monkeypatch):
     assert api.heard == [b"\x00hello\n", b"\xff\x00"]
 
 
-def test_a_refused_exec_says_why(cli, api):
+def test_rejected_exec_shows_the_server_error(cli, api):
     api.canned[("GET", EXEC)] = (404, status(404, "NotFound", 'pods "web-1" not found'))
     result = cli("exec web-1 -- true")
     assert result.exit_code == 3
     assert 'pods "web-1" not found' in result.stderr
 
 
-def test_a_server_that_goes_away_in_the_middle_is_an_error(cli, api):
+def test_connection_lost_during_exec_is_an_error(cli, api):
     def vanish(heard):
         raise ConnectionResetError
 

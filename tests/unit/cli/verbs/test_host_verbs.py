@@ -19,7 +19,7 @@ from tests.support.pki.identities import today
 __all__ = ["first"]  # fixtures
 
 
-def test_an_ipv6_address_stands_in_brackets_wherever_a_port_follows(tmp_path):
+def test_ipv6_address_is_bracketed_when_a_port_follows(tmp_path):
     file = tmp_path / "master.toml"
     init = ["master", "init", "--name", "m1", "--address", "fd00::1", "--data-dir", tmp_path / "m1", "--config", file]
     bare = run(*init, "--member", "m2=fd00::2:7443", home=tmp_path)
@@ -42,11 +42,11 @@ def test_an_ipv6_address_stands_in_brackets_wherever_a_port_follows(tmp_path):
         ("[fd00::1]:80", "[fd00::1]:80"),
     ],
 )
-def test_a_master_is_named_with_its_port_or_without(written, meant):
+def test_master_address_gets_the_default_port_if_it_has_none(written, meant):
     assert with_port(written, 7443) == meant
 
 
-def test_the_first_master_gets_ca_settings_kubeconfig_and_lines_for_the_others(first, tmp_path):
+def test_init_creates_the_ca_settings_kubeconfig_and_join_commands(first, tmp_path):
     file, said = first
     settings = config.load_master(file)
     assert settings.members == {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
@@ -57,7 +57,7 @@ def test_the_first_master_gets_ca_settings_kubeconfig_and_lines_for_the_others(f
     assert "--master --name m2" in said
 
 
-def test_a_master_that_was_set_up_is_not_set_up_again(first, tmp_path):
+def test_second_init_is_rejected(first, tmp_path):
     file, _ = first
     before = (tmp_path / "m1" / "pki" / "ca.key").read_bytes()
     result = run("master", "init", "--address", "127.0.0.1", "--data-dir", tmp_path / "m1", "--config", file)
@@ -66,14 +66,14 @@ def test_a_master_that_was_set_up_is_not_set_up_again(first, tmp_path):
     assert (tmp_path / "m1" / "pki" / "ca.key").read_bytes() == before
 
 
-def test_a_kubeconfig_for_a_viewer_names_every_master(first, tmp_path):
+def test_viewer_kubeconfig_lists_every_master(first, tmp_path):
     file, _ = first
     document = yaml.safe_load(ok("kubeconfig", "--viewer", "jo", "--config", file).stdout)
     cluster = document["clusters"][0]["cluster"]
     assert cluster["extensions"][0]["extension"]["servers"] == ["https://127.0.0.1:6443", "https://127.0.0.2:6443"]
 
 
-def test_a_kubeconfig_for_a_person_names_him_and_his_groups(first):
+def test_user_kubeconfig_has_the_user_name_and_groups(first):
     file, _ = first
     document = yaml.safe_load(
         ok("kubeconfig", "--user", "jo", "--group", "dev", "--group", "ops", "--config", file).stdout
@@ -101,7 +101,7 @@ def contexts_in(path):
     return document["current-context"], {each["name"] for each in document["contexts"]}
 
 
-def test_an_existing_output_file_is_refused_unless_it_is_overwritten(first, tmp_path):
+def test_existing_output_file_requires_force(first, tmp_path):
     file, _ = first
     out = tmp_path / "jo.yaml"
     out.touch()
@@ -129,7 +129,7 @@ def test_the_default_kubeconfig_is_merged_and_the_printed_command_switches(first
     assert contexts_in(own)[0] == "orchestr8"
 
 
-def test_master_init_adds_no_key_to_another_file_and_still_finishes(tmp_path):
+def test_init_finishes_without_adding_a_key_to_a_foreign_kubeconfig(tmp_path):
     theirs = tmp_path / "jo.yaml"
     theirs.write_text(THEIRS)
     words = ("master", "init", "--address", "10.0.0.1", "--data-dir", tmp_path / "m1", "--config", tmp_path / "m.toml")
@@ -138,7 +138,7 @@ def test_master_init_adds_no_key_to_another_file_and_still_finishes(tmp_path):
     assert "is not your default kubeconfig" in result.stderr and "Recovery key" in result.stdout
 
 
-def test_a_first_master_is_set_up_beside_other_clusters_and_other_settings(tmp_path, monkeypatch):
+def test_init_preserves_other_clusters_and_existing_settings(tmp_path, monkeypatch):
     a, b, settings = tmp_path / "a", tmp_path / "b", tmp_path / "master.toml"
     b.write_text(THEIRS)
     settings.write_text('[network]\ncluster_cidr = "10.80.0.0/16"  # as our routers know it\n')
@@ -156,14 +156,14 @@ def test_a_first_master_is_set_up_beside_other_clusters_and_other_settings(tmp_p
     assert servers == ["https://127.0.0.1:6443", "https://10.0.0.1:6443"]
 
 
-def test_a_token_for_a_master_that_is_not_listed_is_refused(first):
+def test_token_for_an_unlisted_master_is_rejected(first):
     file, _ = first
     result = run("token", "for-member", "m9", "--config", file)
     assert result.exit_code == 1
     assert "other masters: m2" in result.stderr
 
 
-def test_a_second_master_joins_with_the_printed_line_and_can_be_configured_from_it(first, tmp_path):
+def test_second_master_joins_with_the_printed_command(first, tmp_path):
     _, said = first
     token = next(word for word in said.split() if word.startswith("o8."))
     members = {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
@@ -200,13 +200,13 @@ def test_joining_a_cluster_with_another_ca_sends_nothing(first, tmp_path):
     assert "Nothing was sent" in result.stderr
 
 
-def test_half_a_token_is_refused_before_anything_is_dialled(tmp_path):
+def test_truncated_token_is_rejected_before_connecting(tmp_path):
     result = run("join", "127.0.0.1:1", "o8.abc", "--data-dir", tmp_path, "--own-address", "127.0.0.1")
     assert result.exit_code == 1
     assert "check that it was pasted completely" in result.stderr
 
 
-def test_install_places_units_that_call_this_program_and_uninstall_removes_them(tmp_path):
+def test_install_writes_units_for_this_program_and_uninstall_removes_them(tmp_path):
     ok("install", "--unit-dir", tmp_path)
     for unit in ("orchestr8-master.service", "orchestr8-worker.service"):
         text = (tmp_path / unit).read_text()
@@ -216,12 +216,12 @@ def test_install_places_units_that_call_this_program_and_uninstall_removes_them(
     assert list(tmp_path.glob("*.service")) == []
 
 
-def test_a_program_in_any_folder_is_one_word_of_its_unit():
+def test_program_path_is_quoted_in_the_unit_file():
     assert quote_for_unit("/opt/orchestr8/bin/orchestr8") == "/opt/orchestr8/bin/orchestr8"
     assert quote_for_unit('/opt/my "100%" $x\nExecStop=a') == r'"/opt/my \"100%%\" $$x\nExecStop=a"'
 
 
-def test_a_daemon_with_a_wrong_setting_ends_with_the_nearest_name(tmp_path):
+def test_unknown_setting_suggests_the_closest_name(tmp_path):
     file = tmp_path / "master.toml"
     file.write_text('[master]\nnme = "m1"\n')
     result = run("master", "--config", file)
@@ -229,7 +229,7 @@ def test_a_daemon_with_a_wrong_setting_ends_with_the_nearest_name(tmp_path):
     assert "did you mean name?" in result.stderr
 
 
-def test_a_worker_that_has_not_joined_says_how_to(tmp_path):
+def test_worker_that_has_not_joined_exits_with_a_clear_error(tmp_path):
     code = subprocess.run(
         [sys.executable, "-m", "orchestr8", "worker", "--name", "w1", "--data-dir", str(tmp_path)],
         capture_output=True,

@@ -41,7 +41,7 @@ def puts(api: Any) -> list[tuple[str, dict[str, list[str]], Any]]:
     return [(where.path, parse_qs(where.query), body) for where, body in uploads]
 
 
-def test_load_asks_how_much_a_node_has_and_sends_only_what_is_missing(cli, api, file):
+def test_load_sends_only_the_data_that_the_node_lacks(cli, api, file):
     ready(api, "w1", "w2")
     holding(api)
     parts = {IMAGE.digest: IMAGE.manifest, **IMAGE.blobs}
@@ -58,7 +58,7 @@ def test_load_asks_how_much_a_node_has_and_sends_only_what_is_missing(cli, api, 
     assert made["spec"]["blobs"][0] == {"digest": IMAGE.digest, "sizeBytes": len(IMAGE.manifest)}
 
 
-def test_another_image_of_this_name_goes_only_when_the_new_one_is_known(cli, api, file):
+def test_old_image_is_deleted_only_after_its_replacement_is_created(cli, api, file):
     ready(api, "w1")
     old = loaded("w1")
     old["metadata"] = {"name": "image-old"}
@@ -72,7 +72,7 @@ def test_another_image_of_this_name_goes_only_when_the_new_one_is_known(cli, api
     assert changes == [("POST", OBJECTS), ("DELETE", f"{OBJECTS}/image-old")]
 
 
-def test_a_name_that_an_earlier_release_stored_without_library_is_replaced_and_removed(cli, api, file):
+def test_legacy_name_without_library_is_replaced_and_removed(cli, api, file):
     ready(api, "w1")
     holding(api, {**loaded("w1", names=("docker.io/web:1",)), "metadata": {"name": "image-old"}})
     for digest in (IMAGE.digest, *IMAGE.blobs):
@@ -85,7 +85,7 @@ def test_a_name_that_an_earlier_release_stored_without_library_is_replaced_and_r
     assert [target for how, target, _ in api.requests if how == "DELETE"] == [f"{OBJECTS}/image-old"] * 2
 
 
-def test_the_same_image_under_other_names_is_changed_in_place(cli, api, file):
+def test_same_image_with_new_names_is_patched_in_place(cli, api, file):
     ready(api, "w1")
     holding(api, loaded("w1"))
     for digest in (IMAGE.digest, *IMAGE.blobs):
@@ -96,7 +96,7 @@ def test_the_same_image_under_other_names_is_changed_in_place(cli, api, file):
     assert change == {"spec": {"names": ["r.lab/other:2"], "source": "w1"}}
 
 
-def test_the_next_node_is_asked_when_one_does_not_take_it(cli, api, file):
+def test_load_fails_when_no_node_accepts_the_image(cli, api, file):
     ready(api, "w1")
     holding(api)
     refusal = {"kind": "Status", "reason": "ServiceUnavailable", "message": "node w1 is not connected", "code": 503}
@@ -106,20 +106,20 @@ def test_the_next_node_is_asked_when_one_does_not_take_it(cli, api, file):
     assert result.exit_code != 0 and "no node accepted the image: w1: node w1 is not connected" in result.output
 
 
-def test_a_file_without_a_name_wants_one(cli, api, tmp_path):
+def test_unnamed_archive_requires_a_name(cli, api, tmp_path):
     archives.oci(tmp_path / "a.tar", IMAGE, "")
     result = cli(f"image load {tmp_path / 'a.tar'}")
     assert result.exit_code != 0 and "--name" in result.output
 
 
-def test_list_says_how_many_nodes_have_it(cli, api):
+def test_list_shows_how_many_nodes_have_each_image(cli, api):
     ready(api, "w1", "w2", "w3")
     holding(api, loaded("w1", "w2"))
     row = cli.ok("image list").splitlines()[1].split()
     assert row[:3] == ["docker.io/library/web:1", NAME, "2/3"]
 
 
-def test_remove_takes_a_short_name_and_refuses_one_that_was_not_loaded(cli, api):
+def test_remove_accepts_a_short_name_and_rejects_an_unknown_image(cli, api):
     holding(api, loaded("w1"))
     api.canned[("DELETE", f"{OBJECTS}/{NAME}")] = (200, {})
     assert "docker.io/library/web:1 removed" in cli.ok("image remove web:1")
@@ -128,7 +128,7 @@ def test_remove_takes_a_short_name_and_refuses_one_that_was_not_loaded(cli, api)
     assert json.dumps(api.requests[-1][0]) == '"GET"', "nothing was deleted"
 
 
-def test_what_the_nodes_say_against_an_image_ends_the_wait(cli, api, file):
+def test_load_failure_on_a_node_stops_the_wait(cli, api, file):
     ready(api, "w1", "w2")
     holding(api)
     for digest in (IMAGE.digest, *IMAGE.blobs):

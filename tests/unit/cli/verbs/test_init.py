@@ -15,7 +15,7 @@ from orchestr8.cli.verbs.init import init
 from orchestr8.util.settings_sources import as_toml
 
 
-def test_what_is_set_already_holds(tmp_path: Path) -> None:
+def test_init_uses_existing_settings(tmp_path: Path) -> None:
     file, state = tmp_path / "master.toml", tmp_path / "state"
     file.write_text(f'[master]\ndata_dir = "{state}"\nrpc_port = 7500\n')
     arguments = [f"--config={file}", "--name=m1", "--address=10.0.0.1", f"--kubeconfig={tmp_path}/admin"]
@@ -25,7 +25,7 @@ def test_what_is_set_already_holds(tmp_path: Path) -> None:
     assert config.load_master(file).members == {"m1": "10.0.0.1:7500"}
 
 
-def test_a_run_that_failed_after_creating_the_ca_resumes_and_only_a_finished_one_is_refused(tmp_path: Path) -> None:
+def test_failed_init_resumes_and_a_finished_one_is_rejected(tmp_path: Path) -> None:
     file, pki, kubeconfig = tmp_path / "master.toml", tmp_path / "state" / "pki", tmp_path / "kube" / "admin"
     places = [f"--config={file}", f"--data-dir={pki.parent}", f"--kubeconfig={kubeconfig}"]
     kubeconfig.parent.write_text("a file where the directory should be")

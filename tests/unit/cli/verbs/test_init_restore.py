@@ -16,9 +16,7 @@ from orchestr8.config import load_worker
 from tests.support.backup import build
 
 
-def test_workers_find_a_master_at_an_address_that_is_new_to_them(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_printed_command_points_workers_at_the_new_master(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     state = build.state()
     contents = archive.Contents(ca_pem=b"", ca_key_pem=b"", members={}, network={})
     verified = archive.Verified(header=build.header(state), contents=contents, digest="", chunks=1, objects=state.count)

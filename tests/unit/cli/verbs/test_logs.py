@@ -24,7 +24,7 @@ async def typed(s, folder):
             yield lambda line: trio.to_thread.run_sync(partial(CliRunner().invoke, main, line.split(), env=around))
 
 
-async def test_logs_and_history_as_a_user_types_them(tmp_path):
+async def test_logs_and_usage_history_end_to_end(tmp_path):
     async with site() as s, typed(s, tmp_path) as cli:
         await s.start("a", "w2", "echo INFO a; echo ERROR a; serve")
         await s.start("b", "w1", "echo INFO b; serve")
@@ -61,7 +61,7 @@ async def test_logs_and_history_as_a_user_types_them(tmp_path):
         assert (await cli("top pods --since 25h")).exit_code == 2
 
 
-def test_logs_wait_for_a_pod_that_is_starting_and_not_for_one_that_has_ended(cli, monkeypatch):
+def test_logs_waits_for_a_starting_pod_only_with_a_timeout(cli, monkeypatch):
     path = "/api/v1/namespaces/default/pods/web"
     pod = {"kind": "Pod", "metadata": {"name": "web"}, "spec": {"nodeName": "w1", "containers": [{"name": "main"}]}}
     cli.api.put(path, {**pod, "status": {"phase": "Pending"}})
@@ -76,12 +76,12 @@ def test_logs_wait_for_a_pod_that_is_starting_and_not_for_one_that_has_ended(cli
     assert cli("logs web --pod-running-timeout 1h").stdout == "done\n"
 
 
-def test_an_older_master_is_named_when_it_cannot_search_or_remember(cli):
+def test_older_master_without_search_or_history_suggests_an_upgrade(cli):
     for line, path in (("logs web --deleted", "logs/namespaces/default"), ("top nodes --history", "usage/nodes")):
         cli.api.canned[("GET", f"/orchestr8/v1/{path}")] = (404, b"no such path")
         result = cli(line)
         assert (result.exit_code, "orchestr8 upgrade" in result.stderr) == (6, True), result.output
 
 
-def test_a_sparkline_tells_nothing_used_from_nothing_known():
+def test_sparkline_distinguishes_zero_from_missing_data():
     assert sparkline([None, 0, 1, 2]) == "·▁▅█"

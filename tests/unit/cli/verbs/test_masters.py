@@ -38,7 +38,7 @@ def posted(api):
 
 
 @pytest.mark.usefixtures("answered")
-def test_the_list_shows_role_lag_and_when_each_was_heard(cli):
+def test_list_shows_role_lag_and_last_contact(cli):
     result = cli("master list")
     assert [line.split() for line in result.stdout.splitlines()] == [
         ["MASTER", "ADDRESS", "ROLE", "BEHIND", "HEARD", "SEEN", "VERSION"],
@@ -64,14 +64,14 @@ def test_the_list_shows_role_lag_and_when_each_was_heard(cli):
     ],
 )
 @pytest.mark.usefixtures("answered")
-def test_a_change_is_one_request_and_one_line(cli, api, line, path, body, said):
+def test_each_change_sends_one_request_and_prints_the_result(cli, api, line, path, body, said):
     assert said in cli.ok(f"master {line}")
     assert posted(api) == [(path, body)]
 
 
 @pytest.mark.parametrize("flag", ["", " --learner"])
 @pytest.mark.usefixtures("answered")
-def test_adding_prints_the_line_for_the_new_host_with_a_token_for_it_alone(cli, api, flag):
+def test_add_prints_a_join_command_with_a_token_for_that_host(cli, api, flag):
     line = cli.ok(f"master add m4 10.0.0.4{flag}").strip()
     first, (_, secret) = posted(api)
     assert first == ("", {"name": "m4", "address": "10.0.0.4:7443", "held": bool(flag)})
@@ -92,7 +92,7 @@ def test_adding_prints_the_line_for_the_new_host_with_a_token_for_it_alone(cli, 
         (504, "Timeout", "the deadline passed before the change was confirmed: list the masters", 8),
     ],
 )
-def test_a_refusal_is_told_in_its_own_words_with_its_exit_code(cli, api, code, reason, message, exit_code):
+def test_server_error_is_shown_verbatim_with_its_exit_code(cli, api, code, reason, message, exit_code):
     api.canned[("POST", f"{PATH}/m4/remove")] = (code, status(code, reason, message))
     result = cli("master remove m4")
     assert (result.exit_code, message in result.stderr, result.stdout) == (exit_code, True, "")
@@ -107,13 +107,13 @@ def test_a_refusal_is_told_in_its_own_words_with_its_exit_code(cli, api, code, r
         ({"quorum": False, "answeredBy": "m3", "ageSeconds": 7000.0, "warnings": ["no quorum"]}, 6),
     ],
 )
-def test_status_tells_scripts_by_its_exit_code_when_asked_to(cli, api, answer, exit_code):
+def test_status_check_reports_health_in_its_exit_code(cli, api, answer, exit_code):
     api.canned[("GET", "/orchestr8/v1/status")] = (200, {"masters": [], **answer})
     assert cli("status").exit_code == 0
     assert cli("status --check").exit_code == exit_code
 
 
-def test_status_calls_a_cluster_damaged_whose_masters_hold_different_states(cli, api):
+def test_status_reports_diverged_masters_as_damaged(cli, api):
     alarm = "the state of m3 differs from the majority's"
     api.canned[("GET", "/orchestr8/v1/status")] = (200, {"masters": [], "quorum": True, "alarms": [alarm]})
     result = cli("status --check")

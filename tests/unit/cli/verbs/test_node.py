@@ -14,7 +14,7 @@ def put_node(api, *, ready: str) -> None:
     api.put(PATH, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "w1"}, "spec": spec, "status": status})
 
 
-def test_a_silent_node_is_fenced_and_unfenced_and_keeps_its_other_taints(cli, api):
+def test_fence_and_unfence_keep_other_taints(cli, api):
     put_node(api, ready="Unknown")
     assert "node w1 fenced" in cli("node fence w1").stdout
     assert api.objects[PATH]["spec"]["taints"] == [OTHER, TAINT]
@@ -24,7 +24,7 @@ def test_a_silent_node_is_fenced_and_unfenced_and_keeps_its_other_taints(cli, ap
     assert api.objects[PATH]["spec"]["taints"] == [OTHER]
 
 
-def test_a_node_that_answers_is_not_fenced(cli, api):
+def test_ready_node_cannot_be_fenced(cli, api):
     put_node(api, ready="True")
     result = cli("node fence w1")
     assert result.exit_code != 0

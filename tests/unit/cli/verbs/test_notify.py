@@ -7,7 +7,7 @@ from tests.support.cli import api_server
 PATH = "/orchestr8/v1/notifications"
 
 
-def test_a_password_comes_from_standard_input_and_the_cluster_is_meant_without_a_namespace(cli, api, monkeypatch):
+def test_add_reads_secrets_from_stdin_and_defaults_to_cluster_scope(cli, api, monkeypatch):
     sent = []
     monkeypatch.setattr(api, "answer", lambda method, target, body, *_: (sent.append((target, body)), (201, {}))[1])
     cli.ok("notify add ops smtps://mail --to a@x --to b@x --from c@x --username jo --password-file -", "s3cret\n")
@@ -17,7 +17,7 @@ def test_a_password_comes_from_standard_input_and_the_cluster_is_meant_without_a
     assert all(each in str(mail) for each in ("a@x,b@x", "s3cret")) and "https://chat/KEY" in str(hook)
 
 
-def test_refusals_say_what_to_do(cli, api):
+def test_errors_suggest_a_fix(cli, api):
     test = ("POST", f"{PATH}/kube-system/chat/test")
     for answer, words in (
         ((200, {"master": "m1", "error": "it answers with the status 404"}), "m1 could not send to channel chat: it"),

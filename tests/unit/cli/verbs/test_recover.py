@@ -78,7 +78,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
 BEFORE, AFTER = (0, ("m1", "m2", "m3"), True), (1, ("m1",), True)
 
 
-def test_it_says_what_this_copy_holds_what_may_be_lost_and_what_will_be(host: Host) -> None:
+def test_recover_explains_the_local_state_possible_loss_and_result(host: Host) -> None:
     said = host("--lost", "m2,m3").stdout
     for line in (
         "This host: master m1, epoch 0; voters: m1, m2, m3",
@@ -94,13 +94,15 @@ def test_it_says_what_this_copy_holds_what_may_be_lost_and_what_will_be(host: Ho
 
 
 @pytest.mark.parametrize(("words", "typed"), [(("--lost", "m3, m2"), None), (("--yes",), None), ((), "m2,m3\n")])
-def test_the_lost_are_named_typed_or_all_others(host: Host, words: tuple[str, ...], typed: str | None) -> None:
+def test_lost_masters_come_from_the_flag_the_prompt_or_yes(
+    host: Host, words: tuple[str, ...], typed: str | None
+) -> None:
     result = host(*words, typed=typed)
     assert result.exit_code == 0, result.output
     assert host.members() == AFTER
 
 
-def test_a_backup_of_what_was_here_is_made_first(host: Host) -> None:
+def test_previous_state_is_backed_up_first(host: Host) -> None:
     said = host("--yes").stdout
     (backup,) = (host.data / "backups").glob("*.o8b")
     assert f"backup of the previous state: {backup}" in said
@@ -115,7 +117,7 @@ def test_a_backup_of_what_was_here_is_made_first(host: Host) -> None:
         ((), "yes\n", 3, "there is no other master yes"),
     ],
 )
-def test_what_is_not_understood_changes_nothing(
+def test_invalid_list_of_lost_masters_changes_nothing(
     host: Host, words: tuple[str, ...], typed: str | None, code: int, reason: str
 ) -> None:
     result = host(*words, typed=typed)
@@ -123,7 +125,7 @@ def test_what_is_not_understood_changes_nothing(
     assert host.members() == BEFORE
 
 
-def test_it_is_refused_while_the_master_runs(host: Host) -> None:
+def test_recover_is_rejected_while_the_master_is_running(host: Host) -> None:
     with exclusive_state(host.data):
         result = host("--yes")
     assert result.exit_code == 2 and "systemctl stop orchestr8-master" in result.stderr
@@ -133,7 +135,7 @@ def test_it_is_refused_while_the_master_runs(host: Host) -> None:
     assert host.members() == BEFORE
 
 
-def test_a_lost_master_that_answers_is_not_lost(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reachable_lost_master_requires_force(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verb, "reachable_masters", lambda addresses: [name for name in addresses if name == "m3"])
     result = host("--yes")
     assert result.exit_code == 4 and "m3 (192.0.2.3:7443) is reachable" in result.stderr
@@ -141,7 +143,9 @@ def test_a_lost_master_that_answers_is_not_lost(host: Host, monkeypatch: pytest.
     assert host("--yes", "--force").exit_code == 0
 
 
-def test_a_replaced_master_refuses_until_its_record_is_deleted(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replaced_master_cannot_recover_until_its_record_is_deleted(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def record() -> None:
         async with DirectoryDisk(host.data / "raft") as disk:
             await save_replacement(disk, Replacement("m2", 1))
@@ -155,14 +159,14 @@ def test_a_replaced_master_refuses_until_its_record_is_deleted(host: Host, monke
     assert host("--yes").exit_code == 0
 
 
-def test_a_host_without_a_copy_is_told_so(host: Host) -> None:
+def test_host_without_a_log_is_an_error(host: Host) -> None:
     for file in (host.data / "raft").iterdir():
         file.unlink()
     result = host("--yes")
     assert result.exit_code == 2 and "contains no log" in result.stderr
 
 
-def test_a_backup_that_cannot_be_written_stops_it(host: Host) -> None:
+def test_failed_backup_aborts_the_recovery(host: Host) -> None:
     (host.data / "backups").write_text("in the way")
     result = host("--yes")
     assert result.exit_code == 1 and "nothing was changed" in result.stderr

@@ -42,13 +42,13 @@ class Item:
     text = "deployment.apps/web"
 
 
-def test_a_status_that_moves_is_looked_at_again() -> None:
+def test_concurrent_status_change_is_retried() -> None:
     api = Api(moves=3)
     _scale(Cluster(api), ChangeSender(None, "none"), Item(), 3, current=1)  # type: ignore[arg-type]
     assert api.replicas == 3
 
 
-def test_another_number_of_replicas_is_a_conflict() -> None:
+def test_concurrent_replica_change_is_a_conflict() -> None:
     api = Api(moves=1, then=2)
     with pytest.raises(Conflict, match="has 2 replicas, not 1"):
         _scale(Cluster(api), ChangeSender(None, "none"), Item(), 3, current=1)  # type: ignore[arg-type]

@@ -40,14 +40,14 @@ def lines(text: str) -> list[list[str]]:
     return [line.split() for line in text.splitlines()]
 
 
-def test_nodes_are_shown_beside_what_pods_may_have(cli, measured):
+def test_node_usage_is_shown_relative_to_allocatable(cli, measured):
     assert lines(cli.ok("top nodes")) == [
         ["NAME", "CPU", "CPU%", "MEMORY", "MEMORY%"],
         ["w1", "500m", "25%", "1024Mi", "25%"],
     ]
 
 
-def test_pods_are_the_sum_of_their_containers(cli, measured):
+def test_pod_usage_is_the_sum_of_its_containers(cli, measured):
     assert lines(cli.ok("top pods")) == [
         ["POD", "CPU", "MEMORY"],
         ["big", "101m", "210Mi"],
@@ -68,11 +68,11 @@ def test_containers_have_a_line_each(cli, measured):
     ]
 
 
-def test_a_node_is_described_with_what_is_asked_of_it_and_used(cli, measured):
+def test_describe_node_shows_current_usage(cli, measured):
     assert "Used now:   cpu 500m of 2000m (25%), memory 1024Mi of 4096Mi (25%)" in cli.ok("describe node w1")
 
 
-def test_nothing_measured_is_said(cli, measured, api):
+def test_missing_metrics_are_explained(cli, measured, api):
     api.canned[("GET", f"{METRICS}/nodes")] = (200, {"items": []})
     result = cli("top nodes")
     assert result.exit_code == 3 and "takes a few seconds" in result.output

@@ -50,14 +50,14 @@ def release(api, tmp_path, monkeypatch):
         ("Stopped", 1, "the upgrade from 1.0 to 2.0 has stopped: m1 is ill\n"),
     ],
 )
-def test_it_watches_to_the_end(cli, api, release, state, exit_code, words):
+def test_upgrade_waits_for_the_final_state(cli, api, release, state, exit_code, words):
     api.canned["GET", PATH] = answer(state)
     result = cli(f"upgrade {release}")
     assert result.exit_code == exit_code
     assert words in result.stdout + result.stderr
 
 
-def test_a_failure_that_doctor_finds_stops_it_unless_that_is_skipped(cli, api, release):
+def test_doctor_failure_blocks_the_upgrade_unless_skipped(cli, api, release):
     api.canned["POST", "/orchestr8/v1/doctor"] = failure("master m1")
     api.canned["GET", PATH] = answer("Done")
     refused = cli(f"upgrade {release}")
@@ -65,7 +65,7 @@ def test_a_failure_that_doctor_finds_stops_it_unless_that_is_skipped(cli, api, r
     assert cli(f"upgrade {release} --skip-doctor").exit_code == 0
 
 
-def test_obstacles_and_a_master_without_the_verb_are_refusals(cli, api, release):
+def test_obstacles_or_a_master_without_upgrade_support_abort_the_upgrade(cli, api, release):
     api.canned["POST", f"{PATH}/start"] = answer("Running", obstacles=["m1: too old", "w1: too full"])
     result = cli(f"upgrade {release}")
     assert (result.exit_code, result.stderr) == (4, "error: nothing was changed:\n  m1: too old\n  w1: too full\n")
@@ -78,7 +78,7 @@ def test_obstacles_and_a_master_without_the_verb_are_refusals(cli, api, release)
 @pytest.mark.parametrize(
     "words", ["f --rollback", "--resume --pause", "--dry-run", "--pause --dry-run", "f --timeout 5s", "f --timeout x"]
 )
-def test_options_that_do_not_go_together_are_refused(cli, words):
+def test_incompatible_options_are_rejected(cli, words):
     assert cli(f"upgrade {words}").exit_code == 2
 
 
@@ -104,7 +104,7 @@ def test_a_url_or_a_version_is_downloaded_and_removed_afterwards(releases, sourc
     assert not path.exists()
 
 
-def test_what_cannot_be_fetched_is_named(releases):
+def test_download_errors_name_the_cause(releases):
     for source, place, error, words in (
         ("3.0", releases, BadRelease, r"is version 2\.0\+g1, not 3\.0"),
         ("4.0", releases, Failure, r"/4\.0/orchestr8: 404"),

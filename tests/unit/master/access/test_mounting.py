@@ -41,7 +41,7 @@ def account(automount: bool | None) -> ServiceAccount:
     ],
 )
 @pytest.mark.conformance("Service account tokens auto mount optionally")
-async def test_a_token_is_mounted_unless_the_pod_its_account_or_the_cluster_says_no(
+async def test_token_is_mounted_unless_pod_account_or_cluster_opts_out(
     api: Api, of_pod: bool | None, of_account: bool | None, of_cluster: bool | None, mounted: bool
 ) -> None:
     api.store.put(account(of_account))
@@ -61,7 +61,7 @@ async def test_a_token_is_mounted_unless_the_pod_its_account_or_the_cluster_says
     assert warned == (not mounted and of_pod is None and of_account is None)
 
 
-async def test_a_replacement_of_a_pod_keeps_the_token_that_it_was_given(api: Api) -> None:
+async def test_replacing_a_pod_keeps_its_token_volume(api: Api) -> None:
     before = await api.made("POST", PODS, pod("p"))
     answer = await api.call("PUT", f"{PODS}/p", pod("p", containers=[{"name": "main", "image": "registry/main:2"}]))
     assert answer.status == 200, answer.value
@@ -70,7 +70,7 @@ async def test_a_replacement_of_a_pod_keeps_the_token_that_it_was_given(api: Api
     assert after["containers"][0]["volumeMounts"] == before["spec"]["containers"][0]["volumeMounts"]
 
 
-async def test_what_a_pod_has_at_that_place_already_stays(api: Api) -> None:
+async def test_existing_mount_at_the_token_path_is_kept(api: Api) -> None:
     api.store.put(account(True))
     container = {"name": "c", "image": "i", "volumeMounts": [{"name": "own", "mountPath": FOLDER}]}
     spec = (await api.made("POST", PODS, pod("p", containers=[container], volumes=[{"name": "own"}])))["spec"]
@@ -79,7 +79,7 @@ async def test_what_a_pod_has_at_that_place_already_stays(api: Api) -> None:
     assert not admitted.spec.volumes  # the pod has no container that could read the token
 
 
-async def test_a_node_gets_tokens_of_its_own_pods_alone(api: Api) -> None:
+async def test_node_gets_tokens_only_for_its_own_pods(api: Api) -> None:
     own = Pod(
         metadata=ObjectMeta(name="p", namespace="default", uid="uid-p"),
         spec=PodSpec(node_name="w1", service_account_name="web"),

@@ -39,7 +39,7 @@ def bound_to(kind: str, name: str, uid: str | None = None) -> TokenRequestSpec:
     return TokenRequestSpec(bound_object_ref=BoundObjectReference(kind=kind, name=name, uid=uid))
 
 
-def test_a_token_speaks_for_its_account_and_names_the_pod_it_is_bound_to():
+def test_token_identifies_its_account_and_bound_pod():
     verified = service_accounts.verify_token(
         Authorities(AUTHORITY), issued(bound_to("Pod", "web-1", "uid-pod")), view_of(*ALL), NOW
     )
@@ -57,7 +57,7 @@ def test_a_token_speaks_for_its_account_and_names_the_pod_it_is_bound_to():
 
 @pytest.mark.parametrize("kind, lost", [("", ACCOUNT), ("Pod", POD), ("Secret", SECRET), ("Node", NODE)])
 @pytest.mark.parametrize("comes_back", [False, True])
-def test_a_token_ends_with_what_it_is_bound_to_even_if_that_is_made_anew(kind, lost, comes_back):
+def test_token_is_invalid_once_its_bound_object_is_deleted_or_recreated(kind, lost, comes_back):
     token = issued(bound_to(kind, lost.metadata.name) if kind else PLAIN)
     others = [each for each in ALL if each is not lost]
     service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, lost), NOW)
@@ -66,7 +66,7 @@ def test_a_token_ends_with_what_it_is_bound_to_even_if_that_is_made_anew(kind, l
         service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, *anew), NOW)
 
 
-def test_a_pod_speaks_until_a_minute_after_its_time_is_up():
+def test_pod_token_expires_a_minute_after_the_deletion_timestamp():
     token = issued(bound_to("Pod", "web-1"))
     view = view_of(ACCOUNT, with_metadata(POD, deletion_timestamp=NOW))
     service_accounts.verify_token(Authorities(AUTHORITY), token, view, NOW + dt.timedelta(seconds=60))
@@ -74,7 +74,7 @@ def test_a_pod_speaks_until_a_minute_after_its_time_is_up():
         service_accounts.verify_token(Authorities(AUTHORITY), token, view, NOW + dt.timedelta(seconds=61))
 
 
-def test_a_token_is_good_only_for_its_audiences():
+def test_token_is_valid_only_for_its_audiences():
     token = issued(TokenRequestSpec(audiences=("vault", "other")))
     with pytest.raises(Unauthenticated, match="for vault, other, not for https://kubernetes"):
         service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*ALL), NOW)
@@ -83,7 +83,7 @@ def test_a_token_is_good_only_for_its_audiences():
     ).audiences == ("vault",)
 
 
-def test_a_token_of_a_person_still_speaks_for_him():
+def test_user_token_authenticates_the_user():
     token = bearer_tokens.sign(
         AUTHORITY, bearer_tokens.BearerToken("jo", ("orchestr8:viewers",)), NOW, dt.timedelta(hours=1)
     )
@@ -103,12 +103,12 @@ def test_a_token_of_a_person_still_speaks_for_him():
         (bound_to("Service", "web"), Invalid, "use Pod, Secret or Node"),
     ],
 )
-def test_what_no_token_is_given_for(spec, error, message):
+def test_invalid_token_requests_are_rejected(spec, error, message):
     with pytest.raises(error, match=message):
         issued(spec)
 
 
-def test_no_account_gets_a_token_of_anothers_pod():
+def test_token_cannot_be_bound_to_a_pod_of_another_account():
     other = ServiceAccount(metadata=ObjectMeta(name="api", namespace="prod", uid="uid-api"))
     with pytest.raises(Invalid, match='runs as "web"'):
         issued(bound_to("Pod", "web-1"), other)

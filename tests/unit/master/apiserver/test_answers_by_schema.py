@@ -47,7 +47,7 @@ async def checked(api: Api, method: str, path: str, body: Any = None, **how: Any
     [(CONFIG_MAPS, config_map(a="1")), (DEPLOYMENTS, deployment()), (PODS, pod()), (SERVICES, service())],
     ids=["configmaps", "deployments", "pods", "services"],
 )
-async def test_the_life_of_an_object_follows_its_schema(api: Api, collection: str, body: Any) -> None:
+async def test_crud_responses_conform_to_the_schema(api: Api, collection: str, body: Any) -> None:
     one = f"{collection}/{body['metadata']['name']}"
     label = {"metadata": {"labels": {"a": "b"}}}
     assert await checked(api, "GET", one) == 404

@@ -49,7 +49,7 @@ def managed(obj: Any) -> dict[str, Any]:
 # -- apply ---------------------------------------------------------------------------------------------------
 
 
-async def test_apply_creates_what_is_not_there(api: Api) -> None:
+async def test_apply_creates_a_missing_object(api: Api) -> None:
     dry = await apply(api, f"{CONFIG_MAPS}/c", config_map(a="1"), "fieldManager=me&dryRun=All")
     assert dry.status == 201 and (await api.call("GET", f"{CONFIG_MAPS}/c")).status == 404
     made = await apply(api, f"{CONFIG_MAPS}/c", config_map(a="1"))
@@ -66,12 +66,12 @@ async def test_apply_creates_what_is_not_there(api: Api) -> None:
     assert (await apply(api, f"{CONFIG_MAPS}/c", config_map(a="2"))).status == 200
 
 
-async def test_a_configuration_may_be_yaml_and_leave_the_name_to_the_url(api: Api) -> None:
+async def test_apply_accepts_yaml_and_takes_the_name_from_the_url(api: Api) -> None:
     made = await apply(api, f"{CONFIG_MAPS}/c", b"apiVersion: v1\nkind: ConfigMap\ndata: {a: x}\n")
     assert made.status == 201 and made.value["metadata"]["name"] == "c" and made.value["data"] == {"a": "x"}
 
 
-async def test_defaults_are_nobodys_but_a_field_applied_goes_back_to_them(api: Api) -> None:
+async def test_defaults_are_unowned_and_a_dropped_field_reverts_to_its_default(api: Api) -> None:
     body = deployment()
     body["spec"]["revisionHistoryLimit"] = 3
     made = await apply(api, f"{DEPLOYMENTS}/web", body)
@@ -85,7 +85,7 @@ async def test_defaults_are_nobodys_but_a_field_applied_goes_back_to_them(api: A
     assert (await apply(api, f"{DEPLOYMENTS}/web", body)).value["spec"]["revisionHistoryLimit"] == 10
 
 
-async def test_the_same_again_writes_nothing(api: Api) -> None:
+async def test_repeated_apply_writes_nothing(api: Api) -> None:
     body = pod(hostNetwork=False, nodeSelector={})
     body["metadata"]["creationTimestamp"] = None
     body["spec"]["containers"][0]["resources"] = {"limits": {"cpu": "0.5"}}
@@ -95,7 +95,7 @@ async def test_the_same_again_writes_nothing(api: Api) -> None:
     assert api.store.revision == before
 
 
-async def test_a_service_keeps_the_address_that_nobody_applied(api: Api) -> None:
+async def test_apply_keeps_the_allocated_cluster_ip_and_node_ports(api: Api) -> None:
     made = (await apply(api, f"{SERVICES}/web", service(type="NodePort"))).value
     again = (await apply(api, f"{SERVICES}/web", service(type="NodePort", selector={"a": "b"}))).value
     assert again["spec"]["clusterIP"] == made["spec"]["clusterIP"]
@@ -130,7 +130,7 @@ async def test_apply_to_status_and_scale(api: Api) -> None:
     assert (await apply(api, f"{DEPLOYMENTS}/none/status", status)).status == 404
 
 
-async def test_what_an_autoscaler_set_stays_when_the_applier_leaves_it_out(api: Api) -> None:
+async def test_autoscaled_replicas_survive_an_apply_that_omits_them(api: Api) -> None:
     await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=2))
     scale(api, 5)
     refused = await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=2))
@@ -146,7 +146,7 @@ async def test_what_an_autoscaler_set_stays_when_the_applier_leaves_it_out(api: 
     assert managed(left)["kube-controller-manager Update scale"] == {"f:spec": {"f:replicas": {}}}
 
 
-async def test_who_may_patch_but_not_create_does_not_create(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_apply_requires_create_permission_for_a_new_object(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     check = authorization.check
 
     def no_creating(identity: Identity, asked: Attributes, view: View) -> None:
@@ -173,7 +173,7 @@ async def test_who_may_patch_but_not_create_does_not_create(api: Api, monkeypatc
         ("fieldManager=me", [], 400, "must be an object"),
     ],
 )
-async def test_a_senseless_apply_is_refused(api: Api, query: str, body: Any, status: int, message: str) -> None:
+async def test_invalid_apply_request_is_rejected(api: Api, query: str, body: Any, status: int, message: str) -> None:
     before = api.store.revision
     refused = await apply(api, f"{CONFIG_MAPS}/c", body, query)
     assert refused.status == status and message in refused.value["message"]
@@ -195,7 +195,7 @@ async def test_updates_are_recorded_under_the_clients_name(api: Api) -> None:
     }
 
 
-async def test_what_the_cluster_adds_to_a_new_object_is_nobodys(api: Api) -> None:
+async def test_fields_set_by_admission_have_no_manager(api: Api) -> None:
     api.store.put(
         apply_defaults(
             StorageClass(
@@ -217,7 +217,7 @@ async def test_what_the_cluster_adds_to_a_new_object_is_nobodys(api: Api) -> Non
     assert "f:serviceAccountName" not in managed(running)["unknown Update"]["f:spec"]
 
 
-async def test_a_status_update_is_recorded_apart(api: Api) -> None:
+async def test_status_update_gets_its_own_managed_fields_entry(api: Api) -> None:
     await api.made("POST", f"{DEPLOYMENTS}?fieldManager=me", deployment())
     body = {"status": {"readyReplicas": 1}}
     changed = await api.made("PATCH", f"{DEPLOYMENTS}/web/status?fieldManager=me", body, content_type=MERGE)
@@ -235,7 +235,7 @@ async def test_managers_can_be_replaced_and_reset(api: Api) -> None:
     assert set(managed(taken.value)) == {"me Apply", "before-first-apply Update"}
 
 
-async def test_objects_of_controllers_cost_nothing(api: Api) -> None:
+async def test_update_adds_no_managed_fields_to_an_untracked_object(api: Api) -> None:
     stored: Any = codec.from_builtins(
         "ConfigMap", {**config_map(a="1"), "metadata": {"name": "c", "namespace": "default"}}
     )

@@ -39,7 +39,7 @@ EVERY_SOURCE = [
 ]
 
 
-async def test_what_v1_writes_is_the_same_object_in_v2_and_both_tell_their_own_version(api: Api) -> None:
+async def test_object_written_as_v1_is_readable_in_both_versions(api: Api) -> None:
     made = await api.made("POST", V1, OLD)
     assert (made["apiVersion"], made["spec"]) == ("autoscaling/v1", OLD["spec"])
     assert made["status"] == {"currentReplicas": 0, "desiredReplicas": 0}, "some clients refuse an answer without"
@@ -52,13 +52,13 @@ async def test_what_v1_writes_is_the_same_object_in_v2_and_both_tell_their_own_v
     assert [each["spec"] for each in gone["items"]] == [OLD["spec"]]
 
 
-async def test_without_a_percentage_it_is_80(api: Api) -> None:
+async def test_cpu_target_defaults_to_80_percent(api: Api) -> None:
     made = await api.made("POST", V1, {**OLD, "spec": {"scaleTargetRef": WEB, "maxReplicas": 5}})
     assert (made["spec"]["minReplicas"], made["spec"]["targetCPUUtilizationPercentage"]) == (1, 80)
 
 
 @pytest.mark.parametrize("how", ["merge-patch+json", "strategic-merge-patch+json", "PUT"])
-async def test_a_change_in_v1_keeps_what_v1_cannot_say(api: Api, how: str) -> None:
+async def test_v1_update_preserves_v2_only_fields(api: Api, how: str) -> None:
     spec = {"scaleTargetRef": WEB, "maxReplicas": 5, "metrics": [cpu(50), MEMORY], "behavior": CALM}
     await api.made("POST", V2, {"metadata": {"name": "web"}, "spec": spec})
     seen = await api.made("GET", f"{V1}/web")
@@ -76,7 +76,7 @@ async def test_a_change_in_v1_keeps_what_v1_cannot_say(api: Api, how: str) -> No
     assert as_v2["metadata"]["generation"] == 2
 
 
-async def test_v1_can_be_applied_by_the_server(api: Api) -> None:
+async def test_v1_supports_server_side_apply(api: Api) -> None:
     asked = f"{V1}/web?fieldManager=me"
     for percent in (60, 70):
         config = {**OLD, "spec": {**OLD["spec"], "targetCPUUtilizationPercentage": percent}}
@@ -85,7 +85,7 @@ async def test_v1_can_be_applied_by_the_server(api: Api) -> None:
     assert (await api.made("GET", f"{V2}/web"))["spec"]["metrics"] == [cpu(70)]
 
 
-async def test_what_is_wrong_is_named(api: Api) -> None:
+async def test_v1_errors_name_the_invalid_field(api: Api) -> None:
     wrong = {**OLD, "metadata": {"name": "web", "annotations": {METRICS: "[{"}}}
     refused = await api.call("POST", V1, wrong)
     assert refused.status == 400 and METRICS in refused.value["message"]
@@ -95,7 +95,7 @@ async def test_what_is_wrong_is_named(api: Api) -> None:
     assert strict.status == 400 and 'unknown field "spec.metrics"' in strict.value["message"]
 
 
-def test_every_measure_survives_the_annotations() -> None:
+def test_every_metric_type_round_trips_through_v1_annotations() -> None:
     condition = {"type": "AbleToScale", "status": "True"}
     measured = [{"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": 48}}}]
     v2 = {
@@ -115,7 +115,7 @@ def test_every_measure_survives_the_annotations() -> None:
     assert to_v2(v1) == v2
 
 
-def test_annotations_as_kubernetes_writes_them_are_read() -> None:
+def test_annotations_written_by_kubernetes_are_parsed() -> None:
     behavior = {"ScaleDown": {"StabilizationWindowSeconds": 60, "SelectPolicy": "Disabled"}}
     about = {"target": WEB, "metricName": "queue", "targetValue": "0", "averageValue": "3"}
     said = {BEHAVIOR: json.dumps(behavior), METRICS: json.dumps([{"type": "Object", "object": about}])}

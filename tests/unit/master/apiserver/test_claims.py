@@ -54,7 +54,7 @@ def at(port: int, *addresses: str, **spec: Any) -> dict[str, Any]:
         (at(80, "0.0.0.0"), "may not be unspecified"),
     ],
 )
-async def test_a_service_claims_nothing_of_hosts_and_masters(hosts: Api, wanted: dict[str, Any], why: str) -> None:
+async def test_service_cannot_claim_reserved_addresses_or_ports(hosts: Api, wanted: dict[str, Any], why: str) -> None:
     answer = await hosts.call("POST", SERVICES, wanted)
     assert answer.status in (403, 422) and why in answer.value["message"]
 
@@ -62,14 +62,14 @@ async def test_a_service_claims_nothing_of_hosts_and_masters(hosts: Api, wanted:
 @pytest.mark.parametrize(
     ("ranges", "defaults", "status"), [((), None, 201), ((), "hardened", 403), (("192.0.2.0/24",), "hardened", 201)]
 )
-async def test_without_ranges_the_defaults_decide(
+async def test_security_defaults_decide_when_no_external_ip_range_is_set(
     hosts: Api, ranges: tuple[str, ...], defaults: str | None, status: int
 ) -> None:
     allow(hosts, *ranges, defaults=defaults)
     assert (await hosts.call("POST", SERVICES, at(80, "192.0.2.1"))).status == status
 
 
-async def test_an_allowed_address_is_given_and_one_that_was_stored_before_stays_until_it_is_taken_out(
+async def test_existing_external_ips_survive_removal_of_their_range(
     hosts: Api,
 ) -> None:
     made = await hosts.made("POST", SERVICES, at(80, FREE, NODE))
@@ -84,7 +84,7 @@ async def test_an_allowed_address_is_given_and_one_that_was_stored_before_stays_
 
 
 @pytest.mark.parametrize(("port", "protocol"), [(22, "TCP"), (6443, "TCP"), (7443, "TCP"), (4789, "UDP")])
-async def test_a_pod_takes_no_port_of_the_host_itself(hosts: Api, port: int, protocol: str) -> None:
+async def test_pod_cannot_use_a_reserved_host_port(hosts: Api, port: int, protocol: str) -> None:
     ports = [{"containerPort": 80, "hostPort": port, "protocol": protocol}]
     wanted, template = pod(), deployment()
     for spec in (wanted["spec"], template["spec"]["template"]["spec"]):

@@ -29,7 +29,7 @@ def resources(path: str) -> dict[str, dict[str, Any]]:
 
 
 @pytest.mark.conformance("Confirm a server version")
-def test_the_version_is_one_that_clients_can_compare() -> None:
+def test_version_is_a_comparable_kubernetes_version() -> None:
     version = discovered("/version")
     assert (version["major"], version["minor"]) == ("1", "37")
     assert re.fullmatch(r"v1\.37\.\d+\+orchestr8[-.].+", version["gitVersion"])
@@ -54,14 +54,14 @@ def _group(name: str) -> dict[str, Any]:
 
 
 @pytest.mark.conformance("Discovery, confirm the groupVerion and a resourcefrom each apiGroup")
-def test_every_group_version_that_is_announced_answers_its_resources() -> None:
+def test_every_advertised_group_version_lists_its_resources() -> None:
     for group in discovered("/apis")["groups"]:
         for version in group["versions"]:
             listed = discovered(f"/apis/{version['groupVersion']}")
             assert (listed["kind"], listed["groupVersion"]) == ("APIResourceList", version["groupVersion"])
 
 
-def test_a_resource_tells_its_names_and_verbs() -> None:
+def test_resource_entry_has_names_and_verbs() -> None:
     pods = resources("/api/v1")["pods"]
     assert (pods["kind"], pods["singularName"], pods["namespaced"]) == ("Pod", "pod", True)
     assert (pods["shortNames"], pods["categories"]) == (["po"], ["all"])
@@ -75,7 +75,7 @@ def test_drain_finds_the_eviction_of_policy_v1() -> None:
     assert eviction["verbs"] == ["create"]
 
 
-def test_scale_is_of_autoscaling_and_binding_and_status_are_of_their_own_group() -> None:
+def test_scale_is_in_the_autoscaling_group_unlike_status_and_binding() -> None:
     scale = resources("/apis/apps/v1")["deployments/scale"]
     assert (scale["group"], scale["version"], scale["kind"]) == ("autoscaling", "v1", "Scale")
     assert "group" not in resources("/apis/apps/v1")["deployments/status"]
@@ -84,7 +84,7 @@ def test_scale_is_of_autoscaling_and_binding_and_status_are_of_their_own_group()
 
 @pytest.mark.conformance("Aggregated Discovery Endpoint Accept Headers")
 @pytest.mark.parametrize(("accept", "version"), [(AGGREGATED, "v2"), (AGGREGATED_BETA, "v2beta1")])
-def test_the_aggregated_documents_come_in_the_version_that_is_asked_for(accept: str, version: str) -> None:
+def test_aggregated_discovery_uses_the_requested_version(accept: str, version: str) -> None:
     answer = discover(get("/apis", accept=f"{accept},application/json"))
     assert answer is not None
     assert f"v={version};" in answer.content_type
@@ -100,12 +100,12 @@ def test_the_first_aggregated_version_wins() -> None:
     "accept",
     ["application/json", "*/*", "", "application/json;g=apidiscovery.k8s.io;v=v3;as=APIGroupDiscoveryList,*/*"],
 )
-def test_who_does_not_ask_for_an_aggregated_version_known_here_gets_plain_documents(accept: str) -> None:
+def test_plain_discovery_is_served_without_a_supported_aggregated_version(accept: str) -> None:
     assert discovered("/api", accept)["kind"] == "APIVersions"
 
 
 @pytest.mark.conformance("Aggregated Discovery Interface")
-def test_both_forms_tell_of_the_same_resources() -> None:
+def test_plain_and_aggregated_discovery_list_the_same_resources() -> None:
     for top, prefix in (("/api", "/api"), ("/apis", "/apis")):
         for group in discovered(top, AGGREGATED)["items"]:
             for version in group["versions"]:
@@ -142,17 +142,17 @@ def test_a_trailing_slash_changes_nothing(path: str) -> None:
         "/openapi",
     ],
 )
-def test_what_is_not_served_is_not_found(path: str) -> None:
+def test_unknown_group_or_version_is_not_found(path: str) -> None:
     with pytest.raises(NotFound):
         discover(get(path))
 
 
 @pytest.mark.parametrize("path", ["/", "/metrics", "/healthz", "/apis/apps/v1/deployments"])
-def test_other_paths_are_left_to_others(path: str) -> None:
+def test_non_discovery_paths_are_not_handled(path: str) -> None:
     assert discover(get(path)) is None
 
 
-def test_every_document_of_the_index_is_served_at_the_url_that_it_gives() -> None:
+def test_every_url_in_the_openapi_index_is_served() -> None:
     places = discovered("/openapi/v3")["paths"]
     assert {"api/v1", "apis/apps/v1"} <= places.keys()
     for place in places.values():
@@ -167,7 +167,7 @@ def test_patches_advertise_that_the_server_validates_fields() -> None:
     assert {"fieldValidation", "dryRun", "fieldManager"} <= {each["name"] for each in patch["parameters"]}
 
 
-def test_older_clients_learn_in_protobuf_that_the_server_checks_each_kind() -> None:
+def test_openapi_v2_protobuf_advertises_field_validation_for_each_kind() -> None:
     answer = discover(get("/openapi/v2", accept="application/com.github.proto-openapi.spec.v2@v1.0+protobuf"))
     assert answer is not None
     assert answer.content_type == "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"

@@ -54,7 +54,7 @@ async def store_as_the_release_did(api: Api, kind_name: str) -> tuple[str, dict[
     "kind",
     ["Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob", "ReplicationController", "PodTemplate"],
 )
-async def test_a_workload_that_is_replaced_or_labelled_keeps_its_templates(api: Api, kind: str) -> None:
+async def test_no_op_put_or_label_change_keeps_the_stored_template(api: Api, kind: str) -> None:
     path, manifest = await store_as_the_release_did(api, kind)
     before = await api.made("GET", path)
     replaced = await api.made("PUT", path, manifest)
@@ -63,7 +63,7 @@ async def test_a_workload_that_is_replaced_or_labelled_keeps_its_templates(api: 
         assert (after.get("spec"), after.get("template")) == (before.get("spec"), before.get("template"))
 
 
-async def test_a_template_that_really_changes_gets_the_present_defaults(api: Api) -> None:
+async def test_changed_template_gets_the_current_defaults(api: Api) -> None:
     path, manifest = await store_as_the_release_did(api, "StatefulSet")
     pod_spec(manifest)["containers"] = [{**CONTAINER, "image": "i:2"}]
     spec = pod_spec(await api.made("PUT", path, manifest))
@@ -75,7 +75,7 @@ async def test_a_pod_can_still_be_labelled(api: Api) -> None:
     await api.made("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
 
 
-async def test_a_new_pod_tolerates_an_unreachable_node_for_the_clusters_seconds(api: Api) -> None:
+async def test_new_pod_gets_the_configured_unreachable_toleration(api: Api) -> None:
     api.handler = ApiHandler(dataclasses.replace(api.deps, eviction_seconds=40))
     tolerations = (await api.made("POST", PODS, pod()))["spec"]["tolerations"]
     assert [(each["key"], each["tolerationSeconds"]) for each in tolerations] == [

@@ -35,7 +35,7 @@ async def test_a_patch_adds_a_container_with_its_defaults_and_nothing_else_chang
     assert changed["spec"]["containers"] == made["spec"]["containers"]
 
 
-async def test_a_put_adds_one_and_ignores_what_else_it_says(api: Api) -> None:
+async def test_put_adds_a_container_and_ignores_other_fields(api: Api) -> None:
     made = await api.made("POST", PODS, pod())
     body = {**made, "spec": {**made["spec"], "ephemeralContainers": [DEBUGGER], "nodeName": "elsewhere"}}
     name = made["metadata"]["name"]
@@ -46,13 +46,13 @@ async def test_a_put_adds_one_and_ignores_what_else_it_says(api: Api) -> None:
 
 
 @pytest.mark.conformance("Ephemeral Container, update ephemeral containers")
-async def test_a_second_one_joins_the_first(api: Api) -> None:
+async def test_second_ephemeral_container_is_added_to_the_first(api: Api) -> None:
     name = (await patched(api, DEBUGGER))["metadata"]["name"]
     changed = await added(api, name, {**DEBUGGER, "name": "other"})
     assert sorted(each["name"] for each in changed["spec"]["ephemeralContainers"]) == ["debugger", "other"]
 
 
-async def test_what_was_added_cannot_be_changed_or_taken_away(api: Api) -> None:
+async def test_ephemeral_containers_cannot_be_changed_or_removed(api: Api) -> None:
     changed = await patched(api, DEBUGGER)
     name = changed["metadata"]["name"]
     refused = await added(api, name, {**DEBUGGER, "image": "other:1"}, status=422)
@@ -62,7 +62,7 @@ async def test_what_was_added_cannot_be_changed_or_taken_away(api: Api) -> None:
     assert answer.status == 422 and "may not be removed" in answer.value["message"]
 
 
-async def test_the_pod_itself_is_not_the_place_to_add_one(api: Api) -> None:
+async def test_pod_update_cannot_add_an_ephemeral_container(api: Api) -> None:
     name = (await api.made("POST", PODS, pod()))["metadata"]["name"]
     body = {"spec": {"ephemeralContainers": [DEBUGGER]}}
     answer = await api.call("PATCH", f"{PODS}/{name}", body, content_type=STRATEGIC)
@@ -81,14 +81,14 @@ async def test_the_pod_itself_is_not_the_place_to_add_one(api: Api) -> None:
         ({"resources": {"limits": {"cpu": "1"}}}, "resources", "cannot be set"),
     ],
 )
-async def test_what_an_ephemeral_container_cannot_be_is_refused(
+async def test_invalid_ephemeral_container_is_rejected(
     api: Api, fields: dict[str, Any], field: str, message: str
 ) -> None:
     refused = await patched(api, {**DEBUGGER, **fields}, status=422)
     assert f"spec.ephemeralContainers[0].{field}" in refused["message"] and message in refused["message"]
 
 
-async def test_a_namespaces_security_holds_for_them_too(api: Api) -> None:
+async def test_pod_security_applies_to_ephemeral_containers(api: Api) -> None:
     name = (await api.made("POST", PODS, pod()))["metadata"]["name"]
     labels = {"pod-security.kubernetes.io/enforce": "baseline"}
     body = {"metadata": {"labels": labels}}

@@ -59,7 +59,7 @@ async def test_an_event_is_seen_in_both_groups(api: Api) -> None:
 
 
 @pytest.mark.conformance("New Event resource lifecycle, testing a single event")
-async def test_a_newer_event_is_found_patched_updated_and_deleted(api: Api) -> None:
+async def test_events_api_list_patch_update_and_delete(api: Api) -> None:
     made = await api.made("POST", NEWER, NEWER_FORM)
     everywhere = NEWER.replace("namespaces/default/", "")
     chosen = [everywhere, NEWER, f"{NEWER}?fieldSelector=reportingController=example.com/scaler"]
@@ -79,7 +79,7 @@ async def test_a_newer_event_is_found_patched_updated_and_deleted(api: Api) -> N
 
 
 @pytest.mark.conformance("New Event resource lifecycle, testing a list of events")
-async def test_a_collection_of_newer_events_is_deleted(api: Api) -> None:
+async def test_events_api_delete_collection(api: Api) -> None:
     for name, label in (("a", "mine"), ("b", "mine"), ("c", "other")):
         await api.made("POST", NEWER, {**NEWER_FORM, "metadata": {"name": name, "labels": {"set": label}}})
     mine = f"{NEWER}?labelSelector=set=mine"
@@ -88,13 +88,13 @@ async def test_a_collection_of_newer_events_is_deleted(api: Api) -> None:
     assert [each["metadata"]["name"] for each in (await api.made("GET", NEWER))["items"]] == ["c"]
 
 
-async def test_a_watch_tells_in_the_form_of_its_group(api: Api) -> None:
+async def test_watch_returns_events_in_the_requested_group(api: Api) -> None:
     await api.made("POST", CORE, OLDER_FORM)
     seen = await api.call("GET", f"{NEWER}?watch=1&timeoutSeconds=1")
     assert seen.value["type"] == "ADDED" and seen.value["object"]["note"] == "pulled"
 
 
-async def test_only_how_often_it_happened_may_change(api: Api) -> None:
+async def test_only_the_series_of_an_event_is_mutable(api: Api) -> None:
     await api.made("POST", NEWER, NEWER_FORM)
     series = {"series": {"count": 2, "lastObservedTime": "2026-01-02T03:05:05.000006Z"}}
     again = await api.made("PATCH", f"{NEWER}/new", series, content_type="application/merge-patch+json")
@@ -142,7 +142,7 @@ LONG_AGO = "2001-02-03T04:05:06.000000Z"
     ],
     ids=["newer", "core"],
 )
-async def test_an_event_about_the_past_is_kept_for_an_hour_too(
+async def test_event_with_an_old_timestamp_is_kept_for_the_full_ttl(
     autojump_clock: object, api: Api, path: str, body: Any
 ) -> None:
     made = await api.made("POST", path, body)

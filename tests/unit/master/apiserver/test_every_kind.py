@@ -111,7 +111,7 @@ conformance, param = pytest.mark.conformance, pytest.param
         param("StorageVersionMigration", marks=conformance("CRUD operations for storageversionmigrations")),
     ],
 )
-async def test_objects_are_made_found_watched_changed_and_removed(api: Api, kind: str) -> None:
+async def test_create_list_watch_update_and_delete(api: Api, kind: str) -> None:
     kind_info, path = by_name(kind), path_of(kind)
     served = await api.made("GET", f"/apis/{kind_info.api_version}" if kind_info.group else "/api/v1")
     (resource,) = (each for each in served["resources"] if each["name"] == kind_info.plural)
@@ -205,7 +205,7 @@ BALANCED_BY_VIP = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1", "ipMode": 
         ),
     ],
 )
-async def test_a_status_is_read_patched_and_replaced_apart(api: Api, kind: str, status: dict[str, Any]) -> None:
+async def test_status_subresource_supports_get_patch_and_put(api: Api, kind: str, status: dict[str, Any]) -> None:
     made = await api.made("POST", path_of(kind), example(kind))
     path = f"{path_of(kind)}/{made['metadata']['name']}/status"
     assert (await api.made("GET", path))["spec"] == made["spec"]
@@ -235,7 +235,7 @@ async def test_a_status_is_read_patched_and_replaced_apart(api: Api, kind: str, 
         param("StatefulSet", marks=conformance("StatefulSet resource Replica scaling")),
     ],
 )
-async def test_a_scale_is_read_replaced_and_patched(api: Api, kind: str) -> None:
+async def test_scale_subresource_supports_get_put_and_patch(api: Api, kind: str) -> None:
     made = await api.made("POST", path_of(kind), example(kind))
     path = f"{path_of(kind)}/{made['metadata']['name']}"
     scale = await api.made("GET", f"{path}/scale")
@@ -249,7 +249,7 @@ async def test_a_scale_is_read_replaced_and_patched(api: Api, kind: str) -> None
 @pytest.mark.conformance(
     "Namespace patching", "Namespace, apply finalizer to a namespace", "Namespace, apply update to a namespace"
 )
-async def test_a_namespace_is_patched_updated_and_held_by_a_finalizer(api: Api) -> None:
+async def test_namespace_supports_patch_update_and_finalize(api: Api) -> None:
     path = f"{path_of('Namespace')}/web"
     await api.made("POST", path_of("Namespace"), example("Namespace"))
     await api.made("PATCH", path, {"metadata": {"labels": {"patched": "yes"}}}, content_type=MERGE)
@@ -298,7 +298,9 @@ async def _write(api: Api, way: str, path: str, part: str, value: dict[str, Any]
         param("StorageVersionMigration", TIMED, marks=conformance("CRUD operations for storageversionmigrations")),
     ],
 )
-async def test_object_and_status_are_written_in_every_way(api: Api, kind: str, status: dict[str, Any] | None) -> None:
+async def test_object_and_status_support_put_and_every_patch_type(
+    api: Api, kind: str, status: dict[str, Any] | None
+) -> None:
     for way in WAYS:
         made = await api.made("POST", path_of(kind), example(kind))
         path = f"{path_of(kind)}/{made['metadata']['name']}"
@@ -314,7 +316,7 @@ async def test_object_and_status_are_written_in_every_way(api: Api, kind: str, s
 
 
 @pytest.mark.conformance("CSIInlineVolumes should support Pods with inline volumes")
-async def test_a_pod_with_inline_csi_volumes_is_taken_with_a_warning(api: Api) -> None:
+async def test_pod_with_inline_csi_volumes_is_accepted_with_a_warning(api: Api) -> None:
     body, path = example("Pod"), f"{path_of('Pod')}/web"
     sources = [{"driver": DRIVER}, {"driver": DRIVER, "fsType": "ext4", "readOnly": True}]
     body["spec"]["volumes"] += [{"name": f"csi-{index}", "csi": source} for index, source in enumerate(sources)]

@@ -36,7 +36,7 @@ def _leaving(api: Api) -> list[Pod]:
     return [each for each in api.store.view().list(Pod) if each.metadata.deletion_timestamp is not None]
 
 
-async def test_a_refused_eviction_names_the_budget_and_lets_kubectl_choose_when_to_ask_again(api: Api) -> None:
+async def test_blocked_eviction_names_the_budget_and_has_no_retry_after(api: Api) -> None:
     await _running(api, 2, minAvailable=2)
     answer = await api.call("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1", "kind": "Eviction"})
     assert (answer.status, answer.value["reason"]) == (429, "TooManyRequests")
@@ -49,7 +49,7 @@ async def test_a_refused_eviction_names_the_budget_and_lets_kubectl_choose_when_
 
 
 @pytest.mark.conformance("PodDisruptionBudget: block an eviction until the PDB is updated to allow it")
-async def test_a_refused_eviction_is_allowed_as_soon_as_the_budget_is_changed(api: Api) -> None:
+async def test_blocked_eviction_succeeds_once_the_budget_is_relaxed(api: Api) -> None:
     await _running(api, 3, minAvailable=3)
     asked = ("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1", "kind": "Eviction"})
     assert (await api.call(*asked)).status == 429
@@ -59,7 +59,7 @@ async def test_a_refused_eviction_is_allowed_as_soon_as_the_budget_is_changed(ap
     assert (await api.call(*asked)).status == 201
 
 
-async def test_an_eviction_writes_pod_and_budget_together_and_a_dry_run_neither(api: Api) -> None:
+async def test_eviction_updates_pod_and_budget_atomically_unless_dry_run(api: Api) -> None:
     await _running(api, 2, minAvailable=1)
     before = api.store.revision
     dry = {"apiVersion": "policy/v1", "kind": "Eviction", "deleteOptions": {"dryRun": ["All"]}}
@@ -78,7 +78,7 @@ async def test_an_eviction_writes_pod_and_budget_together_and_a_dry_run_neither(
     assert again.status == 201, "a pod that is leaving already costs nothing more"
 
 
-async def test_evictions_at_several_masters_at_once_spend_a_budget_exactly(api: Api) -> None:
+async def test_concurrent_evictions_on_several_masters_use_the_budget_exactly(api: Api) -> None:
     await _running(api, 9, minAvailable=5)
     masters = [ApiHandler(api.deps) for _ in range(3)]
     codes: list[int] = []
@@ -100,7 +100,9 @@ async def test_evictions_at_several_masters_at_once_spend_a_budget_exactly(api: 
     assert len(_leaving(api)) == 4
 
 
-async def test_a_slow_webhook_holds_up_no_other_eviction_and_a_budget_is_spent_once(api: Api, monkeypatch: Any) -> None:
+async def test_slow_webhook_neither_blocks_other_evictions_nor_overspends_the_budget(
+    api: Api, monkeypatch: Any
+) -> None:
     await _running(api, 3, minAvailable=2)
     asked, answered, codes = trio.Event(), trio.Event(), {}
     going = AdmissionChain.delete
@@ -127,7 +129,7 @@ async def test_a_slow_webhook_holds_up_no_other_eviction_and_a_budget_is_spent_o
     assert [pod.metadata.name for pod in _leaving(api)] == ["p1"]
 
 
-async def test_an_eviction_may_be_of_the_older_version(api: Api) -> None:
+async def test_v1beta1_eviction_is_accepted(api: Api) -> None:
     await _running(api, 1, minAvailable=0)
     await api.made("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1beta1", "kind": "Eviction"})
     assert len(_leaving(api)) == 1

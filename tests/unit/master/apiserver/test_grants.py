@@ -119,7 +119,7 @@ def naively_allowed(objects: list[Any], who: Identity, asked: Attributes) -> boo
 
 @settings(max_examples=100, deadline=None)
 @given(OBJECTS, IDENTITY, st.lists(ASKED, min_size=1, max_size=8))
-def test_what_is_allowed_is_what_a_walk_over_all_bindings_allows(
+def test_index_agrees_with_a_scan_of_all_bindings(
     objects: list[Any], who: Identity, questions: list[Attributes]
 ) -> None:
     view = state_with(*objects).view()
@@ -142,7 +142,7 @@ def put(obj: Any) -> Put:
 VERA, LIST = Identity("vera"), Attributes("list", resource="pods")
 
 
-def test_rights_come_and_go_with_their_binding() -> None:
+def test_permissions_follow_binding_changes() -> None:
     state = state_with()
     assert not is_allowed(VERA, LIST, state.view())
     for obj, expected in ((binding("view"), True), (binding("view", "tom"), False), (binding("view"), True)):
@@ -152,7 +152,7 @@ def test_rights_come_and_go_with_their_binding() -> None:
     assert not is_allowed(VERA, LIST, state.view())
 
 
-def test_bindings_are_walked_over_only_after_a_change_of_them(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_index_is_not_rebuilt_for_unrelated_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     looked = []
     by_subject = authorization._by_subject
     monkeypatch.setattr(authorization, "_by_subject", lambda view: looked.append(1) or by_subject(view))
@@ -163,12 +163,12 @@ def test_bindings_are_walked_over_only_after_a_change_of_them(monkeypatch: pytes
     assert len(looked) == 1
 
 
-def test_whoever_has_all_rights_by_a_binding_is_an_administrator() -> None:
+def test_user_bound_to_cluster_admin_is_an_administrator() -> None:
     assert is_admin(Identity("root", ("system:masters",)), state_with().view())
     assert is_admin(VERA, state_with(binding("cluster-admin")).view())
     assert not is_admin(VERA, state_with(binding("admin")).view())
 
 
-def test_a_refusal_tells_of_bindings_whose_role_is_not_there() -> None:
+def test_denial_lists_bindings_with_a_missing_role() -> None:
     message = denial_message(VERA, LIST, state_with(binding("veiw")).view())
     assert message.endswith('; these bindings refer to a missing role: ClusterRoleBinding "b" of ClusterRole "veiw"')

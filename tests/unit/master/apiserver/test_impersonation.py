@@ -24,7 +24,7 @@ HEADERS = {
 }
 
 
-def test_user_groups_uid_and_extras_are_taken_over() -> None:
+def test_user_groups_uid_and_extras_are_impersonated() -> None:
     identity = impersonate(ROOT, HEADERS, state_with().view())
     groups = ("cn=dev, ou=people", "ops", "system:authenticated")
     assert identity == Identity("vera", groups, "7", {"example.com/team": ("a", "b")})
@@ -41,7 +41,7 @@ def test_user_groups_uid_and_extras_are_taken_over() -> None:
         ),
     ],
 )
-def test_some_users_are_in_groups_by_their_name(user: str, groups: tuple[str, ...]) -> None:
+def test_anonymous_and_service_accounts_get_implicit_groups(user: str, groups: tuple[str, ...]) -> None:
     assert impersonate(ROOT, {"impersonate-user": user}, state_with().view()).groups == groups
 
 
@@ -50,7 +50,7 @@ def test_groups_need_a_user() -> None:
         impersonate(ROOT, {"impersonate-group": "system:masters"}, state_with().view())
 
 
-async def test_each_thing_that_is_taken_over_needs_the_right_to_it(api: Api) -> None:
+async def test_each_impersonated_attribute_requires_permission(api: Api) -> None:
     def rule(group: str, resource: str, name: str) -> dict[str, Any]:
         return {"verbs": ["impersonate"], "apiGroups": [group], "resources": [resource], "resourceNames": [name]}
 
@@ -75,7 +75,7 @@ async def test_each_thing_that_is_taken_over_needs_the_right_to_it(api: Api) -> 
         await api.made("DELETE", f"{CLUSTER_ROLES}/tom")
 
 
-async def test_a_request_is_judged_and_answered_as_him(api: Api) -> None:
+async def test_request_is_authorized_as_the_impersonated_user(api: Api) -> None:
     await api.made("POST", BINDINGS, binding("vera", "edit", "vera"))
     vera, account = {"impersonate_user": "vera"}, {"impersonate_user": "system:serviceaccount:default:web"}
     assert (await api.call("GET", PODS, **vera)).status == 200
@@ -89,7 +89,7 @@ async def test_a_request_is_judged_and_answered_as_him(api: Api) -> None:
 
 
 @pytest.mark.conformance("SubjectReview, API Operations")
-async def test_reviews_of_an_account_say_what_its_requests_meet(api: Api) -> None:
+async def test_access_reviews_agree_with_real_requests(api: Api) -> None:
     user, rbac = "system:serviceaccount:default:web", "rbac.authorization.k8s.io"
     wanted = {"verb": "list", "resource": "configmaps", "namespace": "default"}
     reviews = "/apis/authorization.k8s.io/v1/{}subjectaccessreviews"

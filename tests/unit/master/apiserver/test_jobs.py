@@ -22,7 +22,7 @@ def job(**spec: Any) -> dict[str, Any]:
     }
 
 
-async def test_a_job_is_selected_by_its_uid_and_can_be_replaced_by_its_own_manifest(api: Api) -> None:
+async def test_job_selector_uses_its_uid_and_survives_put(api: Api) -> None:
     made = await api.made("POST", JOBS, job())
     assert made["spec"]["selector"]["matchLabels"] == {UID_LABEL: made["metadata"]["uid"]}
     assert made["spec"]["template"]["metadata"]["labels"][UID_LABEL] == made["metadata"]["uid"]
@@ -33,7 +33,7 @@ async def test_a_job_is_selected_by_its_uid_and_can_be_replaced_by_its_own_manif
     assert refused.status == 422 and refused.value["details"]["causes"][0]["field"] == "spec.completions"
 
 
-async def test_jobs_are_found_by_how_many_pods_succeeded(api: Api) -> None:
+async def test_jobs_support_the_status_successful_field_selector(api: Api) -> None:
     await api.made("POST", JOBS, job())
     await api.made("PUT", f"{JOBS}/sum/status", {**job(), "status": {"succeeded": 1}})
     for number, count in ((0, 0), (1, 1)):
@@ -41,7 +41,7 @@ async def test_jobs_are_found_by_how_many_pods_succeeded(api: Api) -> None:
         assert len(listed["items"]) == count
 
 
-async def test_a_cron_job_is_warned_of_pods_that_its_namespace_will_not_take(api: Api) -> None:
+async def test_cron_job_template_gets_a_pod_security_warning(api: Api) -> None:
     labels = {"pod-security.kubernetes.io/warn": "baseline"}
     namespace = {"metadata": {"labels": labels}}
     await api.made("PATCH", "/api/v1/namespaces/default", namespace, content_type="application/merge-patch+json")

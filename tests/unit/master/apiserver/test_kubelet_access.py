@@ -25,12 +25,12 @@ MASTER, OWN = "10.0.0.1", "10.0.0.9"
         ("m1", "127.0.0.1", (OWN, MASTER, "m1")),
     ],
 )
-def test_a_node_serves_only_under_what_is_its_own(name: str, source: str, names: tuple[str, ...]) -> None:
+def test_serving_certificate_has_only_the_nodes_own_names(name: str, source: str, names: tuple[str, ...]) -> None:
     claimed = tuple(NodeAddress(type="InternalIP", address=each) for each in (OWN, MASTER))
     node = Node(metadata=ObjectMeta(name=name), status=NodeStatus(addresses=claimed))
     assert server_names(node, source, {"m1", MASTER}) == names
 
 
-def test_the_certificate_opens_no_connection() -> None:
+def test_serving_certificate_is_not_a_client_certificate() -> None:
     subject, now = certificates.kubelet_server("w1", (OWN,)), dt.datetime.now(dt.UTC)
     assert not certificates.read(certificates.issue(AUTHORITY, ca.new_key().public_key(), subject, now)).for_clients

@@ -59,7 +59,7 @@ async def test_nodes_that_were_measured_are_listed(measured: Api) -> None:
         ("/nodes?labelSelector=zone%3Dw1", ["w1"]),
     ],
 )
-async def test_lists_are_cut_by_namespace_and_selector(measured: Api, path: str, names: list[str]) -> None:
+async def test_lists_are_filtered_by_namespace_and_selector(measured: Api, path: str, names: list[str]) -> None:
     listed = (await measured.call("GET", ROOT + path)).value
     assert [each["metadata"]["name"] for each in listed["items"]] == names
 
@@ -71,18 +71,18 @@ async def test_one_pod_shows_its_containers(measured: Api) -> None:
 
 
 @pytest.mark.parametrize("path", ["/nodes/w2", "/nodes/none", "/namespaces/default/pods/none"])
-async def test_what_was_not_measured_is_not_found(measured: Api, path: str) -> None:
+async def test_object_without_metrics_is_not_found(measured: Api, path: str) -> None:
     assert (await measured.call("GET", ROOT + path)).status == 404
 
 
-async def test_viewers_may_look_and_nobody_may_write(measured: Api) -> None:
+async def test_metrics_are_read_only_and_open_to_viewers(measured: Api) -> None:
     viewer = ClientCertificate("vera", ("orchestr8:viewers",))
     assert (await measured.call("GET", f"{ROOT}/nodes", who=viewer)).status == 200
     assert (await measured.call("GET", f"{ROOT}/pods", who=ClientCertificate("sam", ()))).status == 403
     assert (await measured.call("POST", f"{ROOT}/nodes", {})).status == 405
 
 
-async def test_clients_discover_it(measured: Api) -> None:
+async def test_metrics_api_appears_in_discovery(measured: Api) -> None:
     group = (await measured.call("GET", "/apis/metrics.k8s.io")).value
     assert group["preferredVersion"]["groupVersion"] == "metrics.k8s.io/v1beta1"
     resources = (await measured.call("GET", ROOT)).value["resources"]

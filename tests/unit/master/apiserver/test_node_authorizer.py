@@ -76,7 +76,7 @@ async def api(api: Api) -> Api:
         ("GET", VOLUMES + "/{}-volume"),
     ],
 )
-async def test_what_is_its_own_and_not_others(api: Api, method: str, path: str) -> None:
+async def test_node_can_access_only_its_own_pods_and_their_objects(api: Api, method: str, path: str) -> None:
     body = {"status": {"phase": "Running"}} if method == "PATCH" else None
     theirs = await api.call(method, path.format("theirs"), body, who=NODE, content_type=MERGE)
     assert theirs.status == 403
@@ -94,12 +94,12 @@ async def test_what_is_its_own_and_not_others(api: Api, method: str, path: str) 
         ("DELETE", LEASES + "/{}", None),
     ],
 )
-async def test_its_own_node_and_lease_and_not_others(api: Api, method: str, path: str, body: Any) -> None:
+async def test_node_can_access_only_its_own_node_and_lease(api: Api, method: str, path: str, body: Any) -> None:
     for name, status in (("w2", 403), ("w1", 200)):
         assert (await api.call(method, path.format(name), body, who=NODE, content_type=MERGE)).status == status
 
 
-async def test_it_makes_its_own_node_and_lease_and_no_others(api: Api) -> None:
+async def test_node_can_create_only_its_own_node_and_lease(api: Api) -> None:
     for path, made in ((NODES, node), (LEASES, lease)):
         await api.made("DELETE", f"{path}/w1")
         for name, status in (("w3", 403), ("w1", 201)):
@@ -115,7 +115,7 @@ RESERVED = (
 
 
 @pytest.mark.parametrize("label", RESERVED)
-async def test_labels_that_people_place_pods_by_are_not_its_to_write(api: Api, label: str) -> None:
+async def test_node_cannot_change_reserved_labels(api: Api, label: str) -> None:
     path = f"{NODES}/w1"
     give, take = {"metadata": {"labels": {label: "x"}}}, {"metadata": {"labels": {label: None}}}
     refused = await api.call("PATCH", path, give, who=NODE, content_type=MERGE)
@@ -128,25 +128,25 @@ async def test_labels_that_people_place_pods_by_are_not_its_to_write(api: Api, l
 
 
 @pytest.mark.parametrize("spec", [{"unschedulable": True, "taints": []}, {"taints": []}, {"podCIDR": "10.70.0.0/16"}])
-async def test_neither_is_its_spec(api: Api, spec: dict[str, Any]) -> None:
+async def test_node_cannot_change_its_taints_or_pod_cidr(api: Api, spec: dict[str, Any]) -> None:
     taint = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
     await api.made("PATCH", f"{NODES}/w1", taint, content_type=MERGE)
     assert (await api.call("PATCH", f"{NODES}/w1", {"spec": spec}, who=NODE, content_type=MERGE)).status == 403
 
 
-async def test_it_may_cordon_itself_but_not_take_a_cordon_away(api: Api) -> None:
+async def test_node_can_cordon_but_not_uncordon_itself(api: Api) -> None:
     for name, cordon, status in (("w2", True, 403), ("w1", True, 200), ("w1", None, 403), ("w1", False, 403)):
         change = {"spec": {"unschedulable": cordon}}
         assert (await api.call("PATCH", f"{NODES}/{name}", change, who=NODE, content_type=MERGE)).status == status
 
 
-async def test_lists_of_its_own_pods_only(api: Api) -> None:
+async def test_node_can_list_only_its_own_pods(api: Api) -> None:
     assert (await api.call("GET", "/api/v1/pods?fieldSelector=spec.nodeName=w1", who=NODE)).status == 200
     for query in ("", "?fieldSelector=spec.nodeName=w2", "?fieldSelector=spec.nodeName!=w1"):
         assert (await api.call("GET", f"/api/v1/pods{query}", who=NODE)).status == 403
 
 
-async def test_it_evicts_its_own_pods_only(api: Api) -> None:
+async def test_node_can_evict_only_its_own_pods(api: Api) -> None:
     for name, status in (("theirs", 403), ("mine", 201)):
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
         assert (await api.call("POST", f"{PODS}/{name}/eviction", eviction, who=NODE)).status == status
@@ -169,16 +169,16 @@ async def test_it_evicts_its_own_pods_only(api: Api) -> None:
         ("POST", LEASES.replace("kube-node-lease", "default")),
     ],
 )
-async def test_nothing_else(api: Api, method: str, path: str) -> None:
+async def test_other_node_requests_are_forbidden(api: Api, method: str, path: str) -> None:
     assert (await api.call(method, path, {}, who=NODE, content_type=MERGE)).status == 403
 
 
 @pytest.mark.parametrize(
     "path", ["/api/v1/services", "/apis/discovery.k8s.io/v1/endpointslices", NODES, "/api/v1/endpoints"]
 )
-async def test_what_the_network_needs(api: Api, path: str) -> None:
+async def test_node_can_list_services_endpoints_and_nodes(api: Api, path: str) -> None:
     assert (await api.call("GET", path, who=NODE)).status == 200
 
 
-async def test_a_node_without_the_group_is_a_stranger(api: Api) -> None:
+async def test_node_name_without_the_nodes_group_is_forbidden(api: Api) -> None:
     assert (await api.call("GET", f"{PODS}/mine", who=ClientCertificate("system:node:w1"))).status == 403

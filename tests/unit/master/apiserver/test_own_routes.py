@@ -19,7 +19,7 @@ async def _answer(_deps, call):
     return Response(body=b"{}")
 
 
-async def test_a_route_has_the_rights_of_its_caller(api):
+async def test_route_runs_with_the_permissions_of_its_caller(api):
     verifier = {"nothing": Identity("ann")}.get
     api.handler = ApiHandler(dataclasses.replace(api.deps, routes={"trial": _answer}, verifier=verifier))
 

@@ -80,16 +80,16 @@ async def trouble(seed: int) -> str:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS), ids=lambda seed: f"seed-{seed}")
-async def test_no_request_finds_a_bug(seed: int) -> None:
+async def test_random_requests_cause_no_errors_or_schema_mismatches(seed: int) -> None:
     assert await trouble(seed) == ""
 
 
-async def test_a_bug_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fuzzer_detects_an_injected_bug(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(selectors, "parse_labels", lambda text: {}[text])
     assert "found a bug" in await trouble(0)
 
 
-async def test_an_answer_that_is_not_as_published_is_found() -> None:
+async def test_fuzzer_detects_a_schema_mismatch() -> None:
     api = Api()
     requests = Requests(api, random.Random(0))
     await requests.learn()

@@ -145,7 +145,7 @@ async def test_only_the_stored_invalid_value_is_tolerated(api: Api, released: di
     assert await refused_fields({"hostname": "Not Valid"}) == ["spec.template.spec.hostname"]
 
 
-async def test_a_job_with_an_empty_selector_can_be_suspended_but_not_reselected(
+async def test_job_with_an_empty_selector_can_be_suspended_but_keeps_its_selector(
     api: Api, released: dict[str, Any]
 ) -> None:
     path = store(api, released["empty selector"])

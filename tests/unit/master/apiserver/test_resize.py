@@ -22,7 +22,7 @@ async def patched(api: Api, change: dict[str, Any]) -> Any:
     return await api.call("PATCH", f"{PODS}/p/resize", body, content_type=STRATEGIC)
 
 
-async def test_cpu_and_memory_of_a_container_change_and_the_generation_grows(api: Api) -> None:
+async def test_resize_changes_resources_and_increments_the_generation(api: Api) -> None:
     await api.call("POST", PODS, pod("p", containers=[container()]))
     answer = await patched(api, {"resources": {"requests": {"cpu": "200m"}}})
     assert answer.status == 200, answer.value
@@ -32,7 +32,7 @@ async def test_cpu_and_memory_of_a_container_change_and_the_generation_grows(api
 
 
 @pytest.mark.conformance("In-place Pod Resize, read and replace endpoints")
-async def test_a_whole_pod_may_be_put_and_is_then_the_same_at_both_places(api: Api) -> None:
+async def test_put_to_resize_updates_the_pod(api: Api) -> None:
     made = await api.made("POST", PODS, pod("p", containers=[container()]))
     made["spec"]["containers"][0]["resources"]["requests"] = {"cpu": "200m", "memory": "64Mi"}
     await api.made("PUT", f"{PODS}/p/resize", made)
@@ -41,7 +41,7 @@ async def test_a_whole_pod_may_be_put_and_is_then_the_same_at_both_places(api: A
     assert resized == await api.made("GET", f"{PODS}/p")
 
 
-async def test_what_the_pod_asks_for_as_a_whole_changes_too_but_stays(api: Api) -> None:
+async def test_pod_level_resources_can_be_resized_but_not_removed(api: Api) -> None:
     await api.made("POST", PODS, pod("p", containers=[container()], resources={"requests": {"cpu": "200m"}}))
     asked = f"{PODS}/p/resize"
     more = await api.made("PATCH", asked, {"spec": {"resources": {"requests": {"cpu": "1"}}}}, content_type=STRATEGIC)
@@ -54,13 +54,13 @@ async def test_what_the_pod_asks_for_as_a_whole_changes_too_but_stays(api: Api) 
         assert refused.status == 422 and message in refused.value["message"]
 
 
-async def test_other_fields_of_the_body_are_left_as_they_were(api: Api) -> None:
+async def test_resize_ignores_other_fields(api: Api) -> None:
     await api.call("POST", PODS, pod("p", containers=[container()]))
     answer = await patched(api, {"image": "registry/main:2", "resources": {"requests": {"cpu": "1"}}})
     assert answer.value["spec"]["containers"][0]["image"] == "registry/main:1"
 
 
-async def test_the_pod_itself_still_takes_no_other_resources(api: Api) -> None:
+async def test_regular_pod_update_cannot_change_resources(api: Api) -> None:
     await api.call("POST", PODS, pod("p", containers=[container()]))
     body = {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": "1"}}}]}}
     assert (await api.call("PATCH", f"{PODS}/p", body, content_type=STRATEGIC)).status == 422
@@ -76,7 +76,7 @@ async def test_the_pod_itself_still_takes_no_other_resources(api: Api) -> None:
         ({"resizePolicy": [{"resourceName": "cpu", "restartPolicy": "Now"}]}, "Unsupported value"),
     ],
 )
-async def test_changes_that_cannot_be_made_are_refused(api: Api, change: dict[str, Any], message: str) -> None:
+async def test_invalid_resize_is_rejected(api: Api, change: dict[str, Any], message: str) -> None:
     await api.call("POST", PODS, pod("p", containers=[container()]))
     answer = await patched(api, change)
     assert answer.status == 422 and message in answer.value["message"]
@@ -90,7 +90,7 @@ async def test_changes_that_cannot_be_made_are_refused(api: Api, change: dict[st
         ({"limits": SIZE, "requests": {"cpu": "50m"}}, {**SIZE, "cpu": "50m"}, "Burstable"),
     ],
 )
-async def test_resources_of_a_pod_as_a_whole_are_filled_in_and_decide_on_its_class(
+async def test_pod_level_resources_are_defaulted_and_set_the_qos_class(
     api: Api, resources: Any, requests: Any, qos: str
 ) -> None:
     made = await api.made("POST", PODS, pod(resources=resources))

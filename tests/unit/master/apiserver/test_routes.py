@@ -31,7 +31,7 @@ from tests.support.apiserver.samples import CONFIG_MAPS, PODS
         ("/apis/apps/v1/namespaces/a/deployments/b/scale", "Deployment", "a", "b", "scale"),
     ],
 )
-def test_a_path_names_its_target(path: str, kind: str, namespace: str, name: str, subresource: str) -> None:
+def test_path_resolves_to_a_resource_target(path: str, kind: str, namespace: str, name: str, subresource: str) -> None:
     target = resource_target(path)
     assert target is not None
     parts = (target.kind.kind, target.namespace, target.name, target.subresource)
@@ -52,7 +52,7 @@ def test_a_path_names_its_target(path: str, kind: str, namespace: str, name: str
         "/api/v1/watch/pods",
     ],
 )
-def test_a_path_that_names_nothing_is_not_found(path: str) -> None:
+def test_unknown_resource_path_is_not_found(path: str) -> None:
     with pytest.raises(NotFound):
         resource_target(path)
 
@@ -63,7 +63,7 @@ def test_other_paths_are_not_resources(path: str) -> None:
 
 
 @given(st.text(alphabet="/apinsodev1.", max_size=60))
-def test_any_path_is_a_target_or_not(path: str) -> None:
+def test_arbitrary_path_resolves_or_is_not_found(path: str) -> None:
     with contextlib.suppress(NotFound):
         resource_target(path)
 
@@ -92,7 +92,7 @@ def test_any_path_is_a_target_or_not(path: str) -> None:
         ("OPTIONS", PODS, "", None),
     ],
 )
-def test_the_verb_of_a_method(method: str, path: str, query: str, verb: str | None) -> None:
+def test_method_maps_to_a_verb(method: str, path: str, query: str, verb: str | None) -> None:
     target = resource_target(path)
     assert target is not None
     request = Request(method, path, Query.parse(query))
@@ -113,17 +113,17 @@ async def test_health_and_readiness(api: Api) -> None:
     assert (await api.call("GET", "/livez")).status == 200
 
 
-async def test_our_own_paths(api: Api) -> None:
+async def test_orchestr8_status_endpoint(api: Api) -> None:
     assert await api.made("GET", "/orchestr8/v1/status") == {"leader": "m1"}
 
 
 @pytest.mark.parametrize("path", ["/nowhere", "/api/v2", "/apis/none", "/apis/none/v1", "/openapi/v4"])
-async def test_what_is_not_here_is_a_status(api: Api, path: str) -> None:
+async def test_unknown_path_gets_a_404_status_object(api: Api, path: str) -> None:
     answer = await api.call("GET", path)
     assert answer.status == 404 and answer.value["kind"] == "Status"
 
 
-async def test_a_status_names_the_object_it_speaks_of(api: Api) -> None:
+async def test_not_found_status_names_the_object(api: Api) -> None:
     answer = await api.call("GET", f"{CONFIG_MAPS}/none")
     assert answer.value["details"] == {"name": "none", "kind": "configmaps"}
     assert answer.value["code"] == 404 and answer.value["status"] == "Failure"

@@ -29,7 +29,7 @@ OUTSIDE = {"type": "ExternalName", "externalName": "foo.example.com"}
         param("NodePort", "ExternalName", marks=conformance("Service, change type, NodePort to ExternalName")),
     ],
 )
-async def test_a_service_has_what_its_new_type_has(api: Api, before: str, after: str) -> None:
+async def test_type_change_updates_cluster_ip_node_port_and_dns(api: Api, before: str, after: str) -> None:
     def spec(kind: str) -> dict[str, Any]:
         return OUTSIDE if kind == "ExternalName" else {"type": kind, "externalName": None}
 

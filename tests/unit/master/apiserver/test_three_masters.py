@@ -99,7 +99,7 @@ async def test_a_watch_on_a_follower_survives_the_loss_of_the_leader(autojump_cl
         assert seen == ["earlier", "later"]
 
 
-async def test_without_a_majority_reads_from_memory_go_on_and_the_rest_is_told_503(autojump_clock: object) -> None:
+async def test_without_quorum_stale_reads_succeed_and_other_requests_get_503(autojump_clock: object) -> None:
     async with world_of(seed=13, masters=3, workers=0) as world:
         leader = await _leader(world)
         await _ask(ApiHandler(_deps(world, leader)), "POST", CONFIG_MAPS, config_map("c"))
@@ -166,7 +166,7 @@ def _deps(world: World, name: str) -> ApiDeps:
     return deps
 
 
-async def test_the_longest_objects_reach_every_master_when_they_come_at_once(autojump_clock: object) -> None:
+async def test_concurrent_maximum_size_objects_replicate_to_every_master(autojump_clock: object) -> None:
     async with world_of(seed=15, masters=3, workers=0) as world:
         leader = await _leader(world)
         apis = {name: ApiHandler(_deps(world, name)) for name in world.masters}

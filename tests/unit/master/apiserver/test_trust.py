@@ -26,7 +26,7 @@ async def allow_ann(api: Api, name: str, *rules: dict[str, Any]) -> None:
     await api.made("POST", f"{RBAC}/clusterrolebindings", named | binding)
 
 
-async def test_a_bundle_holds_authorities_and_nothing_else(api: Api) -> None:
+async def test_trust_bundle_accepts_only_ca_certificates(api: Api) -> None:
     request = await api.made("POST", REQUESTS, example("PodCertificateRequest"))
     leaf = pod_signer.issue(AUTHORITY, request, api.deps.clock.now())["certificateChain"]
     for text, why in (
@@ -49,7 +49,7 @@ async def test_a_bundle_is_named_after_its_signer(api: Api, name: str, signer: s
     assert (await api.call("POST", BUNDLES, body)).status == status
 
 
-async def test_only_a_signer_attests_and_signs(api: Api) -> None:
+async def test_attesting_and_signing_require_signer_permission(api: Api) -> None:
     await allow_ann(
         api, "write", {"resources": ["clustertrustbundles", "podcertificaterequests/status"], "verbs": ["*"]}
     )
@@ -67,7 +67,7 @@ async def test_only_a_signer_attests_and_signs(api: Api) -> None:
     assert await attempt() == [201, 200]
 
 
-async def test_a_certificate_fits_its_request_and_stays(api: Api) -> None:
+async def test_issued_certificate_must_match_the_request_and_is_immutable(api: Api) -> None:
     body, now = example("PodCertificateRequest"), api.deps.clock.now()
     unsigned = body | {"spec": body["spec"] | {"stubPKCS10Request": "eA=="}}
     assert "spec.stubPKCS10Request" in (await api.call("POST", REQUESTS, unsigned)).value["message"]

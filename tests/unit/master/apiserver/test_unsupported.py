@@ -14,7 +14,7 @@ from tests.support.apiserver.unsupported import HARDENED, node
 CEPH = pod(volumes=[{"name": "v", "cephfs": {"monitors": ["10.0.0.9"]}}])
 
 
-async def test_they_are_taken_and_named(api: Api) -> None:
+async def test_unsupported_fields_are_accepted_with_a_warning(api: Api) -> None:
     api.store.put(node("v0.1.1"))
     warned = await api.call("POST", PODS, pod("grouped", schedulingGroup={"podGroupName": "a"}))
     assert warned.status == 201 and "spec.schedulingGroup has no effect" in warned.warnings[0]
@@ -23,13 +23,15 @@ async def test_they_are_taken_and_named(api: Api) -> None:
 
 
 @pytest.mark.parametrize("stored", [node("v0.1.0"), codec.from_builtins("ClusterSettings", HARDENED)])
-async def test_what_cannot_work_is_refused_beside_an_older_node_and_when_hardened(api: Api, stored: Any) -> None:
+async def test_unsupported_volume_is_rejected_with_an_old_node_or_hardened_defaults(api: Api, stored: Any) -> None:
     api.store.put(stored)
     refused = await api.call("POST", PODS, CEPH)
     assert refused.status == 422 and "spec.volumes[0].cephfs" in refused.value["message"]
 
 
-async def test_device_claims_are_refused_until_all_masters_know_them(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_device_claims_are_rejected_until_all_masters_support_them(
+    api: Api, monkeypatch: pytest.MonkeyPatch
+) -> None:
     uses = [{"name": "gpu", "resourceClaimName": "gpu"}]
     assert (await api.call("POST", PODS, pod("known", resourceClaims=uses))).status == 201
     monkeypatch.setattr("orchestr8.api.kinds.LEVEL", api.store.view().level + 1)

@@ -46,7 +46,7 @@ async def api() -> Api:
         (None, "DELETE", f"{MAPS}/c", None, None),
     ],
 )
-async def test_changes_and_reads_of_secrets_are_on_record_without_what_is_in_them(
+async def test_writes_and_secret_reads_are_logged_without_their_content(
     api: Api, who: ClientCertificate | None, method: str, path: str, body: Any, expected: tuple[Any, ...] | None
 ) -> None:
     api.store.put(Secret(metadata=ObjectMeta(name="key", namespace="default"), data={"x": b"y"}))
@@ -76,7 +76,7 @@ async def test_changes_and_reads_of_secrets_are_on_record_without_what_is_in_the
         ("GET", "status", None),
     ],
 )
-async def test_our_own_paths_are_recorded_by_what_they_do(
+async def test_orchestr8_routes_are_logged_with_verb_and_resource(
     api: Api, method: str, path: str, expected: tuple[str, ...] | None
 ) -> None:
     async with recorded(api) as entries:
@@ -86,7 +86,7 @@ async def test_our_own_paths_are_recorded_by_what_they_do(
     assert all((entry["code"], entry["path"]) == (403, f"/orchestr8/v1/{path}") for entry in entries)
 
 
-async def test_whoever_may_not_ask_in_anothers_name_is_on_record_also_for_a_read(api: Api) -> None:
+async def test_denied_impersonation_is_logged_even_for_reads(api: Api) -> None:
     async with recorded(api) as entries:
         await api.call("GET", MAPS, who=STRANGER, impersonate_user="root")
     (entry,) = entries
@@ -104,7 +104,7 @@ async def test_whoever_may_not_ask_in_anothers_name_is_on_record_also_for_a_read
         ("POST", f"{PODS}/p/eviction", {"kind": "Eviction", "deleteOptions": {"dryRun": ["All"]}}, True),
     ],
 )
-async def test_what_is_only_tried_is_marked(api: Api, method: str, path: str, body: Any, dry: bool) -> None:
+async def test_dry_runs_are_marked(api: Api, method: str, path: str, body: Any, dry: bool) -> None:
     api.store.put(Secret(metadata=ObjectMeta(name="key", namespace="default")))
     async with recorded(api) as entries:
         await api.call(method, path, body)
@@ -129,7 +129,7 @@ def entry(number: int, clock: Any) -> AuditEntry:
     return AuditEntry(time=clock.now(), id=str(number), user="u", address="", verb="get", code=200)
 
 
-async def test_what_finds_no_room_is_counted(api: Api) -> None:
+async def test_entries_dropped_from_a_full_queue_are_counted(api: Api) -> None:
     written: list[bytes] = []
     audit = AuditLog(written.append)
     for number in range(limits.AUDIT_WAITING + 3):
@@ -142,7 +142,7 @@ async def test_what_finds_no_room_is_counted(api: Api) -> None:
     assert len(lines) == limits.AUDIT_WAITING + 1 and json.loads(lines[-1]) == {"lost": 3}
 
 
-def test_full_files_are_put_aside_and_the_oldest_goes(tmp_path: Path) -> None:
+def test_full_files_are_rotated_and_the_oldest_is_deleted(tmp_path: Path) -> None:
     files = RotatingFile(tmp_path / "audit", max_bytes=10, max_files=3)
     for number in range(5):
         files.write(b"line %d\n" % number)

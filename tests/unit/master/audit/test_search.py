@@ -40,7 +40,7 @@ def write(folder, numbers):
     return file
 
 
-def test_a_bounded_search_goes_on_where_it_stopped_and_finds_each_entry_once(tmp_path):
+def test_bounded_search_resumes_and_finds_each_entry_once(tmp_path):
     write(tmp_path, range(6_000)).write(b'{"lost":3}\n{"time":"2026-01-01T0\xff\x00\x00')
     assert len(list(tmp_path.iterdir())) == 3
     found, searches, before = [], 0, None
@@ -76,7 +76,7 @@ async def ask(tmp_path):
     return ask
 
 
-async def test_the_logs_of_all_masters_are_merged_page_by_page_and_missing_ones_are_named(ask):
+async def test_search_merges_all_masters_and_reports_unavailable_ones(ask):
     found, before = [], ""
     while before is not None:
         page = (await ask(limit=7, before=before)).value
@@ -90,7 +90,7 @@ async def test_the_logs_of_all_masters_are_merged_page_by_page_and_missing_ones_
     assert [each["id"] for each in chosen["entries"]] == ["45", "15"]
 
 
-async def test_only_those_with_the_right_may_search_and_bad_filters_get_words(ask):
+async def test_search_requires_permission_and_rejects_invalid_filters(ask):
     role = {"rules": [{"apiGroups": ["orchestr8.io"], "resources": ["auditentries"], "verbs": ["list"]}]}
     await ask.api.made("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", {"metadata": {"name": "a"}, **role})
     await ask.api.grant("bob", "a", "other")

@@ -45,7 +45,7 @@ def answered(followed: Any, answer: bytes | str) -> Cluster:
         (of_object("a.example/v1", "Unknown"), None),
     ],
 )
-def test_what_adapters_are_asked(followed: Any, path: str | None) -> None:
+def test_adapter_query_paths(followed: Any, path: str | None) -> None:
     view = registered(Cluster(0.5, metrics=[followed])).state.view()
     assert [query.path for query in adapter_queries(view)] == ([path] if path else [])
 
@@ -63,7 +63,7 @@ def test_what_adapters_are_asked(followed: Any, path: str | None) -> None:
         (metric("External", WHOLE), values(a="20"), 4, {"value": "20"}),
     ],
 )
-def test_how_many_replicas_an_answer_asks_for(followed: Any, answer: bytes, replicas: int, current: Any) -> None:
+def test_replica_count_follows_the_adapter_response(followed: Any, answer: bytes, replicas: int, current: Any) -> None:
     cluster = answered(followed, answer)
     assert cluster.replicas_after() == replicas
     (status,) = msgspec.to_builtins(cluster.get(HorizontalPodAutoscaler, "web").status.current_metrics)
@@ -71,7 +71,7 @@ def test_how_many_replicas_an_answer_asks_for(followed: Any, answer: bytes, repl
 
 
 @pytest.mark.parametrize("answer", ["bad status 500", b"<html>", b'{"items":null}', values(a="many")])
-def test_without_a_value_nothing_changes(answer: bytes | str) -> None:
+def test_unusable_adapter_response_does_not_scale(answer: bytes | str) -> None:
     cluster = answered(QUEUE, answer)
     assert (cluster.replicas_after(), cluster.replicas_after(600)) == (2, 2)
     assert cluster.told["ScalingActive"] == ("False", "FailedGetExternalMetric")

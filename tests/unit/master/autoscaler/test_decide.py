@@ -36,7 +36,7 @@ from tests.support.autoscaler.decide import Cluster, resource
         ((0.1, 0.1), [resource("memory", averageValue="25Mi"), resource()], 4),
     ],
 )
-def test_how_many_replicas_the_load_asks_for(loads: tuple[float | None, ...], metrics: Any, replicas: int) -> None:
+def test_replica_count_follows_the_load(loads: tuple[float | None, ...], metrics: Any, replicas: int) -> None:
     assert Cluster(*loads, metrics=metrics).replicas_after() == replicas
 
 
@@ -50,15 +50,13 @@ def test_how_many_replicas_the_load_asks_for(loads: tuple[float | None, ...], me
         (3600, "True", "Pending", 2),
     ],
 )
-def test_a_pod_that_has_just_started_counts_as_idle_when_more_are_wanted(
-    seconds_ago: int, ready: str, phase: str, replicas: int
-) -> None:
+def test_starting_pod_counts_as_idle_when_scaling_up(seconds_ago: int, ready: str, phase: str, replicas: int) -> None:
     cluster = Cluster(1.0, 1.0)
     cluster.starts(1, seconds_ago, ready, phase)
     assert cluster.replicas_after() == replicas
 
 
-def test_fewer_replicas_only_when_none_more_were_wanted_for_five_minutes() -> None:
+def test_scale_down_waits_for_the_stabilization_window() -> None:
     cluster = Cluster(0.5, 0.5, 0.5, 0.5)
     assert cluster.replicas_after() == 4
     cluster.load(0.1, 0.1, 0.1, 0.1)
@@ -69,7 +67,7 @@ def test_fewer_replicas_only_when_none_more_were_wanted_for_five_minutes() -> No
     assert cluster.told["AbleToScale"] == ("True", "SucceededRescale")
 
 
-def test_a_silent_pod_counts_as_busy_when_fewer_are_wanted() -> None:
+def test_pod_without_metrics_counts_as_busy_when_scaling_down() -> None:
     cluster = Cluster(0.1, 0.1, None, behavior=behavior(down=HPAScalingRules(stabilization_window_seconds=0)))
     assert cluster.replicas_after(1) == 3
     cluster.load(0.1, 0.1, 0.1)
@@ -96,7 +94,7 @@ TWICE_A_MINUTE = HPAScalingPolicy(type="Percent", value=100, period_seconds=60)
         ({"tolerance": "9"}, 2, 2, 2),
     ],
 )
-def test_policies_bound_how_fast_replicas_come(
+def test_policies_limit_the_scale_up_rate(
     rules: dict[str, Any], after_a_look: int, after_half_a_minute: int, after_a_minute: int
 ) -> None:
     cluster = Cluster(4.0, 4.0, behavior=behavior(up=HPAScalingRules(**rules)))
@@ -105,7 +103,7 @@ def test_policies_bound_how_fast_replicas_come(
 
 
 @pytest.mark.parametrize(("rules", "expected"), [({"policies": (ONE_A_MINUTE,)}, [3, 3, 2]), ({}, [1, 1, 1])])
-def test_policies_bound_how_fast_replicas_go(rules: dict[str, Any], expected: list[int]) -> None:
+def test_policies_limit_the_scale_down_rate(rules: dict[str, Any], expected: list[int]) -> None:
     gentle = HPAScalingRules(stabilization_window_seconds=0, **rules)
     cluster = Cluster(0.01, 0.01, 0.01, 0.01, behavior=behavior(down=gentle))
     assert [cluster.replicas_after(1), cluster.replicas_after(30), cluster.replicas_after(31)] == expected
@@ -142,13 +140,13 @@ OF_PODS = {
         ((1.0, 1.0), [resource(container="x")], 2, "FailedGetContainerResourceMetric"),
     ],
 )
-def test_what_cannot_be_measured_is_told(loads: Any, metrics: Any, replicas: int, reason: str) -> None:
+def test_unavailable_metrics_are_reported_in_the_status(loads: Any, metrics: Any, replicas: int, reason: str) -> None:
     cluster = Cluster(*loads, metrics=metrics, behavior=behavior(down=HPAScalingRules(stabilization_window_seconds=0)))
     assert cluster.replicas_after(1) == replicas
     assert cluster.told["ScalingActive"][1] == reason
 
 
-def test_a_missing_request_or_workload_is_named_once() -> None:
+def test_missing_request_or_workload_is_reported_once() -> None:
     cluster = Cluster(1.0)
     first = cluster.get(Pod, "web-0")
     cluster.change(first, spec={"containers": (Container(name="web", image="web:1"),)})
@@ -160,7 +158,7 @@ def test_a_missing_request_or_workload_is_named_once() -> None:
     assert (note.reason, cluster.told) == ("FailedGetScale", {"AbleToScale": ("False", "FailedGetScale")})
 
 
-def test_the_status_says_what_was_measured_and_decided_and_settles() -> None:
+def test_status_reports_metrics_and_replicas_and_then_stays_unchanged() -> None:
     cluster = Cluster(0.5, 0.5)
     cluster.change(cluster.get(Deployment, "web"), status={"replicas": 2})
     cluster.look()
@@ -172,7 +170,7 @@ def test_the_status_says_what_was_measured_and_decided_and_settles() -> None:
     assert cluster.look().writes == ()
 
 
-def test_a_change_by_hand_counts_for_the_policies() -> None:
+def test_manual_scaling_counts_towards_the_policies() -> None:
     cluster = Cluster(4.0, 4.0, behavior=behavior(up=HPAScalingRules(policies=(ONE_A_MINUTE,))))
     cluster.loads = [0.5, 0.5]
     assert cluster.replicas_after() == 2
@@ -181,7 +179,7 @@ def test_a_change_by_hand_counts_for_the_policies() -> None:
     assert cluster.replicas_after(15) == 4
 
 
-def test_the_workload_says_who_scaled_it() -> None:
+def test_scaling_is_recorded_in_managed_fields() -> None:
     """The autoscaler must own the field, so that an apply that omits ``replicas`` does not reset it."""
     cluster = Cluster(1.0, 1.0)
     applied = ManagedFieldsEntry(

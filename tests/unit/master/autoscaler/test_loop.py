@@ -22,7 +22,7 @@ async def no_adapter(api_service: str, path: str, identity: Identity) -> bytes:
     raise AssertionError("no metric here is an adapter's")
 
 
-async def test_a_busy_workload_grows_and_who_is_not_there_is_not_asked_about(autojump_clock: object) -> None:
+async def test_loop_scales_up_and_stops_polling_without_autoscalers(autojump_clock: object) -> None:
     cluster = Cluster(1.0, 1.0)
     store, asked = LocalStore(cluster.state), []
 
@@ -43,7 +43,7 @@ async def test_a_busy_workload_grows_and_who_is_not_there_is_not_asked_about(aut
         nursery.cancel_scope.cancel()
 
 
-async def test_an_adapter_is_asked_as_the_autoscaler_and_a_silent_one_holds_nothing_up(autojump_clock: object) -> None:
+async def test_adapters_get_the_autoscaler_identity_and_cannot_block_the_loop(autojump_clock: object) -> None:
     silent = {**QUEUE, "external": {**QUEUE["external"], "metric": {"name": "silent"}}}
     cluster = registered(Cluster(0.5, 0.5, metrics=[silent, QUEUE]))
     store, users = LocalStore(cluster.state), set()

@@ -79,7 +79,7 @@ async def serving(root: Path) -> AsyncIterator[Client]:
 
 @pytest.mark.parametrize("certificate", [VIEWER, NODE])
 @pytest.mark.parametrize("method, path", [("GET", PATH), ("POST", PATH), ("GET", f"{PATH}/latest")])
-async def test_nobody_but_an_administrator_comes_near_backups(
+async def test_backup_routes_require_an_administrator(
     tmp_path: Path, certificate: ClientCertificate, method: str, path: str
 ) -> None:
     async with serving(tmp_path) as client:
@@ -87,7 +87,7 @@ async def test_nobody_but_an_administrator_comes_near_backups(
         assert (code, answer["reason"]) == (403, "Forbidden")
 
 
-async def test_made_listed_fetched_verified_restored(tmp_path: Path) -> None:
+async def test_create_list_verify_download_and_restore(tmp_path: Path) -> None:
     async with serving(tmp_path) as client:
         _, made = await client.ask("POST", PATH, {"reason": "before the party"})
         name = made["result"]["name"]
@@ -107,7 +107,7 @@ async def test_made_listed_fetched_verified_restored(tmp_path: Path) -> None:
         assert len(answer["masters"][0]["entries"]) == 2, "the state of before is kept"
 
 
-async def test_an_upload_comes_in_pieces_and_is_gone_after_the_restore(tmp_path: Path) -> None:
+async def test_chunked_upload_is_deleted_after_the_restore(tmp_path: Path) -> None:
     async with serving(tmp_path) as client:
         whole = build.backup(tmp_path, client.store.state).read_bytes()
         run(client.store.state, txn(put(config_map("late"))))
@@ -133,9 +133,7 @@ async def test_an_upload_comes_in_pieces_and_is_gone_after_the_restore(tmp_path:
         assert not list((tmp_path / "m1" / "backups").glob(".upload*"))
 
 
-async def test_a_disk_that_fails_is_told_and_not_taken_for_a_bug(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_disk_error_returns_503(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(*_: object) -> None:
         raise OSError(28, "No space left on device")
 
@@ -150,14 +148,14 @@ async def test_a_disk_that_fails_is_told_and_not_taken_for_a_bug(
 
 
 @pytest.mark.parametrize("upload", ["..", "a%2Fb", "a.b", "x" * 65])
-async def test_an_upload_cannot_leave_its_folder(tmp_path: Path, upload: str) -> None:
+async def test_upload_name_cannot_escape_the_directory(tmp_path: Path, upload: str) -> None:
     async with serving(tmp_path) as client:
         code, _ = await client.ask("PUT", f"{PATH}/uploads/{upload}", b"data", "offset=0")
         assert code in (400, 404)
 
 
 @pytest.mark.parametrize("name", ["nothing", "..", "orchestr8-20200101T000000Z-r1.o8b", "recovery.key"])
-async def test_a_name_that_is_no_backups_is_not_found(tmp_path: Path, name: str) -> None:
+async def test_unknown_backup_name_returns_404(tmp_path: Path, name: str) -> None:
     async with serving(tmp_path) as client:
         assert (await client.ask("GET", f"{PATH}/{name}"))[0] == 404
         assert (await client.ask("POST", f"{PATH}/{name}/restore"))[0] == 404
@@ -173,14 +171,14 @@ async def test_a_name_that_is_no_backups_is_not_found(tmp_path: Path, name: str)
         ("POST", f"{PATH}/a/b/c", None, "", 404),
     ],
 )
-async def test_what_is_not_understood_is_refused(
+async def test_malformed_requests_are_rejected(
     tmp_path: Path, method: str, path: str, body: Any, query: str, code: int
 ) -> None:
     async with serving(tmp_path) as client:
         assert (await client.ask(method, path, body, query))[0] == code
 
 
-async def test_the_metrics_tell_the_age(tmp_path: Path) -> None:
+async def test_metrics_report_the_backup_age(tmp_path: Path) -> None:
     async with serving(tmp_path) as client:
         await client.ask("POST", PATH)
         answer = await client._handler.handle(Request("GET", "/metrics", certificate=ADMIN))

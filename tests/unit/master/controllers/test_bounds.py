@@ -30,7 +30,7 @@ def limit_range(**bounds: dict[str, str]) -> LimitRange:
     return LimitRange(metadata=ObjectMeta(name="bounds", namespace="default"), spec=spec)
 
 
-def test_pods_of_controllers_are_given_what_they_leave_unsaid() -> None:
+def test_controller_pods_get_limit_range_defaults() -> None:
     world = World()
     world.put(limit_range(default={"cpu": "500m"}))
     world.put(replica_set(replicas=1))
@@ -40,7 +40,7 @@ def test_pods_of_controllers_are_given_what_they_leave_unsaid() -> None:
     assert pod.status.qos_class == "Burstable"
 
 
-def test_a_template_out_of_bounds_is_told_and_tried_again() -> None:
+def test_template_outside_the_limit_range_is_reported_and_retried() -> None:
     world = World()
     world.put(limit_range(min={"cpu": "1"}, default={"cpu": "1"}, default_request={"cpu": "500m"}))
     world.put(replica_set(replicas=1))
@@ -62,7 +62,7 @@ def failure_messages(plan: Any) -> list[str]:
     return [note.message for note in plan.events if note.reason == "FailedCreate"]
 
 
-def test_a_replica_set_gets_as_many_pods_as_there_is_room_for_and_the_rest_later() -> None:
+def test_replica_set_creates_pods_up_to_the_quota_and_retries_the_rest() -> None:
     world = World()
     world.put(quota(pods="2"))
     world.put(replica_set(replicas=5))
@@ -79,7 +79,7 @@ def test_a_replica_set_gets_as_many_pods_as_there_is_room_for_and_the_rest_later
 
 
 @pytest.mark.conformance("Replication Controller, check for issues like exceeding allocated quota")
-def test_a_replication_controller_tells_that_its_pods_are_refused_until_they_are_not() -> None:
+def test_replica_failure_condition_is_set_while_the_quota_rejects_pods() -> None:
     world = World()
     world.put(quota(pods="2"))
     spec = ReplicationControllerSpec(replicas=3, template=template())
@@ -93,7 +93,7 @@ def test_a_replication_controller_tells_that_its_pods_are_refused_until_they_are
     assert world.get(ReplicationController, "old").status.conditions == ()
 
 
-def test_a_long_plan_never_outruns_the_quota_that_it_was_made_under(monkeypatch: Any) -> None:
+def test_multi_transaction_plan_cannot_exceed_the_quota(monkeypatch: Any) -> None:
     """Transactions after the first must conflict, because another writer may have used the quota by then."""
     monkeypatch.setattr("orchestr8.limits.TXN_WRITES", 3)
     world = World()
@@ -106,7 +106,7 @@ def test_a_long_plan_never_outruns_the_quota_that_it_was_made_under(monkeypatch:
         world.apply(second)
 
 
-def test_a_pod_does_not_come_without_the_claim_that_a_quota_refuses() -> None:
+def test_pod_is_not_created_when_the_quota_rejects_its_claim() -> None:
     world = World()
     world.put(quota(persistentvolumeclaims="0"))
     claim = PersistentVolumeClaim(metadata=ObjectMeta(name="data"))
@@ -116,7 +116,7 @@ def test_a_pod_does_not_come_without_the_claim_that_a_quota_refuses() -> None:
     assert world.list(Pod) == world.list(PersistentVolumeClaim) == []
 
 
-def test_a_run_that_a_quota_refuses_stays_due() -> None:
+def test_cron_job_run_rejected_by_the_quota_is_retried() -> None:
     world = World()
     world.put(quota(count__jobs_batch="0"))
     spec = CronJobSpec(schedule="* * * * *", job_template=JobTemplateSpec(spec=JobSpec(template=template())))
@@ -130,7 +130,7 @@ def test_a_run_that_a_quota_refuses_stays_due() -> None:
     assert len(world.list(Job)) == 1
 
 
-def test_the_controller_tells_what_is_used_when_things_come_and_go() -> None:
+def test_quota_usage_follows_pod_creation_and_deletion() -> None:
     world = World()
     few = Key("ResourceQuota", "default", "few")
     before = world.put(quota(pods="5"))

@@ -18,7 +18,7 @@ def taken(table, now):
     return keys
 
 
-def test_keys_are_taken_once_in_the_order_of_their_wakes():
+def test_keys_are_popped_once_in_insertion_order():
     table = KeyQueue(0.0)
     for key in (B, A, B):
         table.add(key)
@@ -27,14 +27,14 @@ def test_keys_are_taken_once_in_the_order_of_their_wakes():
     assert table.next_due() == math.inf
 
 
-def test_a_key_is_due_at_the_time_it_asked_for():
+def test_delayed_key_is_due_at_the_requested_time():
     table = KeyQueue(0.0)
     table.add_at(A, 5.0)
     assert (taken(table, 4.9), table.next_due()) == ([], 5.0)
     assert taken(table, 5.0) == [A]
 
 
-def test_a_look_makes_earlier_wishes_void():
+def test_done_cancels_timers_and_the_earliest_timer_wins():
     table = KeyQueue(0.0)
     table.add_at(A, 5.0)
     table.done(A, 1.0)
@@ -45,7 +45,7 @@ def test_a_look_makes_earlier_wishes_void():
     assert taken(table, 30.0) == []
 
 
-def test_a_resting_key_waits_for_the_end_of_its_rest_and_others_do_not():
+def test_cooldown_delays_only_its_own_key():
     table = KeyQueue(2.0)
     table.done(A, 0.0)
     for key in (A, B, A):
@@ -54,7 +54,7 @@ def test_a_resting_key_waits_for_the_end_of_its_rest_and_others_do_not():
     assert taken(table, 2.0) == [A]
 
 
-def test_a_key_that_rested_undisturbed_is_not_due():
+def test_key_is_not_due_after_its_cooldown_unless_added_again():
     table = KeyQueue(2.0)
     table.done(A, 0.0)
     assert taken(table, 3.0) == []
@@ -62,7 +62,7 @@ def test_a_key_that_rested_undisturbed_is_not_due():
     assert taken(table, 3.0) == [A]
 
 
-def test_wishes_that_are_void_do_not_pile_up():
+def test_cancelled_timers_do_not_accumulate():
     table = KeyQueue(0.0)
     for number in range(10_000):
         table.done(A, float(number))
@@ -72,7 +72,7 @@ def test_wishes_that_are_void_do_not_pile_up():
 
 
 @given(st.lists(st.tuples(st.sampled_from([A, B]), st.sampled_from(["wake", "at", "look"]), st.integers(0, 20))))
-def test_no_wake_is_lost(actions):
+def test_no_added_key_is_lost(actions):
     table = KeyQueue(3.0)
     owed = set()
     for now, (key, action, at) in enumerate(actions):

@@ -70,7 +70,7 @@ async def running(world, *controllers, store=None):
         nursery.cancel_scope.cancel()
 
 
-async def test_everything_is_looked_at_first_and_again_at_each_full_pass(autojump_clock):
+async def test_all_keys_are_reconciled_at_startup_and_on_each_full_pass(autojump_clock):
     recording = Recording()
     async with running(World(), recording):
         assert recording.looks == [("default", 0.0)]
@@ -78,7 +78,7 @@ async def test_everything_is_looked_at_first_and_again_at_each_full_pass(autojum
         assert recording.looks == [("default", 0.0), ("default", loop.FULL_PASS_SECONDS)]
 
 
-async def test_a_change_wakes_only_the_controllers_that_follow_its_kind(autojump_clock):
+async def test_change_triggers_only_controllers_that_watch_its_kind(autojump_clock):
     recording = Recording()
     world = World()
     async with running(world, recording) as store:
@@ -89,7 +89,7 @@ async def test_a_change_wakes_only_the_controllers_that_follow_its_kind(autojump
         assert [name for name, _ in recording.looks] == ["shop"]
 
 
-async def test_a_controller_follows_changes_only_while_the_cluster_has_one_of_its_subjects(autojump_clock):
+async def test_controller_watches_changes_only_while_its_subject_kind_exists(autojump_clock):
     recording, world = Recording(subjects=("Pod",)), World()
     async with running(world, recording) as store:
         recording.looks.clear()
@@ -105,7 +105,7 @@ async def write(store, world, *objects):
     await trio.testing.wait_all_tasks_blocked()
 
 
-async def test_a_key_is_looked_at_when_its_plan_asked_for_it(autojump_clock):
+async def test_key_is_reconciled_at_the_requested_wake_time(autojump_clock):
     wishes = [5.0, 7.0]
 
     def plan():
@@ -119,7 +119,7 @@ async def test_a_key_is_looked_at_when_its_plan_asked_for_it(autojump_clock):
         assert [at for _, at in recording.looks] == [0.0, 5.0, 7.0]
 
 
-async def test_a_burst_of_changes_is_answered_by_one_look_after_the_pause(autojump_clock):
+async def test_burst_of_changes_causes_one_reconcile_after_the_pause(autojump_clock):
     recording = Recording(pause_seconds=1.0)
     world = World()
     async with running(world, recording) as store:
@@ -135,7 +135,7 @@ def creating(*names):
 
 
 @pytest.mark.parametrize("error", [OutcomeUnknown("lost"), Unavailable("no leader")])
-async def test_a_proposal_without_outcome_is_repeated_under_its_request_id(autojump_clock, error):
+async def test_proposal_with_unknown_outcome_is_retried_with_the_same_request_id(autojump_clock, error):
     failures = [error, error]
 
     def refuse(txn):
@@ -152,7 +152,7 @@ async def test_a_proposal_without_outcome_is_repeated_under_its_request_id(autoj
         assert world.get(Pod, "a") is not None
 
 
-async def test_a_proposal_that_gets_no_answer_is_repeated(autojump_clock):
+async def test_proposal_is_retried_after_a_timeout(autojump_clock):
     class Silent(LocalStore):
         async def propose(self, txn):
             result = await super().propose(txn)
@@ -169,7 +169,7 @@ async def test_a_proposal_that_gets_no_answer_is_repeated(autojump_clock):
 
 
 @pytest.mark.parametrize(("error", "at_most"), [(Conflict("changed"), 14), (LimitExceeded("full"), 8)])
-async def test_a_refused_plan_is_decided_again_with_growing_pauses(autojump_clock, error, at_most):
+async def test_rejected_plan_is_recomputed_with_backoff(autojump_clock, error, at_most):
     def refuse(txn):
         raise error
 
@@ -183,7 +183,7 @@ async def test_a_refused_plan_is_decided_again_with_growing_pauses(autojump_cloc
         assert world.get(Pod, "a") is not None
 
 
-async def test_notes_become_events_and_the_same_note_is_counted(autojump_clock):
+async def test_repeated_planned_events_are_counted_in_one_event(autojump_clock):
     world = World()
     subject = world.put(pod("a"))
     recording = Recording(lambda: Plan(events=(PlannedEvent(subject, "Warning", "Odd", "this is odd"),)))
@@ -199,7 +199,7 @@ async def test_notes_become_events_and_the_same_note_is_counted(autojump_clock):
     assert event.source.component == "recording"
 
 
-async def test_a_controller_that_fell_behind_starts_from_the_whole_state(autojump_clock):
+async def test_expired_watch_is_restarted(autojump_clock):
     class Forgetful(LocalStore):
         watches = 0
 
@@ -217,14 +217,14 @@ async def test_a_controller_that_fell_behind_starts_from_the_whole_state(autojum
         assert recording.looks[-1][0] == "shop"
 
 
-async def test_nothing_is_created_in_a_namespace_that_is_ending(autojump_clock):
+async def test_nothing_is_created_in_a_terminating_namespace(autojump_clock):
     world = World()
     world.put(with_metadata(world.get(Namespace, "default", ""), deletion_timestamp=EPOCH))
     async with running(world, Recording(creating("a"))) as store:
         assert store.proposed == []
 
 
-async def test_a_deployment_and_its_service_come_up_roll_and_go(autojump_clock):
+async def test_deployment_and_service_are_created_rolled_out_and_deleted(autojump_clock):
     """Run all controllers together. The test acts as the nodes."""
     world = World()
     store = LocalStore(world.state)
@@ -255,7 +255,7 @@ async def test_a_deployment_and_its_service_come_up_roll_and_go(autojump_clock):
 
 
 @pytest.mark.conformance("Service endpoint latency, thresholds")
-async def test_a_new_service_has_its_endpoints_soon_however_many_came_before(autojump_clock):
+async def test_endpoints_appear_promptly_for_each_of_many_services(autojump_clock):
     """Check only the delays that controllers add. Their CPU time is measured elsewhere."""
     world = World()
     store = LocalStore(world.state)
@@ -296,7 +296,7 @@ async def settled(store, world):
     raise AssertionError("does not settle")
 
 
-async def test_an_object_that_finds_a_bug_costs_only_its_own_look(autojump_clock):
+async def test_exception_in_a_reconcile_is_retried_without_stopping_the_loop(autojump_clock):
     def plan():
         if bug:
             raise ValueError(bug.pop())

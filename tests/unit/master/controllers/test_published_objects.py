@@ -35,7 +35,7 @@ def parents(world: World) -> dict[str, str]:
     return {each.metadata.name: each.spec.parent_ref.name for each in world.list(IPAddress)}
 
 
-def test_addresses_come_and_go_with_their_services() -> None:
+def test_ip_addresses_are_created_and_deleted_with_their_services() -> None:
     world = World()
     web = world.put(service("web", "10.96.0.9", "fd00:96::9"))
     world.put(service("headless", "None"))
@@ -53,7 +53,7 @@ def test_addresses_come_and_go_with_their_services() -> None:
 
 
 @pytest.mark.parametrize(("controller", "arguments"), [(ip_addresses, (RANGES,)), (flow_control, ())])
-def test_nothing_is_written_while_an_upgrade_can_be_taken_back(controller: Any, arguments: tuple[Any, ...]) -> None:
+def test_nothing_is_written_while_a_downgrade_is_possible(controller: Any, arguments: tuple[Any, ...]) -> None:
     world = World()
     world.state = State(kinds.LEVEL - 1)
     world.put(service("web", "10.96.0.9"))
@@ -61,7 +61,7 @@ def test_nothing_is_written_while_an_upgrade_can_be_taken_back(controller: Any, 
     assert not any(plan.writes for plan in plans) and any(plan.wake_at for plan in plans)
 
 
-def test_a_schema_says_whether_its_level_exists() -> None:
+def test_flow_schema_is_dangling_until_its_priority_level_exists() -> None:
     world = World()
     world.put(good("FlowSchema"))
     follow(world, flow_control, 0)
@@ -75,7 +75,7 @@ def test_a_schema_says_whether_its_level_exists() -> None:
     assert condition_status(world.get(FlowSchema, "a", ""), "Dangling") == "False"
 
 
-def test_the_request_for_a_pods_certificate_is_kept_for_half_an_hour() -> None:
+def test_pod_certificate_request_expires_after_half_an_hour() -> None:
     world = World()
     request = world.put(with_metadata(good("PodCertificateRequest"), name="old"))
     world.seconds += 1_799

@@ -25,7 +25,7 @@ def made(world, *writes, subject=NOBODY):
     return transactions(world.view, subject, Plan(writes), world.now.wall, world.names)
 
 
-def test_a_created_object_is_filled_in_and_must_be_new():
+def test_create_fills_in_metadata_and_requires_a_new_key():
     world = World()
     (txn,) = made(world, Create(pod("a")))
     (write,) = txn.writes
@@ -36,7 +36,7 @@ def test_a_created_object_is_filled_in_and_must_be_new():
     assert Compare(Key("Namespace", "", "default"), -1) in txn.compares
 
 
-def test_pods_of_one_plan_are_completed_as_each_would_be_alone():
+def test_batched_pods_get_the_same_defaults_as_single_pods():
     world = World()
     planned = [pod("a"), pod("b"), pod("c", on="n1"), pod("d", labels={"app": "db"}), pod("e")]
 
@@ -50,7 +50,7 @@ def test_pods_of_one_plan_are_completed_as_each_would_be_alone():
 
 
 @pytest.mark.parametrize("ending", [True, False])
-def test_nothing_is_created_where_nothing_may_be(ending):
+def test_nothing_is_created_in_a_terminating_or_missing_namespace(ending):
     world = World()
     namespace = world.get(Namespace, "default", "")
     if ending:
@@ -71,7 +71,7 @@ def test_a_changed_spec_raises_the_generation_and_a_changed_status_does_not():
         assert Compare(key(stored), int(stored.metadata.resource_version)) in txn.compares
 
 
-def test_a_controller_manages_what_it_changes_of_a_clients_object_but_no_status():
+def test_controller_takes_ownership_of_changed_fields_but_not_of_status():
     world = World()
     client = ManagedFieldsEntry(manager="me", operation="Apply", fields_v1=msgspec.Raw(b'{"f:spec":{"f:replicas":{}}}'))
     for managers in ((client,), ()):
@@ -96,7 +96,7 @@ def test_a_write_that_changes_nothing_is_left_out():
     assert made(world, Remove(ending)) == []
 
 
-def test_removing_is_what_a_users_delete_would_be():
+def test_remove_behaves_like_an_api_delete():
     world = World()
     bound, waiting = world.put(pod("bound", on="n1")), world.put(pod("waiting"))
     (txn,) = made(world, Remove(bound), Remove(waiting))
@@ -107,7 +107,7 @@ def test_removing_is_what_a_users_delete_would_be():
     assert txn.writes == (Delete(key(bound)),)
 
 
-def test_the_last_finalizer_takes_the_object_with_it():
+def test_removing_the_last_finalizer_deletes_the_object():
     world = World()
     held = with_metadata(replica_set(), deletion_timestamp=world.now.wall, finalizers=("foregroundDeletion",))
     stored = world.put(held)
@@ -115,14 +115,14 @@ def test_the_last_finalizer_takes_the_object_with_it():
     assert txn.writes == (Delete(key(stored)),)
 
 
-def test_every_part_requires_that_the_subject_has_not_changed():
+def test_transaction_requires_an_unchanged_subject():
     world = World()
     subject = world.put(replica_set())
     (txn,) = made(world, Create(pod("a")), subject=key(subject))
     assert txn.compares[0] == Compare(key(subject), int(subject.metadata.resource_version))
 
 
-def test_a_long_plan_is_cut_by_writes_and_by_bytes(monkeypatch):
+def test_long_plan_is_split_by_write_count_and_size(monkeypatch):
     world = World()
     names = (f"a{number}" for number in range(limits.TXN_WRITES + 1))
     accounts = (ServiceAccount(metadata=ObjectMeta(name=name, namespace="default")) for name in names)
@@ -136,14 +136,14 @@ def test_a_long_plan_is_cut_by_writes_and_by_bytes(monkeypatch):
         assert sum(len(write.data) for write in txn.writes if isinstance(write, Put)) <= 4_000
 
 
-def test_writes_that_depend_on_a_revision_travel_in_smaller_parts(monkeypatch):
+def test_guarded_writes_use_smaller_transactions(monkeypatch):
     monkeypatch.setattr(module, "GUARDED_WRITES", 2)
     world = World()
     pods = [world.put(pod(f"p{number}")) for number in range(5)]
     assert [len(txn.writes) for txn in made(world, *(Remove(each) for each in pods))] == [2, 2, 1]
 
 
-def test_a_plan_that_was_overtaken_changes_nothing():
+def test_stale_plan_changes_nothing():
     world = World()
     stored = world.put(pod("a"))
     (txn,) = made(world, Create(pod("b")), Remove(stored))

@@ -27,7 +27,7 @@ async def edited(api, old="replicas: 2", new="replicas: 5", path=WEB):
     return opened | {"path": path, "base": opened["text"], "text": opened["text"].replace(old, new)}
 
 
-async def test_what_the_server_sets_is_hidden_and_kept_and_a_dry_run_writes_nothing(api):
+async def test_server_fields_are_hidden_and_preserved_and_dry_run_writes_nothing(api):
     change, revision = await edited(api), api.store.revision
     assert not any(word in change["base"] for word in ("uid", "status", "managedFields", "resourceV", "annotations"))
     assert "uid: " in (await api.made("GET", f"{EDIT}?path={WEB}&whole=true"))["text"]
@@ -38,7 +38,7 @@ async def test_what_the_server_sets_is_hidden_and_kept_and_a_dry_run_writes_noth
     assert (written["spec"]["replicas"], written["metadata"]["annotations"]) == (5, REVISION)
 
 
-async def test_a_new_status_is_no_conflict_but_a_new_text_is(api):
+async def test_concurrent_spec_change_conflicts_but_status_change_does_not(api):
     change = await edited(api)
     await api.made("PATCH", f"{WEB}/status", {"status": {"replicas": 2}}, content_type=MERGE)
     await api.made("POST", f"{EDIT}?dryRun=All", change)
@@ -58,12 +58,12 @@ async def test_a_new_status_is_no_conflict_but_a_new_text_is(api):
         ("apiVersion: apps/v1", "{apiVersion: v1, kind: Pod, metadata: {}}\n---\napiVersion: apps/v1", "2 objects"),
     ],
 )
-async def test_a_wrong_text_is_refused_with_words(api, old, new, words):
+async def test_invalid_yaml_is_rejected_with_a_message(api, old, new, words):
     revision, answer = api.store.revision, await api.call("POST", EDIT, await edited(api, old, new))
     assert answer.status in (400, 422) and words in answer.value["message"] and api.store.revision == revision
 
 
-async def test_a_secret_is_made_and_edited_as_text_by_those_who_may(api):
+async def test_secret_is_edited_as_plain_text_by_authorized_users_only(api):
     path, viewer = "/api/v1/namespaces/other/secrets/s", ClientCertificate("vera", ("orchestr8:viewers",))
     text = "\ufeffapiVersion: v1\r\nkind: Secret\r\nmetadata: {name: s}\r\ndata: {word: b3Blbg==, raw: /w==}\r\n"
     await api.made("POST", EDIT, {"text": text, "namespace": "other"})

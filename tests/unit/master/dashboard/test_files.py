@@ -22,7 +22,7 @@ def imported(file, found):
     return found
 
 
-async def test_a_file_is_compressed_on_request_and_not_sent_twice():
+async def test_files_support_gzip_and_etags():
     m1, _ = masters()
     plain = await m1.call("GET", "/ui/", who=None)
     small = await m1.call("GET", "/ui/", who=None, accept_encoding="gzip, br")
@@ -32,7 +32,7 @@ async def test_a_file_is_compressed_on_request_and_not_sent_twice():
     assert (await m1.call("GET", "/ui", who=None)).headers["location"] == "/ui/"
 
 
-async def test_nothing_else_is_open_to_strangers():
+async def test_anonymous_users_get_only_the_dashboard_files():
     m1, _ = masters()
     for path in ("../files.py", "lib/../../files.py", "/etc/passwd", "lib", "\0", "../../api/v1/pods", "login"):
         assert (await m1.call("GET", f"/ui/{path}", who=None)).status == 404, path
@@ -43,7 +43,7 @@ async def test_nothing_else_is_open_to_strangers():
     assert (await m1.call("GET", "/ui/", who=None, authorization="Bearer wrong")).status == 401
 
 
-async def test_only_the_terminal_may_have_inline_styles_and_nothing_inline_scripts():
+async def test_csp_forbids_inline_scripts_and_allows_inline_styles_only_in_the_terminal():
     m1, _ = masters()
     for file in OWN_FILES:
         answer = await m1.call("GET", f"/ui/{file.relative_to(STATIC_DIR)}", who=None)
@@ -52,7 +52,7 @@ async def test_only_the_terminal_may_have_inline_styles_and_nothing_inline_scrip
         assert ("unsafe" in policy) == (file.name == "terminal.html"), file
 
 
-async def test_the_first_page_loads_all_at_once_and_is_small():
+async def test_first_page_preloads_its_modules_and_is_small():
     m1, _ = masters()
     index = (STATIC_DIR / "index.html").read_text()
     needed = imported(STATIC_DIR / "pages/problems.js", imported(STATIC_DIR / "main.js", set()))

@@ -48,7 +48,7 @@ async def stream(api, browser, *watches):
         nursery.cancel_scope.cancel()
 
 
-async def test_each_watch_is_authorized_by_itself_and_goes_on_from_its_revision(autojump_clock):
+async def test_each_watch_is_authorized_separately_and_resumes_from_its_revision(autojump_clock):
     m1, m2 = masters()
     binding = await let_edit(m1, "jo", "other")
     jo = await log_in(m1, who=certificate("jo"))
@@ -64,7 +64,7 @@ async def test_each_watch_is_authorized_by_itself_and_goes_on_from_its_revision(
             assert await next_event("never") is None
 
 
-async def test_the_pulse_tells_of_the_quorum_and_a_logout_ends_the_stream(autojump_clock):
+async def test_pulse_reports_the_quorum_and_logout_closes_the_stream(autojump_clock):
     has_quorum = True
     m1, _ = masters(quorum_fn=lambda: has_quorum)
     root = await log_in(m1, who=ROOT)
@@ -78,7 +78,7 @@ async def test_the_pulse_tells_of_the_quorum_and_a_logout_ends_the_stream(autoju
             assert await next_event("never") is None
 
 
-async def test_a_user_of_one_namespace_hears_only_of_changes_to_his_own_problems(autojump_clock):
+async def test_namespace_user_receives_only_updates_of_their_own_problems(autojump_clock):
     hurt = ["pod other/a", "pod default/b", "node w1"]
 
     async def recent():
@@ -96,14 +96,14 @@ async def test_a_user_of_one_namespace_hears_only_of_changes_to_his_own_problems
         assert (await next_event("problems"))["total"] == 0
 
 
-async def test_a_custom_kind_that_is_gone_ends_only_its_own_watch(autojump_clock):
+async def test_missing_custom_kind_fails_only_its_own_watch(autojump_clock):
     m1, _ = masters()
     async with stream(m1, await log_in(m1, who=ROOT), "/apis/example.com/v1/pets") as next_event:
         assert (await next_event("watch"))["event"]["object"]["code"] == 404
         assert await next_event("pulse")
 
 
-async def test_only_lists_can_be_watched_and_not_too_many():
+async def test_only_a_limited_number_of_collections_can_be_watched():
     m1, _ = masters()
     for watches in (["/orchestr8/v1/live"], [""], [f"{OWN}/a"], [OWN] * (limits.LIVE_WATCHES + 1)):
         assert (await m1.call("GET", live(*watches))).status == 400

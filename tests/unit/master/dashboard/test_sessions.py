@@ -26,7 +26,7 @@ async def robots_token(api):
     return (await api.made("POST", f"{ACCOUNTS}/robot/token", {"spec": {"expirationSeconds": 600}}))["status"]["token"]
 
 
-async def test_a_link_works_once_at_whichever_master_and_writes_nothing():
+async def test_login_link_works_once_on_any_master_and_writes_nothing():
     m1, m2, m3 = masters(3)
     code = await new_code(m1)
     answers = []
@@ -45,7 +45,7 @@ async def test_a_link_works_once_at_whichever_master_and_writes_nothing():
     assert (m1.store.proposals, m1.store.barriers) == (0, 3)  # one barrier for each of the three list requests
 
 
-async def test_a_link_ends_with_time_and_with_too_many_newer_ones(autojump_clock):
+async def test_login_link_expires_or_is_displaced_by_newer_links(autojump_clock):
     m1, _ = masters()
     others = await new_code(m1, certificate("jo"))
     codes = [await new_code(m1) for _ in range(limits.LOGIN_LINKS_PER_USER + 1)]
@@ -54,7 +54,7 @@ async def test_a_link_ends_with_time_and_with_too_many_newer_ones(autojump_clock
     assert (await open_link(m1, codes[2])).status == 401
 
 
-async def test_neither_half_of_a_session_works_alone_or_with_that_of_another():
+async def test_session_requires_a_matching_cookie_and_key():
     m1, _ = masters()
     answer = await m1.call("POST", SESSION, who=ROOT, host=HOST)
     assert answer.headers["set-cookie"].startswith("__Host-orchestr8-6443=")
@@ -74,7 +74,7 @@ async def test_neither_half_of_a_session_works_alone_or_with_that_of_another():
     assert (await root.status_at(m1), await jo.status_at(m1)) == (200, 403)
 
 
-async def test_a_session_slides_but_not_beyond_its_certificate(autojump_clock):
+async def test_session_renewal_is_limited_by_the_certificate_expiry(autojump_clock):
     m1, m2 = masters()
     idle = limits.SESSION_IDLE_SECONDS
     first = await log_in(m1, who=certificate("root", "system:masters", seconds=1.5 * idle))
@@ -86,7 +86,7 @@ async def test_a_session_slides_but_not_beyond_its_certificate(autojump_clock):
     assert await renewed.status_at(m1) == 401
 
 
-async def test_sessions_and_links_end_when_their_certificate_is_revoked():
+async def test_revoking_a_certificate_invalidates_its_sessions_and_links():
     m1, _ = masters()
     browser, code, trust = await log_in(m1, who=ROOT), await new_code(m1), m1.deps.trust
     trust.use(trust.authorities, {"root": int(m1.deps.clock.now().timestamp())})
@@ -94,7 +94,7 @@ async def test_sessions_and_links_end_when_their_certificate_is_revoked():
 
 
 @pytest.mark.parametrize("end", ["expires", "account is deleted", "CA is replaced"])
-async def test_a_session_ends_with_its_token_which_it_does_not_hold(autojump_clock, end):
+async def test_session_is_invalidated_together_with_its_token(autojump_clock, end):
     m1, m2 = masters()
     token, pods, trust = await robots_token(m1), "/api/v1/namespaces/default/pods", m1.deps.trust
     browser = await log_in(m1, authorization=f"Bearer {token}")
@@ -111,7 +111,7 @@ async def test_a_session_ends_with_its_token_which_it_does_not_hold(autojump_clo
     assert await browser.status_at(m2, pods) == 401
 
 
-async def test_a_logout_ends_the_login_on_every_master_and_is_forgotten_later(autojump_clock):
+async def test_logout_applies_on_every_master_and_its_record_expires(autojump_clock):
     m1, m2 = masters()
     browser, other = await log_in(m1, who=ROOT), await log_in(m1, who=ROOT)
 
@@ -132,14 +132,14 @@ async def test_a_logout_ends_the_login_on_every_master_and_is_forgotten_later(au
     assert len((await m1.made("GET", "/api/v1/namespaces/kube-system/configmaps/orchestr8-logouts"))["data"]) == 1
 
 
-async def test_one_user_cannot_use_up_the_logouts_of_others(monkeypatch):
+async def test_logout_limit_is_per_user(monkeypatch):
     monkeypatch.setattr(limits, "LOGOUTS_PER_USER", 1)
     m1, _ = masters()
     browsers = [await log_in(m1, who=who) for who in (certificate("jo"), certificate("jo"), ROOT)]
     assert [(await m1.call("DELETE", SESSION, **each.how)).status == 200 for each in browsers] == [True, False, True]
 
 
-async def test_the_namespaces_are_those_of_the_users_bindings():
+async def test_session_lists_the_namespaces_of_the_users_bindings():
     m1, _ = masters()
     await let_edit(m1, "jo", "other")
     about = [(await log_in(m1, who=who)).about for who in (ROOT, certificate("jo"), certificate("nobody"))]
@@ -150,7 +150,7 @@ async def test_the_namespaces_are_those_of_the_users_bindings():
     ]
 
 
-async def test_the_audit_log_has_who_asked_for_a_link_and_nothing_of_strangers():
+async def test_audit_log_records_link_requests_but_not_anonymous_requests():
     entries = []
     m1, _ = masters(audit=SimpleNamespace(record=entries.append))
     code = await new_code(m1)
@@ -159,7 +159,7 @@ async def test_the_audit_log_has_who_asked_for_a_link_and_nothing_of_strangers()
     assert [each.user for each in entries] == ["root"] and code not in repr(entries)
 
 
-async def test_who_cannot_log_in():
+async def test_unsupported_identities_cannot_log_in():
     m1, _ = masters()
     for how, status, words in (
         ({"who": None}, 401, "Unauthorized"),
@@ -171,7 +171,7 @@ async def test_who_cannot_log_in():
         assert answer.status == status and words in answer.value["message"]
 
 
-async def test_another_site_cannot_use_a_browsers_certificate_or_session_but_proxies_and_programs_go_on():
+async def test_cross_origin_browser_requests_are_rejected_but_other_clients_work():
     m1, _ = masters()
     browser, token = await log_in(m1, who=ROOT), await robots_token(m1)
     by_certificate = {"who": ROOT, "authorization": ""}
@@ -188,6 +188,6 @@ async def test_another_site_cannot_use_a_browsers_certificate_or_session_but_pro
         assert await browser.status_at(m1, ACCOUNTS, origin=origin, **{"user_agent": CHROMIUM, **changed}) == status
 
 
-def test_a_websocket_names_its_key_among_its_protocols():
+def test_websocket_passes_the_session_key_as_a_subprotocol():
     headers = {"upgrade": "websocket", "sec-websocket-protocol": "v5.channel.k8s.io, session.orchestr8.a-b_C"}
     assert build_request("GET", "/", headers, b"", None, "").headers["authorization"] == "Session a-b_C"

@@ -48,17 +48,17 @@ def _check(objects):
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_the_cases_that_real_packets_are_tried_on(case):
+def test_packet_test_cases_match_the_naive_model(case):
     _check([*NINE, *CASES[case]])
 
 
 @settings(max_examples=60)
 @given(st.lists(anything, min_size=4, max_size=14))
-def test_any_policies(objects):
+def test_random_policies_match_the_naive_model(objects):
     _check([*NINE[3:7], *objects])
 
 
-def test_the_answer_says_which_side_closes_and_what_is_open_to_the_outside():
+def test_result_names_the_blocking_side_and_the_open_external_ranges():
     rule = NetworkPolicyIngressRule(
         from_=(NetworkPolicyPeer(ip_block=IPBlock(cidr="192.0.2.0/24")),),
         ports=(NetworkPolicyPort(port=80), NetworkPolicyPort(port=81, end_port=90)),
@@ -80,12 +80,12 @@ def test_the_answer_says_which_side_closes_and_what_is_open_to_the_outside():
 @pytest.mark.parametrize(
     ("how", "words"), [({"host": True}, "uses the host network"), ({"running": False}, "no IP address")]
 )
-def test_a_pod_without_an_address_of_its_own_is_refused(how, words):
+def test_pod_without_its_own_ip_address_is_rejected(how, words):
     with pytest.raises(BadRequest, match=words):
         _reach(TwoNodes(pod("x", "a", **how)).world.view, "x", "a", lambda _: True)
 
 
-def test_pods_that_are_alike_are_decided_once_and_the_time_is_checked_before_each_decision():
+def test_equivalent_pods_are_evaluated_once_with_a_deadline_check():
     replicas = [with_metadata(pod("x", "b", app=str(n % 2)), name=f"p{n}", uid=f"u{n}") for n in range(20)]
     steps = []
     view = TwoNodes(pod("x", "a"), *replicas, *CASES["nobody comes"]).world.view

@@ -23,7 +23,7 @@ async def api():
     return api
 
 
-async def test_why_tells_the_user_of_one_namespace_the_reasons_but_nothing_of_nodes(api):
+async def test_why_hides_node_details_from_a_namespace_user(api):
     await api.made("POST", "/api/v1/nodes", {"metadata": {"name": "vault-1", "labels": {"disk": "classified"}}})
     await api.made("POST", samples.PODS, samples.pod(nodeSelector={"disk": "ssd"}))
     whole = await api.made("GET", "/orchestr8/v1/why/default/p")
@@ -40,7 +40,7 @@ async def test_why_tells_the_user_of_one_namespace_the_reasons_but_nothing_of_no
     ]
 
 
-async def test_reach_lists_the_namespaces_whose_pods_and_policies_the_caller_may_list(api):
+async def test_reach_lists_only_namespaces_that_the_caller_may_read(api):
     for number, (space, name) in enumerate((("default", "a"), ("default", "b"), ("other", "c")), 1):
         pods = f"/api/v1/namespaces/{space}/pods"
         made = await api.made("POST", pods, samples.pod(name))

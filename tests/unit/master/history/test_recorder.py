@@ -51,7 +51,7 @@ def names(history):
     return [entry.key.name for entry in history.revisions]
 
 
-async def test_the_history_outlives_a_restart_and_a_new_key_and_is_never_in_the_clear(api, tmp_path, keys):
+async def test_history_is_encrypted_and_survives_restart_and_key_rotation(api, tmp_path, keys):
     for name in ("telltale", "second"):
         async with running(api, tmp_path, keys):
             await write(api, name)
@@ -66,7 +66,7 @@ async def test_the_history_outlives_a_restart_and_a_new_key_and_is_never_in_the_
         assert names(history) == ["telltale", "second"]
 
 
-async def test_a_torn_write_is_made_good_from_the_log(api, tmp_path, keys):
+async def test_torn_write_is_recovered_from_the_log(api, tmp_path, keys):
     async with running(api, tmp_path, keys):
         await write(api, "a")
     compact(api)
@@ -80,7 +80,7 @@ async def test_a_torn_write_is_made_good_from_the_log(api, tmp_path, keys):
         compact(api)
 
 
-async def test_the_file_of_an_earlier_cluster_is_dropped(api, tmp_path, keys):
+async def test_history_of_an_earlier_cluster_is_discarded(api, tmp_path, keys):
     async with running(api, tmp_path, keys):
         await write(api, "a", "b")
     fresh = HistoryApi()
@@ -90,7 +90,7 @@ async def test_the_file_of_an_earlier_cluster_is_dropped(api, tmp_path, keys):
         assert names(history) == ["c"]
 
 
-async def test_a_damaged_history_comes_back_from_the_one_master_that_has_it(api, tmp_path, keys):
+async def test_corrupt_history_is_recovered_from_another_master(api, tmp_path, keys):
     async with running(api, tmp_path, keys):
         await write(api, "a", "b")
     await api.history.catch_up()

@@ -32,7 +32,7 @@ async def image(api):
     return (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["template"]["spec"]["containers"][0]["image"]
 
 
-async def test_revisions_say_who_changed_what_and_leave_out_the_clusters_own_writes(api):
+async def test_revisions_record_user_changes_and_omit_controller_writes(api):
     await api.made("POST", DEPLOYMENTS, deployment(), who=ANN)
     live = await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
     await api.made("PATCH", f"{DEPLOYMENTS}/web/status", {"status": {"replicas": 1}}, content_type=MERGE)
@@ -73,7 +73,7 @@ async def test_a_change_and_a_deletion_are_reverted_as_the_caller(api):
     assert (await api.lines("revisions", WEB))[-1] == ("Created", "ann", "")
 
 
-async def test_what_is_older_than_the_history_comes_back_too_and_entries_expire(api, autojump_clock):
+async def test_version_older_than_the_retention_period_can_be_restored(api, autojump_clock):
     await api.made("POST", DEPLOYMENTS, deployment())
     await trio.sleep(7 * 86_400 + 1)
     assert await api.lines("revisions", WEB) == []
@@ -82,7 +82,7 @@ async def test_what_is_older_than_the_history_comes_back_too_and_entries_expire(
     assert await image(api) == "nginx:1"
 
 
-async def test_nothing_is_written_but_what_was_shown(api):
+async def test_revert_requires_an_up_to_date_plan(api):
     await api.made("POST", DEPLOYMENTS, deployment())
     await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
     plan = await api.read("revert", WEB)
@@ -109,13 +109,13 @@ async def test_nothing_is_written_but_what_was_shown(api):
         ("other", "", {}, 404, "timeline, revisions"),
     ],
 )
-async def test_bad_questions_get_words(api, what, subject, query, status, words):
+async def test_invalid_requests_get_an_error_message(api, what, subject, query, status, words):
     await api.made("POST", DEPLOYMENTS, deployment())
     answer = await api.history_call(what, subject, **query)
     assert (answer.status, words in answer.value["message"]) == (status, True), answer.body
 
 
-async def test_history_needs_the_right_to_get_and_differences_hide_a_secrets_values(api):
+async def test_history_requires_get_permission_and_diffs_mask_secrets(api):
     path, subject = "/api/v1/namespaces/default/secrets", "secrets/default/key"
     await api.grant("bob", "edit", "other")
     await api.made("POST", path, secret(b"first"))
@@ -139,7 +139,7 @@ async def test_history_needs_the_right_to_get_and_differences_hide_a_secrets_val
     ] * 2
 
 
-async def test_a_timeline_tells_no_names_to_one_who_may_get_but_not_list(api):
+async def test_timeline_hides_names_without_list_permission(api):
     role = {"metadata": {"name": "getter"}, "rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}]}
     await api.made("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role)
     await api.grant("bob", "getter", "default")
@@ -148,7 +148,7 @@ async def test_a_timeline_tells_no_names_to_one_who_may_get_but_not_list(api):
     assert await api.lines("timeline", fields=["name"], who=BOB) == []
 
 
-async def test_a_viewer_sees_the_plan_and_cannot_carry_it_out(api):
+async def test_viewer_can_see_the_revert_plan_but_not_apply_it(api):
     await api.made("POST", DEPLOYMENTS, deployment())
     await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
     plan = await api.read("revert", WEB, who=VIEWER)
@@ -157,7 +157,7 @@ async def test_a_viewer_sees_the_plan_and_cannot_carry_it_out(api):
     assert "forbidden" in done["steps"][0]["problem"] and await image(api) == "nginx:2"
 
 
-async def test_the_next_tenant_of_a_namespace_sees_nothing_of_the_one_before(api):
+async def test_recreated_namespace_hides_the_history_of_its_predecessor(api):
     await api.made("POST", "/api/v1/namespaces/other/secrets", secret(b"first"))
     await api.made("DELETE", "/api/v1/namespaces/other")
     api.empty_namespace("other")
@@ -169,7 +169,7 @@ async def test_the_next_tenant_of_a_namespace_sees_nothing_of_the_one_before(api
     assert len(await api.lines("revisions", "secrets/other/key")) == 2
 
 
-async def test_a_namespace_comes_back_with_what_was_in_it_and_says_what_became_of_data(api):
+async def test_namespace_revert_restores_its_objects_and_reports_lost_data(api):
     core = "/api/v1/namespaces/other"
     await api.made("POST", "/apis/apps/v1/namespaces/other/deployments", deployment())
     await api.made("POST", f"{core}/secrets", secret(b"first"))
@@ -227,7 +227,7 @@ async def test_a_namespace_comes_back_with_what_was_in_it_and_says_what_became_o
     assert [each["name"] for each in (await api.revert("namespaces//other"))["steps"]] == ["key"]
 
 
-async def test_custom_objects_have_revisions_and_come_back_with_their_definition(api, nursery):
+async def test_custom_objects_have_revisions_and_are_restored_with_their_crd(api, nursery):
     nursery.start_soon(establish_definitions, api)
     await api.made("POST", DEFINITIONS, DEFINITION)
     async with api.store.watch(api.store.revision) as established:
@@ -248,7 +248,7 @@ async def test_custom_objects_have_revisions_and_come_back_with_their_definition
     assert (await api.made("GET", f"{PETS}/tom"))["legs"] == 4
 
 
-async def test_what_the_cluster_assigned_since_stays(api):
+async def test_revert_keeps_fields_that_the_cluster_assigned_later(api):
     claims = "/api/v1/namespaces/default/persistentvolumeclaims"
     claim = await api.made("POST", claims, {"metadata": {"name": "data"}, "spec": CLAIM})
     metadata = {**claim["metadata"], "annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}}

@@ -41,7 +41,7 @@ def node(**conditions):
     return {"kind": "Node", "metadata": {"name": "w1"}, "status": status}
 
 
-async def test_timelines_tell_the_story_of_a_workload_a_node_and_a_namespace(api):
+async def test_timeline_filters_by_workload_node_and_namespace(api):
     api.write(node(Ready="True"))
     await api.made("POST", DEPLOYMENTS, deployment(), who=ANN)
     api.write(pod("other-5f-y", node="w2"))
@@ -88,7 +88,7 @@ async def test_timelines_tell_the_story_of_a_workload_a_node_and_a_namespace(api
     assert await api.lines("timeline", WEB, ["name"], after=whole["revision"]) == [("web-5f-z",)]
 
 
-async def test_each_template_has_its_author_and_its_healthy_time(api, autojump_clock):
+async def test_rollouts_record_author_and_healthy_time(api, autojump_clock):
     async def report(available, seconds):
         live = await api.made("GET", f"{DEPLOYMENTS}/web")
         status = {"replicas": 2, "updatedReplicas": 2, "availableReplicas": available}
@@ -114,14 +114,14 @@ async def test_each_template_has_its_author_and_its_healthy_time(api, autojump_c
     assert ("Degraded", "", "1 of 2 pods are available") in await api.lines("timeline", WEB)
 
 
-async def test_a_write_that_cannot_be_understood_costs_only_its_own_entry(api, monkeypatch):
+async def test_exception_while_recording_skips_only_that_entry(api, monkeypatch):
     monkeypatch.setattr(recorder, "note_of", lambda change: 1 / 0 if change.key.name == "odd" else None)
     for name in ("odd", "web"):
         await api.made("POST", DEPLOYMENTS, deployment(name))
     assert await api.lines("timeline", fields=["name"]) == [("web",)]
 
 
-def test_a_ledger_keeps_its_bounds_and_a_busy_object_pushes_out_only_itself():
+def test_ledger_is_bounded_and_a_busy_object_evicts_only_its_own_entries():
     rng, bounds = (
         random.Random(1),
         Bounds(entries=40, size_bytes=9_000, entries_per_object=5, bytes_per_object=1_500),

@@ -43,7 +43,7 @@ async def set_image(api, image, user):
     await api.made("PATCH", WEB, change, content_type=MERGE, **how)
 
 
-async def test_the_newest_healthy_revision_comes_first_and_its_patch_goes_back(autojump_clock):
+async def test_newest_healthy_revision_is_suggested_and_its_patch_rolls_back(autojump_clock):
     api = serving()
     await api.made("POST", samples.DEPLOYMENTS, samples.deployment())
     await roll_out(api, 60, healthy=True)
@@ -67,7 +67,7 @@ async def test_the_newest_healthy_revision_comes_first_and_its_patch_goes_back(a
     assert (now["number"], now["isCurrent"], now["healthySeconds"], now["images"]) == (5, True, 250, ["web:2"])
 
 
-async def test_it_takes_the_rights_to_read_the_workload_and_its_revisions():
+async def test_route_requires_read_access_to_the_workload_and_its_revisions():
     api = serving()
     await with_revisions(api, "StatefulSet", "db:1", "db:2")
     first = await api.made("GET", f"{APPS}/controllerrevisions/web-1")

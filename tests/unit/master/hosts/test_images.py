@@ -34,7 +34,7 @@ def of_worker(api: Api) -> FakeWorker:
     return worker
 
 
-async def test_a_piece_goes_to_the_node_at_once(api: Api) -> None:
+async def test_blob_chunk_is_streamed_to_the_node(api: Api) -> None:
     worker, piece = of_worker(api), bytes(700_000)
     answer = await api.made("PUT", f"{PATH}?node=w1&size=900000&offset=5", piece)
     assert answer == {"bytes": 700_005, "complete": False}
@@ -42,7 +42,7 @@ async def test_a_piece_goes_to_the_node_at_once(api: Api) -> None:
     assert b"".join(worker.heard) == piece and len(worker.heard) > 1
 
 
-async def test_only_administrators_send_parts_and_they_say_where_to(api: Api) -> None:
+async def test_blob_upload_requires_an_administrator_a_node_and_a_size(api: Api) -> None:
     of_worker(api)
     viewer = ClientCertificate("jo", ("orchestr8:viewers",))
     assert (await api.call("PUT", f"{PATH}?node=w1&size=9", b"x", who=viewer)).status == 403
@@ -50,7 +50,7 @@ async def test_only_administrators_send_parts_and_they_say_where_to(api: Api) ->
         assert (await api.call("PUT", f"{PATH}?{query}", b"x")).status == 400
 
 
-async def test_a_pod_gets_the_pull_secrets_of_its_account_unless_it_names_some(api: Api) -> None:
+async def test_pod_inherits_pull_secrets_unless_it_sets_its_own(api: Api) -> None:
     secrets = (LocalObjectReference(name="login"),)
     account = ServiceAccount(metadata=ObjectMeta(name="puller", namespace="default"), image_pull_secrets=secrets)
     api.store.put(account)

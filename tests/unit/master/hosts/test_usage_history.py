@@ -16,7 +16,7 @@ from tests.support.logs.two_nodes import site, until
 USAGE = "/orchestr8/v1/usage"
 
 
-async def test_what_was_used_outlives_the_agent_and_the_time_without_it_is_unknown(autojump_clock):
+async def test_usage_survives_an_agent_restart_with_a_gap_for_the_downtime(autojump_clock):
     async with site("w1") as s:
         node = s.worlds["w1"]
         await s.start("a", "w1", "serve")
@@ -36,7 +36,7 @@ async def test_what_was_used_outlives_the_agent_and_the_time_without_it_is_unkno
         assert [value is None for value in item["cpuCores"][-4:]] == [True, False, True, False]
 
 
-async def test_what_cannot_be_asked_is_unknown_with_the_reason(autojump_clock):
+async def test_unavailable_usage_is_reported_with_the_reason(autojump_clock):
     async with site() as s:
         s.older.add("w1")
         s.silent.add("w2")
@@ -47,7 +47,7 @@ async def test_what_cannot_be_asked_is_unknown_with_the_reason(autojump_clock):
         assert (await s.api.made("GET", f"{USAGE}/pods"))["items"][0]["unknown"] == "the pod is not scheduled yet"
 
 
-async def test_rights_are_those_of_the_metrics_and_bad_input_is_refused(autojump_clock):
+async def test_route_requires_metrics_permissions_and_rejects_invalid_input(autojump_clock):
     async with site("w1") as s:
         member = s.user("member", PolicyRule(api_groups=("metrics.k8s.io",), resources=("pods",), verbs=("list",)))
         for path, status in {"namespaces/default/pods": 200, "namespaces/other/pods": 403, "pods": 403}.items():

@@ -14,7 +14,7 @@ from tests.support.apiserver.pod_questions import ANN, allow_ann
 ROUTE = "/orchestr8/v1/ingress-certificates"
 
 
-async def test_only_the_dates_of_the_secrets_that_ingresses_name(api):
+async def test_route_returns_only_the_dates_of_certificates_that_ingresses_use(api):
     routes = {"ingress-certificates": certificates_route.answer}
     api.handler = ApiHandler(dataclasses.replace(api.deps, routes=routes))
     pem = AUTHORITY.certificate_pem

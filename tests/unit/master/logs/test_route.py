@@ -23,7 +23,7 @@ def rule(resource, *verbs, group="", names=()):
     return PolicyRule(api_groups=(group,), resources=(resource,), verbs=verbs, resource_names=names)
 
 
-async def test_lines_of_all_nodes_come_in_the_order_of_their_time(autojump_clock):
+async def test_lines_from_all_nodes_are_merged_by_timestamp(autojump_clock):
     async with site() as s:
         for name, node in (("a", "w1"), ("b", "w2"), ("c", "w1")):
             await s.start(name, node, f"echo {name}1; sleep 6; echo {name}2; serve")
@@ -40,7 +40,7 @@ async def test_lines_of_all_nodes_come_in_the_order_of_their_time(autojump_clock
         assert (await s.read("pod=b")).texts == ["b1", "b2"]
 
 
-async def test_the_worker_searches_and_the_tail_counts_what_it_finds(autojump_clock):
+async def test_worker_filters_lines_and_tail_counts_only_matches(autojump_clock):
     script = "echo ERROR Disk one; echo INFO disk two; echo WARN disk three; echo quiet; echo quiet; serve"
     async with site("w1") as s:
         await s.start("a", "w1", script)
@@ -62,7 +62,7 @@ async def test_containers_are_chosen_as_kubectl_chooses_them(autojump_clock):
         assert (await s.read(f"{WEB}&container=x")).of("note", "message") == ["container x is not valid for pod a"]
 
 
-async def test_new_pods_new_nodes_and_restarted_containers_join_until_the_workload_is_deleted(autojump_clock):
+async def test_follow_picks_up_new_pods_and_restarts_until_the_workload_is_deleted(autojump_clock):
     async with site() as s:
         spec = DeploymentSpec(selector=LabelSelector(match_labels={"app": "web"}), template=PodTemplateSpec())
         s.api.store.put(Deployment(metadata=ObjectMeta(name="web", namespace="default"), spec=spec))
@@ -85,7 +85,7 @@ async def test_new_pods_new_nodes_and_restarted_containers_join_until_the_worklo
         await until(lambda: read.has_ended)
 
 
-async def test_following_ends_with_the_last_line_of_pods_that_finish(autojump_clock):
+async def test_follow_stops_after_the_last_line_of_finished_pods(autojump_clock):
     async with site("w1") as s:
         await s.start("job", "w1", "sleep 3; echo done", restart_policy="Never")
         read, staying = await s.follow(WEB), await s.follow(f"{WEB}&stay")
@@ -97,7 +97,7 @@ async def test_following_ends_with_the_last_line_of_pods_that_finish(autojump_cl
         await until(lambda: not s.open_streams)
 
 
-async def test_a_node_that_comes_back_goes_on_where_it_stopped(autojump_clock):
+async def test_follow_resumes_without_gaps_after_a_node_reconnects(autojump_clock):
     async with site("w1") as s:
         await s.start("a", "w1", "echo 1; sleep 4; echo 2; sleep 1; echo 3; sleep 20; echo 4; serve")
         read = await s.follow(f"{WEB}&tailLines=1")
@@ -113,7 +113,7 @@ async def test_a_node_that_comes_back_goes_on_where_it_stopped(autojump_clock):
 @pytest.mark.parametrize(
     ("trouble", "words"), [("older", "runs an older version"), ("away", "not connected"), ("silent", "did not respond")]
 )
-async def test_a_node_that_cannot_be_read_is_named_and_holds_up_no_other(trouble, words, autojump_clock):
+async def test_unavailable_node_is_reported_and_blocks_no_other(trouble, words, autojump_clock):
     async with site() as s:
         await s.start("a", "w1", "echo a; serve")
         await s.start("b", "w2", "echo b; serve")
@@ -124,7 +124,7 @@ async def test_a_node_that_cannot_be_read_is_named_and_holds_up_no_other(trouble
 
 
 @pytest.mark.parametrize("by_force", [False, True])
-async def test_a_deleted_pod_is_read_after_a_restart_but_not_by_a_namespace_made_anew(by_force, autojump_clock):
+async def test_deleted_pod_logs_survive_a_restart_but_not_namespace_recreation(by_force, autojump_clock):
     async with site() as s:
         node = s.worlds["w2"]
         gone = await s.start("gone", "w2", "echo hello; echo last words; exit 1")
@@ -147,7 +147,7 @@ async def test_a_deleted_pod_is_read_after_a_restart_but_not_by_a_namespace_made
         assert (await s.read("selector=app%3Ddb&deleted")).texts == []
 
 
-async def test_logs_of_deleted_pods_give_way_when_the_disk_is_short_and_hold_up_no_deletion(autojump_clock):
+async def test_deleted_pod_logs_are_dropped_when_the_disk_is_low(autojump_clock):
     async with site("w1") as s:
         node = s.worlds["w1"]
         first, second, third = [await s.start(name, "w1", "echo words; serve") for name in "abc"]
@@ -163,7 +163,7 @@ async def test_logs_of_deleted_pods_give_way_when_the_disk_is_short_and_hold_up_
         assert not node.host.deleted_logs.files
 
 
-async def test_the_rights_are_those_of_pods_log(autojump_clock):
+async def test_route_requires_the_pods_log_permission(autojump_clock):
     async with site("w1") as s:
         await s.start("a", "w1", "echo a; serve")
         reader = s.user("reader", rule("pods/log", "get"), rule("pods", "list"))
@@ -183,7 +183,7 @@ async def test_the_rights_are_those_of_pods_log(autojump_clock):
             assert (await s.api.call("GET", path, who=who)).status == status, (who, path)
 
 
-async def test_a_time_that_a_container_has_made_up_does_not_end_its_worker(autojump_clock):
+async def test_out_of_range_timestamp_does_not_crash_the_worker(autojump_clock):
     async with site("w1") as s:
         await s.start("a", "w1", "echo a; serve")
         (made,) = s.api.store.view().list(Pod)
@@ -193,7 +193,7 @@ async def test_a_time_that_a_container_has_made_up_does_not_end_its_worker(autoj
             assert [each async for each in stream][-1] == {"live": True}
 
 
-async def test_one_user_leaves_streams_for_the_others(autojump_clock, monkeypatch):
+async def test_log_streams_are_limited_per_user(autojump_clock, monkeypatch):
     monkeypatch.setattr(limits, "LOG_WORKER_STREAMS", 4)
     async with site("w1") as s:
         await s.start("a", "w1", "echo a; serve")
@@ -205,7 +205,7 @@ async def test_one_user_leaves_streams_for_the_others(autojump_clock, monkeypatc
         await until(lambda: readers[-1].texts)
 
 
-async def test_bad_input_is_refused_with_the_name_of_the_parameter(autojump_clock):
+async def test_invalid_parameters_are_rejected_by_name(autojump_clock):
     async with site("w1") as s:
         for query, words in {
             "level=loud": "must be one of debug, info, warn, error",
@@ -229,7 +229,7 @@ async def test_bad_input_is_refused_with_the_name_of_the_parameter(autojump_cloc
         assert "narrow the selector" in (await s.api.call("GET", LOGS)).value["message"]
 
 
-def test_the_pods_of_a_cron_job_are_those_of_its_jobs():
+def test_cron_job_filter_matches_only_pods_of_its_jobs():
     is_wanted = LogSearch(namespace="", namespace_uid="", cron_job="tidy").pod_filter()
     jobs = ("tidy-29000000", "tidy-up-29000000", "tidy", "")
     assert [is_wanted("p", {"job-name": job}) for job in jobs] == [True, False, False, False]

@@ -32,14 +32,14 @@ def test_a_node_sees_only_the_claims_of_its_pods() -> None:
     assert told(world_with_a_pod(CLAIMS_FEATURE)) == {"Namespace default", "Pod p", "ResourceClaim used"}
 
 
-def test_an_older_worker_hears_of_a_pod_with_claims_only_to_confirm_its_deletion() -> None:
+def test_older_worker_receives_a_pod_with_claims_only_when_it_is_terminating() -> None:
     world = world_with_a_pod()
     assert told(world) == set()
     world.put(with_metadata(world.get(Pod, "p"), deletion_timestamp=world.now.wall))
     assert "Pod p" in told(world)
 
 
-def test_a_report_of_the_node_keeps_the_names_of_the_claims() -> None:
+def test_status_report_preserves_resource_claim_statuses() -> None:
     world, uses = World(), [{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}]
     made = (PodResourceClaimStatus(name="gpu", resource_claim_name="p-gpu"),)
     pod = world.put(stored(claiming_pod("p", nodeName="a", resourceClaims=uses)))

@@ -62,7 +62,7 @@ async def listen(made: Masters, worker: Worker, name: str = "w1", master: str = 
                 worker.take(message)
 
 
-def test_references_are_found_wherever_a_pod_can_name_them() -> None:
+def test_references_are_found_in_env_volumes_and_pull_secrets() -> None:
     spec = PodSpec(
         containers=pod("p", config="env", secret="key").spec.containers,
         init_containers=(
@@ -85,7 +85,7 @@ def test_references_are_found_wherever_a_pod_can_name_them() -> None:
     ]
 
 
-async def test_the_full_set_holds_what_a_node_may_see_and_nothing_else(autojump_clock: trio.abc.Clock) -> None:
+async def test_full_state_contains_only_objects_that_the_node_may_see(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         made.store.put(
             node("w1", disk="ssd"),
@@ -114,7 +114,7 @@ async def test_the_full_set_holds_what_a_node_may_see_and_nothing_else(autojump_
         nursery.cancel_scope.cancel()
 
 
-async def test_changes_follow_the_full_set(autojump_clock: trio.abc.Clock) -> None:
+async def test_incremental_updates_follow_the_full_state(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         worker = Worker()
         nursery.start_soon(listen, made, worker)
@@ -130,7 +130,7 @@ async def test_changes_follow_the_full_set(autojump_clock: trio.abc.Clock) -> No
         nursery.cancel_scope.cancel()
 
 
-async def test_a_referenced_object_that_comes_later_or_changes_is_told(autojump_clock: trio.abc.Clock) -> None:
+async def test_referenced_object_is_sent_when_created_or_changed(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         made.store.put(pod("mine", config="c1"))
         worker = Worker()
@@ -143,7 +143,7 @@ async def test_a_referenced_object_that_comes_later_or_changes_is_told(autojump_
         nursery.cancel_scope.cancel()
 
 
-async def test_what_a_pod_needs_is_told_before_the_pod(autojump_clock: trio.abc.Clock) -> None:
+async def test_dependencies_are_sent_before_the_pod(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         made.store.put(ConfigMap(metadata=meta("c1")))
         worker = Worker()
@@ -155,7 +155,7 @@ async def test_what_a_pod_needs_is_told_before_the_pod(autojump_clock: trio.abc.
         nursery.cancel_scope.cancel()
 
 
-async def test_a_node_is_not_told_what_it_reported_itself(autojump_clock: trio.abc.Clock) -> None:
+async def test_own_status_reports_are_not_echoed_to_the_node(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as connection:
         await register(connection)
         made.store.put(pod("mine"))
@@ -171,7 +171,7 @@ async def test_a_node_is_not_told_what_it_reported_itself(autojump_clock: trio.a
             nursery.cancel_scope.cancel()
 
 
-async def test_a_node_is_told_when_others_write_its_pods_status(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_status_written_by_others_is_sent_to_the_node(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as connection:
         await register(connection)
         made.store.put(pod("mine"))
@@ -186,7 +186,7 @@ async def test_a_node_is_told_when_others_write_its_pods_status(autojump_clock: 
             nursery.cancel_scope.cancel()
 
 
-async def test_changes_of_a_node_that_others_may_not_see_wake_nobody(autojump_clock: trio.abc.Clock) -> None:
+async def test_invisible_node_changes_send_no_update(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         made.store.put(node("w2"))
         worker = Worker()
@@ -202,7 +202,7 @@ async def test_changes_of_a_node_that_others_may_not_see_wake_nobody(autojump_cl
         nursery.cancel_scope.cancel()
 
 
-async def test_a_deletion_mark_is_told(autojump_clock: trio.abc.Clock) -> None:
+async def test_deletion_grace_period_is_sent(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         made.store.put(pod("mine"))
         worker = Worker()
@@ -214,7 +214,7 @@ async def test_a_deletion_mark_is_told(autojump_clock: trio.abc.Clock) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_a_large_set_comes_in_parts(monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock) -> None:
+async def test_large_state_is_sent_in_parts(monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock) -> None:
     monkeypatch.setattr(assignments, "_PART_BYTES", 1_000)
     async with masters("m1") as made, trio.open_nursery() as nursery:
         made.store.put(*(pod(f"p{i}") for i in range(30)))
@@ -241,7 +241,7 @@ def _as_the_agent_sees(messages: list[dict[str, Any]]) -> list[str]:
     return sorted(each.metadata.name for each in seen.pods().values())
 
 
-async def test_a_slow_worker_skips_versions_and_ends_up_right(autojump_clock: trio.abc.Clock) -> None:
+async def test_slow_worker_skips_versions_and_converges(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made:
         made.store.put(pod("mine", config="c1"))
         worker = Worker()
@@ -258,7 +258,7 @@ async def test_a_slow_worker_skips_versions_and_ends_up_right(autojump_clock: tr
         assert len(worker.messages) < 200
 
 
-async def test_after_losing_the_history_everybody_gets_the_full_set_again(autojump_clock: trio.abc.Clock) -> None:
+async def test_full_state_is_resent_after_the_watch_expires(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         worker = Worker()
         nursery.start_soon(listen, made, worker)
@@ -272,7 +272,7 @@ async def test_after_losing_the_history_everybody_gets_the_full_set_again(autoju
         nursery.cancel_scope.cancel()
 
 
-async def test_watching_costs_one_watch_however_many_workers(autojump_clock: trio.abc.Clock) -> None:
+async def test_all_workers_share_one_store_watch(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, trio.open_nursery() as nursery:
         for i in range(20):
             nursery.start_soon(listen, made, Worker(), f"w{i}")
@@ -331,7 +331,7 @@ def _without_revision(objects: Seen) -> Seen:
     }
 
 
-async def test_a_master_that_is_cut_off_sends_no_set_that_may_be_old(autojump_clock: trio.abc.Clock) -> None:
+async def test_partitioned_master_does_not_send_stale_state(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made:
         made.store.put(node("w1"), pod("a"))
         made.store.cut_off = True

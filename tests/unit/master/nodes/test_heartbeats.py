@@ -17,49 +17,49 @@ def keep_in_touch(beats: Heartbeats, now: float) -> None:
     beats.tick(now)
 
 
-def test_a_node_never_heard_of_counts_from_when_we_began_to_listen() -> None:
+def test_unknown_node_counts_as_last_seen_at_startup() -> None:
     assert listening(100.0).last_seen("w1") == 100.0
 
 
-def test_a_heartbeat_here_counts() -> None:
+def test_direct_heartbeat_updates_last_seen() -> None:
     beats = listening()
     beats.record_heartbeat("w1", 103.0)
     assert beats.last_seen("w1") == 103.0
 
 
-def test_a_report_counts_by_age_and_an_older_one_takes_nothing_back() -> None:
+def test_older_peer_report_does_not_move_last_seen_back() -> None:
     beats = listening()
     beats.merge_report("m2", {"w1": 0.5}, 110.0)
     beats.merge_report("m3", {"w1": 7.0}, 111.0)
     assert beats.last_seen("w1") == 109.5
 
 
-def test_a_report_from_nobody_we_know_is_ignored() -> None:
+def test_report_from_an_unknown_master_is_ignored() -> None:
     beats = listening()
     beats.merge_report("m9", {"w1": 0.0}, 110.0)
     assert (beats.last_seen("w1"), beats.master_of("w1", 110.0)) == (100.0, None)
 
 
-def test_ages_from_the_future_do_not_make_a_node_younger_than_now() -> None:
+def test_negative_age_is_clamped_to_now() -> None:
     beats = listening()
     beats.merge_report("m2", {"w1": -50.0}, 110.0)
     assert beats.last_seen("w1") == 110.0
 
 
-def test_a_worker_is_where_it_was_heard_last() -> None:
+def test_worker_is_located_at_the_master_that_saw_it_last() -> None:
     beats = listening()
     beats.merge_report("m2", {"w1": 3.0}, 110.0)
     beats.merge_report("m3", {"w1": 0.2}, 110.0)
     assert beats.master_of("w1", 110.0) == "m3"
 
 
-def test_an_old_report_says_nothing_about_where_a_worker_is() -> None:
+def test_stale_report_does_not_locate_a_worker() -> None:
     beats = listening()
     beats.merge_report("m2", {"w1": 0.0}, 110.0)
     assert (beats.master_of("w1", 112.0), beats.master_of("w1", 120.0)) == ("m2", None)
 
 
-def test_a_worker_that_left_is_no_longer_there() -> None:
+def test_disconnected_worker_has_no_master() -> None:
     beats = listening()
     beats.merge_report("m2", {"w1": 0.0}, 110.0)
     beats.merge_report("m2", {}, 111.0)
@@ -67,7 +67,7 @@ def test_a_worker_that_left_is_no_longer_there() -> None:
     assert beats.last_seen("w1") == 110.0
 
 
-def test_we_report_the_workers_that_are_connected_here() -> None:
+def test_report_lists_only_connected_workers() -> None:
     beats = listening()
     beats.connected("w1", 101.0)
     beats.connected("w2", 101.0)
@@ -76,7 +76,7 @@ def test_we_report_the_workers_that_are_connected_here() -> None:
     assert beats.report(104.5) == {"w2": 0.5}
 
 
-def test_a_master_that_slept_does_not_take_its_silence_for_the_nodes() -> None:
+def test_paused_master_resets_last_seen() -> None:
     beats = listening(100.0)
     for second in range(1, 5):
         beats.record_heartbeat("w1", 100.0 + second)
@@ -85,7 +85,7 @@ def test_a_master_that_slept_does_not_take_its_silence_for_the_nodes() -> None:
     assert beats.last_seen("w1") == 140.0
 
 
-def test_a_steady_master_reports_the_nodes_silence() -> None:
+def test_running_master_keeps_last_seen_of_a_silent_node() -> None:
     beats = listening(100.0)
     beats.record_heartbeat("w1", 101.0)
     for second in range(2, 20):
@@ -93,7 +93,7 @@ def test_a_steady_master_reports_the_nodes_silence() -> None:
     assert beats.last_seen("w1") == 101.0
 
 
-def test_a_master_cut_off_from_the_others_says_so_and_listens_afresh_when_back() -> None:
+def test_partitioned_master_resets_last_seen_when_it_reconnects() -> None:
     beats = listening(100.0)
     keep_in_touch(beats, 101.0)
     for second in range(2, 12):
@@ -104,7 +104,7 @@ def test_a_master_cut_off_from_the_others_says_so_and_listens_afresh_when_back()
     assert beats.last_seen("w1") == 112.0
 
 
-def test_a_single_master_is_always_in_touch() -> None:
+def test_single_master_always_has_a_majority() -> None:
     assert listening(100.0, ("m1",)).may_reach_majority(10_000.0)
 
 
@@ -116,7 +116,7 @@ def test_nodes_that_are_long_gone_are_forgotten() -> None:
     assert beats.last_seen("w1") == 100.0
 
 
-def test_learners_do_not_count_and_a_removed_master_no_longer_does() -> None:
+def test_learners_and_removed_masters_do_not_count_towards_a_majority() -> None:
     beats = listening(100.0)
     beats.set_members(("m1", "m2", "m3", "m4"), voters=("m1", "m2", "m3"))
     beats.merge_report("m4", {}, 110.0)
@@ -127,7 +127,7 @@ def test_learners_do_not_count_and_a_removed_master_no_longer_does() -> None:
     assert not beats.may_reach_majority(111.0)
 
 
-def test_a_learner_is_in_touch_with_a_majority_of_the_voters() -> None:
+def test_learner_needs_contact_with_a_majority_of_voters() -> None:
     beats = listening(100.0, ("m1", "m2", "m3", "m4"))
     beats.set_members(("m1", "m2", "m3", "m4"), voters=("m2", "m3", "m4"))
     beats.merge_report("m2", {}, 110.0)
@@ -136,7 +136,7 @@ def test_a_learner_is_in_touch_with_a_majority_of_the_voters() -> None:
     assert beats.may_reach_majority(110.0)
 
 
-def test_the_silence_of_a_worker_that_gave_notice_is_expected_until_it_is_back() -> None:
+def test_announced_restart_extends_the_lease_until_the_worker_reconnects() -> None:
     here, other = listening(), listening()
     here.connected("w1", 101.0)
     here.expect_restart("w1", 102.0)

@@ -70,7 +70,7 @@ async def _live(made: Masters, name: str, service: RpcService) -> None:
         (False, {}, True),
     ],
 )
-async def test_a_silent_host_is_dead_when_nobody_is_answered(
+async def test_silent_host_is_dead_only_when_every_probe_fails(
     mine: bool, others: dict[str, bool | None], dead: bool, autojump_clock: trio.abc.Clock
 ) -> None:
     async with masters("m1", "m2") as made:

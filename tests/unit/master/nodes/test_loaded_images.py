@@ -48,9 +48,7 @@ async def fetched(made: Masters, by: str, at: str, offset: int = 0) -> bytes:
 
 
 @pytest.mark.parametrize("at", ["m1", "m2"])
-async def test_a_part_comes_from_a_node_that_has_it_whichever_master_it_is_connected_to(
-    at: str, autojump_clock: trio.abc.Clock
-) -> None:
+async def test_blob_is_fetched_from_its_node_through_any_master(at: str, autojump_clock: trio.abc.Clock) -> None:
     asked: list[Any] = []
     async with masters("m1", "m2") as made, made.worker("w1", "m1", holder(asked)):
         await settled(made)
@@ -59,7 +57,7 @@ async def test_a_part_comes_from_a_node_that_has_it_whichever_master_it_is_conne
         assert asked == [1000]
 
 
-async def test_another_node_is_asked_when_one_has_lost_the_part_or_is_away(autojump_clock: trio.abc.Clock) -> None:
+async def test_fetch_falls_back_when_a_node_lacks_the_blob_or_is_offline(autojump_clock: trio.abc.Clock) -> None:
     on = (LoadedOn(node="w1", state="Loaded"), LoadedOn(node="w3", state="Loaded"), LoadedOn(node="w4", state="Loaded"))
     async with masters("m1") as made:
         async with made.worker("w1", "m1", holder([], lacks=True)), made.worker("w3", "m1", holder([])):
@@ -69,7 +67,9 @@ async def test_another_node_is_asked_when_one_has_lost_the_part_or_is_away(autoj
                 assert await fetched(made, "w2", "m1") == PART
 
 
-async def test_nobody_has_it_is_told_and_a_part_of_no_image_is_never_handed_on(autojump_clock: trio.abc.Clock) -> None:
+async def test_fetch_fails_for_unknown_blobs_and_when_no_other_node_has_the_blob(
+    autojump_clock: trio.abc.Clock,
+) -> None:
     async with masters("m1") as made, made.worker("w1", "m1", holder([])):
         await settled(made)
         with pytest.raises(Unavailable, match="no node has it"):
@@ -79,7 +79,7 @@ async def test_nobody_has_it_is_told_and_a_part_of_no_image_is_never_handed_on(a
             await fetched(made, "w2", "m1")
 
 
-async def test_each_node_speaks_for_itself_and_all_at_once(autojump_clock: trio.abc.Clock) -> None:
+async def test_nodes_report_concurrently_and_only_for_themselves(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made:
         made.store.put(image())
         async with trio.open_nursery() as nursery:
@@ -99,7 +99,7 @@ async def test_each_node_speaks_for_itself_and_all_at_once(autojump_clock: trio.
                 await connection.call("image.loaded", {"image": "image-1", "on": {"node": "w2", "state": "Failed"}})
 
 
-async def test_what_is_gone_is_only_said_by_a_master_that_has_heard_the_others(autojump_clock: trio.abc.Clock) -> None:
+async def test_partitioned_master_does_not_report_images_as_deleted(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as connection:
         made.store.put(image())
         answer = await connection.call("image.check", {"images": ["image-1", "image-2"]})
@@ -110,7 +110,7 @@ async def test_what_is_gone_is_only_said_by_a_master_that_has_heard_the_others(a
         assert patience.cancelled_caught
 
 
-def test_every_node_is_told_the_credentials_that_the_settings_name_and_of_their_end() -> None:
+def test_registry_credentials_are_sent_to_nodes_and_withdrawn() -> None:
     store, assigned = FakeStore(), NodeAssignments("w1")
     secret = Secret(metadata=ObjectMeta(name="mirror", namespace="kube-system"), data={"username": b"x"})
     other = Secret(metadata=ObjectMeta(name="other", namespace="kube-system"), data={"username": b"x"})

@@ -33,7 +33,7 @@ async def ask(api: Api, *pods: Pod) -> list[str]:
     return (await service.methods["node.mirror_pods"](W1, {"pods": [codec.encode(pod) for pod in pods]}))["refused"]
 
 
-async def test_a_mirror_is_bound_to_who_asks_and_brings_no_token() -> None:
+async def test_mirror_pod_is_bound_to_the_caller_and_gets_no_token() -> None:
     api = Api()
     api.store.put(ServiceAccount(metadata=ObjectMeta(name="default", namespace="default", uid="uid-account")))
     assert await ask(api, static(nodeName="w2")) == []
@@ -58,7 +58,7 @@ async def test_a_mirror_is_bound_to_who_asks_and_brings_no_token() -> None:
         (static(namespace="strict", hostNetwork=True), "PodSecurity"),
     ],
 )
-async def test_what_is_not_mirrored(pod: Pod, words: str) -> None:
+async def test_invalid_mirror_pods_are_rejected(pod: Pod, words: str) -> None:
     api, labels = Api(), {"pod-security.kubernetes.io/enforce": "baseline"}
     api.store.put(Namespace(metadata=ObjectMeta(name="strict", labels=labels)))
     api.store.put(static("taken-w1", nodeName="w1"))

@@ -156,7 +156,7 @@ async def running(made: Cluster, count: int) -> None:
             await trio.sleep(0.05)
 
 
-async def test_pods_are_placed_told_to_their_workers_and_reported(autojump_clock: trio.abc.Clock) -> None:
+async def test_pods_are_scheduled_sent_to_workers_and_reported_running(autojump_clock: trio.abc.Clock) -> None:
     async with cluster() as (made, workers):
         await made.put(*(pod(f"p{i:02}", owner="web") for i in range(40)))
         await running(made, 40)

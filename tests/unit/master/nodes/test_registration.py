@@ -16,16 +16,16 @@ NOW = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 KEYS = NodeOverlay(wireguard=True, keys=(WireGuardKey(generation=1, public_key="k", port=51820),))
 
 
-def test_a_worker_that_has_just_started_does_not_take_its_keys_from_the_others() -> None:
+def test_restarted_worker_keeps_its_wireguard_keys() -> None:
     assert merged_status(NodeStatus(overlay=KEYS), NodeStatus(), NOW).overlay == KEYS
 
 
-def test_what_it_says_then_counts() -> None:
+def test_reported_overlay_status_replaces_the_stored_one() -> None:
     without = NodeOverlay(wireguard=False, problem="no module")
     assert merged_status(NodeStatus(overlay=KEYS), NodeStatus(overlay=without), NOW).overlay == without
 
 
-def test_a_node_has_the_old_names_of_its_labels_too_by_which_charts_select() -> None:
+def test_node_also_gets_the_beta_os_and_arch_labels() -> None:
     info = NodeSystemInfo(operating_system="linux", architecture="amd64")
     sent = Node(metadata=ObjectMeta(name="w1"), status=NodeStatus(node_info=info))
     labels = merged_registration(None, sent, NOW, "uid").metadata.labels
@@ -33,7 +33,7 @@ def test_a_node_has_the_old_names_of_its_labels_too_by_which_charts_select() -> 
     assert labels["beta.kubernetes.io/arch"] == labels["kubernetes.io/arch"] == "amd64"
 
 
-def test_what_others_advertise_outlives_a_report_and_a_device_that_is_gone_does_not() -> None:
+def test_report_keeps_external_resources_and_drops_removed_devices() -> None:
     own = {"cpu": "2", "example.com/gpu": "1"}
     node = merged_registration(None, Node(metadata=ObjectMeta(name="w1"), status=NodeStatus(capacity=own)), NOW, "uid")
     both = own | {"example.com/dongle": "4"}

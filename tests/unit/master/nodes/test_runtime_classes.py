@@ -19,7 +19,7 @@ def handlers(messages: list[dict[str, Any]]) -> list[str]:
     return [codec.decode("RuntimeClass", each["data"]).handler for each in told if each["kind"] == "RuntimeClass"]
 
 
-def test_a_node_is_told_the_class_of_its_pod_and_that_it_is_gone() -> None:
+def test_node_receives_the_runtime_class_of_its_pod_and_its_deletion() -> None:
     wanted = pod("here", on="w1")
     kata, other = (RuntimeClass(metadata=ObjectMeta(name=name), handler=name) for name in ("kata", "other"))
     made = world(node("w1"), kata, other, change(wanted, spec=change(wanted.spec, runtime_class_name="kata")))

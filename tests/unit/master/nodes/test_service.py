@@ -43,7 +43,7 @@ def get(made: Masters, cls: type, name: str, namespace: str = "default") -> Any:
     return made.store.view().get(cls, namespace, name)
 
 
-async def test_a_new_node_appears_with_what_it_says_of_itself(autojump_clock: trio.abc.Clock) -> None:
+async def test_registration_creates_the_node(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         answer = await register(worker)
         assert answer == {
@@ -65,7 +65,7 @@ async def test_a_new_node_appears_with_what_it_says_of_itself(autojump_clock: tr
         assert node.status.conditions[0].status == "True"
 
 
-async def test_registering_again_writes_nothing_when_nothing_is_new(autojump_clock: trio.abc.Clock) -> None:
+async def test_unchanged_registration_writes_nothing(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         revision = made.store.revision
@@ -73,7 +73,7 @@ async def test_registering_again_writes_nothing_when_nothing_is_new(autojump_clo
         assert made.store.revision == revision
 
 
-async def test_registering_again_keeps_what_users_and_controllers_wrote(autojump_clock: trio.abc.Clock) -> None:
+async def test_registration_preserves_fields_set_by_users_and_controllers(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         node = get(made, Node, "w1", "")
@@ -88,7 +88,7 @@ async def test_registering_again_keeps_what_users_and_controllers_wrote(autojump
         assert answer["pod_cidr"] == "10.244.3.0/24"
 
 
-async def test_a_worker_that_was_uninstalled_takes_its_node_along_but_not_that_of_its_successor(
+async def test_leave_deletes_the_node_only_if_the_machine_id_matches(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
@@ -104,7 +104,7 @@ async def test_a_worker_that_was_uninstalled_takes_its_node_along_but_not_that_o
         assert get(made, Node, "w1", "").metadata.deletion_timestamp is not None
 
 
-async def test_a_node_may_not_give_itself_labels_that_users_rely_on(autojump_clock: trio.abc.Clock) -> None:
+async def test_node_cannot_set_restricted_labels(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         labels = {"node-restriction.kubernetes.io/secure": "yes", "topology.kubernetes.io/zone": "z1", "rack": "7"}
         await register(worker, sent_node("w1", **labels))
@@ -120,7 +120,7 @@ async def test_a_node_may_not_register_under_another_name(autojump_clock: trio.a
         assert get(made, Node, "w2", "") is None
 
 
-async def test_amounts_that_are_no_quantities_are_refused_by_field(autojump_clock: trio.abc.Clock) -> None:
+async def test_invalid_quantity_is_rejected_with_the_field_name(autojump_clock: trio.abc.Clock) -> None:
     node = sent_node("w1")
     bad = msgspec.structs.replace(node, status=msgspec.structs.replace(node.status, capacity={"cpu": "many"}))
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
@@ -138,19 +138,19 @@ async def test_a_node_must_register_before_anything_else(method: str, autojump_c
             await worker.call(method, params)
 
 
-async def test_masters_and_strangers_cannot_speak_as_nodes(autojump_clock: trio.abc.Clock) -> None:
+async def test_master_cannot_register_as_a_node(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, connect(made.network.of(master_peer("m2")), "m1:7443") as other:
         with pytest.raises(Forbidden):
             await register(other)
 
 
-async def test_workers_cannot_use_what_is_for_masters(autojump_clock: trio.abc.Clock) -> None:
+async def test_worker_cannot_call_master_methods(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         with pytest.raises(Forbidden):
             await worker.call("master.nodes", {"master": "m2", "ages": {"w9": 0.0}})
 
 
-async def test_ill_typed_params_are_named(autojump_clock: trio.abc.Clock) -> None:
+async def test_parameter_type_errors_name_the_field(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         with pytest.raises(BadRequest, match=r"pods\[0\]"):
@@ -179,7 +179,7 @@ async def test_statuses_of_own_pods_are_written_in_one_transaction(autojump_cloc
         assert get(made, Pod, "a").status.conditions[0].type == "PodScheduled"
 
 
-async def test_conditions_of_other_writers_stay_as_they_wrote_them(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_conditions_of_other_writers_are_preserved(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         gate, removed = "example.com/gate", "example.com/removed"
@@ -193,7 +193,7 @@ async def test_conditions_of_other_writers_stay_as_they_wrote_them(autojump_cloc
         assert by_type == {"PodScheduled": "True", gate: "True", "Ready": "False"}
 
 
-async def test_the_same_status_again_writes_nothing(autojump_clock: trio.abc.Clock) -> None:
+async def test_unchanged_status_writes_nothing(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         made.store.put(pod("a"))
@@ -215,7 +215,7 @@ async def test_the_same_status_again_writes_nothing(autojump_clock: trio.abc.Clo
         ({**status("a"), "status": b"[" * 100_000}, "Invalid"),
     ],
 )
-async def test_a_report_a_node_may_not_make_is_refused_and_the_others_count(
+async def test_invalid_pod_report_is_rejected_and_the_rest_are_applied(
     report: dict[str, Any], code: str, autojump_clock: trio.abc.Clock
 ) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
@@ -227,7 +227,7 @@ async def test_a_report_a_node_may_not_make_is_refused_and_the_others_count(
         assert get(made, Pod, "good").status.phase == "Running"
 
 
-async def test_a_status_overtaken_by_another_write_is_decided_again(autojump_clock: trio.abc.Clock) -> None:
+async def test_status_write_is_retried_after_a_conflict(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         made.store.put(pod("a"), pod("b"))
@@ -244,7 +244,7 @@ async def test_a_status_overtaken_by_another_write_is_decided_again(autojump_clo
         assert get(made, Pod, "a").metadata.annotations
 
 
-async def test_a_pod_that_is_always_overtaken_does_not_hold_up_the_rest(autojump_clock: trio.abc.Clock) -> None:
+async def test_constantly_conflicting_pod_does_not_block_the_rest(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         made.store.put(pod("a"), pod("b"))
@@ -260,7 +260,7 @@ async def test_a_pod_that_is_always_overtaken_does_not_hold_up_the_rest(autojump
         assert get(made, Pod, "b").status.phase == "Running"
 
 
-async def test_an_unknown_outcome_reaches_the_worker_which_may_simply_repeat(autojump_clock: trio.abc.Clock) -> None:
+async def test_unknown_outcome_is_returned_to_the_worker_and_can_be_retried(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         made.store.put(pod("a"))
@@ -280,7 +280,7 @@ async def test_a_finished_deleted_pod_is_removed(autojump_clock: trio.abc.Clock)
         assert await worker.call("node.status", {"finished": [finished]}) == {"refused": []}
 
 
-async def test_a_pod_that_nobody_deleted_cannot_be_finished_away(autojump_clock: trio.abc.Clock) -> None:
+async def test_node_can_finish_only_its_own_terminating_pods(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         made.store.put(pod("a"), pod("b", "w2", deletion_timestamp=NOON))
@@ -315,7 +315,7 @@ async def test_a_node_reports_its_own_status_and_keeps_conditions_of_others(auto
         assert {c.type: c.status for c in now.conditions} == {"Ready": "False", "NetworkUnavailable": "False"}
 
 
-async def test_the_same_event_again_is_counted(autojump_clock: trio.abc.Clock) -> None:
+async def test_repeated_event_increments_the_count(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         made.store.put(DEFAULT, pod("a"))
@@ -343,7 +343,7 @@ async def test_the_same_event_again_is_counted(autojump_clock: trio.abc.Clock) -
         {"kind": "Secret", "namespace": "default", "name": "s"},
     ],
 )
-async def test_events_about_what_is_not_ones_own_are_forbidden(
+async def test_events_about_foreign_objects_are_forbidden(
     regarding: dict[str, str], autojump_clock: trio.abc.Clock
 ) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
@@ -357,7 +357,7 @@ async def test_events_about_what_is_not_ones_own_are_forbidden(
         assert made.store.view().list(Event) == []
 
 
-async def test_a_node_reports_that_it_cannot_remove_the_folder_of_a_volume(autojump_clock: trio.abc.Clock) -> None:
+async def test_node_can_report_a_failed_volume_directory_removal(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         for name, left_on in (("moved", "w1"), ("of-another", "w2")):
@@ -371,7 +371,7 @@ async def test_a_node_reports_that_it_cannot_remove_the_folder_of_a_volume(autoj
         assert [event.involved_object.name for event in made.store.view().list(Event)] == ["moved"]
 
 
-async def test_a_master_that_lost_the_others_turns_away_who_wants_to_register_something_new(
+async def test_partitioned_master_rejects_new_registrations_immediately(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     """The rejection must be immediate, or the node's lease would expire before it tried another master."""

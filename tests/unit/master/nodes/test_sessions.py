@@ -18,7 +18,7 @@ THREE = ("m1", "m2", "m3")
 
 
 @pytest.mark.parametrize("asked", THREE)
-async def test_logs_come_from_whichever_master_is_asked(asked: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_logs_can_be_read_through_any_master(asked: str, autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made, made.worker("w1", "m2", worker_service()):
         await settled(made)
         async with made.nodes[asked].workers.open_stream("w1", "pod.logs", {"uid": "u1"}) as stream:
@@ -26,7 +26,7 @@ async def test_logs_come_from_whichever_master_is_asked(asked: str, autojump_clo
 
 
 @pytest.mark.parametrize("asked", ["m2", "m3"])
-async def test_exec_goes_both_ways_and_ends_with_its_exit_code(asked: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_exec_is_bidirectional_and_returns_the_exit_code(asked: str, autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made, made.worker("w1", "m2", worker_service()):
         await settled(made)
         async with made.nodes[asked].workers.open_stream("w1", "pod.exec", {"uid": "u1"}) as stream:
@@ -37,7 +37,7 @@ async def test_exec_goes_both_ways_and_ends_with_its_exit_code(asked: str, autoj
 
 
 @pytest.mark.parametrize("asked", ["m2", "m3"])
-async def test_the_workers_error_reaches_who_asked(asked: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_worker_error_reaches_the_caller(asked: str, autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made, made.worker("w1", "m2", worker_service()):
         await settled(made)
         async with made.nodes[asked].workers.open_stream("w1", "pod.logs", {"uid": "other"}) as stream:
@@ -46,7 +46,7 @@ async def test_the_workers_error_reaches_who_asked(asked: str, autojump_clock: t
 
 
 @pytest.mark.parametrize("asked", ["m2", "m3"])
-async def test_leaving_a_stream_ends_it_on_the_worker(asked: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_closing_a_stream_cancels_it_on_the_worker(asked: str, autojump_clock: trio.abc.Clock) -> None:
     ended = trio.Event()
 
     async def follow(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
@@ -63,7 +63,7 @@ async def test_leaving_a_stream_ends_it_on_the_worker(asked: str, autojump_clock
         await ended.wait()
 
 
-async def test_a_slow_reader_holds_up_the_worker_and_not_the_masters_memory(autojump_clock: trio.abc.Clock) -> None:
+async def test_slow_reader_applies_backpressure_to_the_worker(autojump_clock: trio.abc.Clock) -> None:
     sent = 0
 
     async def flood(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
@@ -80,7 +80,7 @@ async def test_a_slow_reader_holds_up_the_worker_and_not_the_masters_memory(auto
             assert sent < 4 * 64
 
 
-async def test_a_stream_to_a_worker_that_nobody_hears_says_so(autojump_clock: trio.abc.Clock) -> None:
+async def test_stream_to_a_disconnected_worker_fails_as_unavailable(autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made:
         await settled(made)
         with pytest.raises(Unavailable, match="node w9 is not connected"):
@@ -88,7 +88,7 @@ async def test_a_stream_to_a_worker_that_nobody_hears_says_so(autojump_clock: tr
                 raise AssertionError("opened")
 
 
-async def test_a_stream_breaks_with_a_clear_error_when_the_worker_goes(autojump_clock: trio.abc.Clock) -> None:
+async def test_stream_fails_as_unavailable_when_the_worker_disconnects(autojump_clock: trio.abc.Clock) -> None:
     async def follow(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         await stream.send(b"first")
         await trio.sleep_forever()
@@ -111,7 +111,7 @@ async def test_a_stream_breaks_with_a_clear_error_when_the_worker_goes(autojump_
                     await stream.receive()
 
 
-async def test_masters_relay_nothing_but_logs_and_exec(autojump_clock: trio.abc.Clock) -> None:
+async def test_masters_relay_only_allowed_methods(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, connect(made.network.of(master_peer("m2")), "m1:7443") as other:
         params = {"node": "w1", "method": "node.shutdown", "params": {}}
         async with other.stream("master.worker_stream", params) as stream:
@@ -137,7 +137,7 @@ async def test_a_newer_connection_of_a_worker_replaces_the_older(autojump_clock:
                     raise AssertionError("opened")
 
 
-async def test_every_master_knows_when_each_worker_was_last_heard_of(autojump_clock: trio.abc.Clock) -> None:
+async def test_every_master_knows_when_each_worker_was_last_seen(autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made, made.worker("w1", "m2") as worker:
         await settled(made)
         await register(worker)
@@ -148,7 +148,7 @@ async def test_every_master_knows_when_each_worker_was_last_heard_of(autojump_cl
             assert abs(made.nodes[name].heartbeats.last_seen("w1") - beaten) < 0.01
 
 
-async def test_another_connection_of_a_worker_takes_nothing_from_its_session(autojump_clock: trio.abc.Clock) -> None:
+async def test_second_connection_does_not_disturb_the_worker_session(autojump_clock: trio.abc.Clock) -> None:
     """A worker opens a second connection to renew its certificate."""
     async with masters(*THREE) as made, made.worker("w1", "m2", worker_service()) as worker:
         await settled(made)
@@ -176,7 +176,7 @@ async def test_a_worker_is_found_at_once_after_it_moved_to_another_master(autoju
                 assert await stream.receive() == b"line 0\n"
 
 
-async def test_a_master_without_contact_to_the_others_sends_its_workers_away(autojump_clock: trio.abc.Clock) -> None:
+async def test_partitioned_master_redirects_its_workers(autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made, made.worker("w1", "m2") as worker:
         await settled(made)
         await register(worker)
@@ -186,7 +186,7 @@ async def test_a_master_without_contact_to_the_others_sends_its_workers_away(aut
             await worker.call("node.heartbeat", {"boot_id": "b", "sequence": 9})
 
 
-async def test_links_between_masters_come_back_by_themselves(autojump_clock: trio.abc.Clock) -> None:
+async def test_links_between_masters_reconnect_automatically(autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made, made.worker("w1", "m2") as worker:
         await settled(made)
         await register(worker)
@@ -200,7 +200,7 @@ async def test_links_between_masters_come_back_by_themselves(autojump_clock: tri
         assert abs(made.nodes["m1"].heartbeats.last_seen("w1") - beaten) < 0.01
 
 
-async def test_a_broken_link_is_opened_again_although_nothing_is_to_report(
+async def test_idle_broken_link_is_reconnected(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     async with masters(*THREE) as made:
@@ -211,7 +211,7 @@ async def test_a_broken_link_is_opened_again_although_nothing_is_to_report(
         assert len(await made.nodes["m2"].workers.ask_masters("master.usage")) == 2
 
 
-async def test_masters_that_come_go_and_move_are_linked_and_told_to_workers(autojump_clock: trio.abc.Clock) -> None:
+async def test_membership_changes_update_master_links_and_workers(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1", "m2", "m3") as made, made.worker("w1", "m1") as worker:
         await register(worker)
         await settled(made)

@@ -20,7 +20,7 @@ def use(at: float, memory_bytes: int = 100) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("asked", THREE)
-async def test_every_master_knows_what_a_node_of_any_master_uses(asked: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_every_master_returns_the_usage_of_every_node(asked: str, autojump_clock: trio.abc.Clock) -> None:
     async with masters(*THREE) as made, made.worker("w1", "m2") as w1, made.worker("w2", "m3") as w2:
         await trio.sleep(3)
         await w1.call("node.usage", use(1.0))
@@ -30,7 +30,7 @@ async def test_every_master_knows_what_a_node_of_any_master_uses(asked: str, aut
         assert usage_by_node["w1"].pods[0].containers[0].memory_bytes == 6
 
 
-async def test_the_newest_word_of_a_node_that_changed_its_master_counts(autojump_clock: trio.abc.Clock) -> None:
+async def test_newest_report_wins_after_a_node_changes_its_master(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1", "m2") as made:
         await trio.sleep(3)
         for master, at, amount in (("m2", 1.0, 10), ("m1", 11.0, 20)):
@@ -40,14 +40,14 @@ async def test_the_newest_word_of_a_node_that_changed_its_master_counts(autojump
             assert (await node.usage())["w1"].memory_bytes == 20
 
 
-async def test_what_a_silent_node_used_is_forgotten(autojump_clock: trio.abc.Clock) -> None:
+async def test_usage_of_a_silent_node_expires(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await worker.call("node.usage", use(1.0))
         await trio.sleep(limits.USAGE_KEPT_SECONDS + 1)
         assert await made.nodes["m1"].usage() == {}
 
 
-async def test_a_master_that_does_not_answer_holds_nobody_up_for_long(autojump_clock: trio.abc.Clock) -> None:
+async def test_unresponsive_master_does_not_block_the_usage_query(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1", "m2") as made, made.worker("w1", "m1") as worker:
         await trio.sleep(3)
         await worker.call("node.usage", use(1.0))

@@ -45,19 +45,19 @@ LOUD = "```\n<!channel> @everyone <@U1> [x](https://example.org) \x1b[2J\u202e\r
         (MAIL | {"url": "smtp+plain://a", "username": "jo", "password": "KEY"}, "url: a password is never sent"),
     ],
 )
-def test_wrong_settings_are_refused_by_their_key_and_without_their_value(keys, start):
+def test_invalid_settings_are_rejected_without_revealing_values(keys, start):
     with pytest.raises(BadRequest) as refused:
         parsed(keys, "shop")
     assert refused.value.message.startswith(start) and "KEY" not in refused.value.message
 
 
-def test_files_in_another_spelling_give_the_same_channel():
+def test_bom_line_endings_and_url_case_are_normalised():
     assert parsed(
         {key: f"\ufeff{text}\r\n" for key, text in MAIL.items()} | {"url": "SMTP://Mail.example.org:587/"}
     ) == parsed(MAIL)
 
 
-def test_a_channel_that_is_unusable_or_beyond_the_limit_is_a_problem_of_its_namespace():
+def test_invalid_or_excess_channel_is_reported_in_its_namespace():
     many = [secret(f"c{number:02}") for number in range(limits.CHANNELS_PER_NAMESPACE + 1)]
     view = holding(*many, secret("odd", "bank", url="chat"), made("Secret", "other", type="Opaque"))
     assert sum(each.settings is not None for each in channels(view)) == limits.CHANNELS_PER_NAMESPACE
@@ -76,7 +76,7 @@ def test_a_channel_that_is_unusable_or_beyond_the_limit_is_a_problem_of_its_name
         ("", "192.0.2.99 10.1.2.3 2001:db8::1"),
     ],
 )
-def test_a_namespace_cannot_lead_a_master_into_the_cluster(what, addresses):
+def test_guard_blocks_cluster_and_special_purpose_addresses(what, addresses):
     own = [{"type": "InternalIP", "address": "192.0.2.11"}, {"type": "ExternalIP", "address": "198.51.100.11"}]
     node = made("Node", "w1", spec={"podCIDRs": ["fd70::/64"]}, status={"addresses": own})
     served = made(
@@ -88,7 +88,7 @@ def test_a_namespace_cannot_lead_a_master_into_the_cluster(what, addresses):
         assert what in refusal and bool(what) == bool(refusal), address
 
 
-def test_what_a_container_has_printed_calls_nobody_and_formats_nothing():
+def test_container_output_cannot_inject_mentions_or_formatting():
     body = json.loads(message.webhook_body(parsed(HOOK), notice_of(LOUD), ENVELOPE))
     head, opening, line, closing, page = body["text"].split("\n")
     assert (head, opening, closing, page) == ("orchestr8 on m1: 1 new problem", "```", "```", ENVELOPE.page)
@@ -99,7 +99,7 @@ def test_what_a_container_has_printed_calls_nobody_and_formats_nothing():
     assert "<!channel>" in mail.get_content() and "\x1b" not in mail.get_content()
 
 
-def test_a_long_list_fits_a_chat_and_says_how_many_are_left():
+def test_long_list_is_truncated_for_chat_with_a_remainder_count():
     body = json.loads(message.webhook_body(parsed(HOOK | {"format": "text"}), notice_of(*["x " * 900] * 50), ENVELOPE))
     assert list(body) == ["text"] and len(body["text"]) < 2000
     assert f"and {50 - body['text'].count('warning: ')} more" in body["text"]
@@ -111,7 +111,7 @@ def test_a_long_list_fits_a_chat_and_says_how_many_are_left():
     st.text("aaa.-_[", min_size=1, max_size=4),
     st.text(sorted(set(LOUD + "\x85\u2028é.=")), max_size=30),
 )
-def test_settings_that_are_accepted_can_be_written_into_a_mail(local, domain, cause):
+def test_accepted_addresses_always_produce_a_valid_email(local, domain, cause):
     with contextlib.suppress(BadRequest):
         accepted = parsed(MAIL | {"to": f"{local}@{domain}", "from": f"{local}@{domain}"})
         assert message.mail(accepted, notice_of(cause), ENVELOPE).startswith(f"From: {accepted.sender}\r\n".encode())

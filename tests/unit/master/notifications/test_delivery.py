@@ -34,7 +34,7 @@ async def test_a_webhook_gets_the_message_and_no_redirect_is_followed():
     assert "connection refused" in await outcome(f"http://127.0.0.1:{free_port()}/KEY")
 
 
-async def test_a_webhook_over_tls_must_prove_its_name(tls):
+async def test_https_webhook_certificate_is_verified(tls):
     context, trusted = tls[0], {"ca.crt": tls[1]}
     with Webhook().serving(context) as hook, Webhook("127.0.0.2").serving(context) as other:
         assert "put its CA in ca.crt" in await outcome(f"https://{hook.place}/KEY")
@@ -43,7 +43,7 @@ async def test_a_webhook_over_tls_must_prove_its_name(tls):
     assert (len(hook.got), other.got) == (1, [])
 
 
-async def test_a_namespaces_channel_does_not_reach_this_host_under_any_spelling():
+async def test_namespace_channel_cannot_reach_loopback_in_any_notation():
     class Unaware(AddressGuard):
         def refusal(self, address):
             return ""
@@ -59,7 +59,7 @@ async def test_a_namespaces_channel_does_not_reach_this_host_under_any_spelling(
     "aiosmtpd", "ran its main job", "received email notifications with STARTTLS, TLS and authentication"
 )
 @pytest.mark.parametrize("scheme", ["smtp", "smtps"])
-async def test_mail_goes_over_tls_after_a_login(tls, scheme):
+async def test_email_is_sent_over_tls_with_authentication(tls, scheme):
     context, trusted = tls[0], {"ca.crt": tls[1]}
     options = {"tls_context": context} if scheme == "smtp" else {"ssl_context": context, "auth_require_tls": False}
     with Mailbox().serving(auth_required=True, **options) as box:
@@ -79,7 +79,7 @@ async def test_mail_goes_over_tls_after_a_login(tls, scheme):
     )
 
 
-async def test_mail_goes_in_the_clear_only_when_the_address_says_so():
+async def test_cleartext_email_requires_the_smtp_plain_scheme():
     with Mailbox().serving() as box:
         assert "does not support STARTTLS" in await outcome(f"smtp://127.0.0.1:{box.port}", **LOGIN)
         assert box.got == []
@@ -88,13 +88,13 @@ async def test_mail_goes_in_the_clear_only_when_the_address_says_so():
 
 
 @pytest.mark.parametrize(("scheme", "line"), [("smtp+plain", b"220-KEY and more\r\n"), ("http", b"KEY\r\n")])
-async def test_a_server_that_babbles_is_left_and_not_quoted(scheme, line):
+async def test_server_with_another_protocol_is_disconnected_and_not_quoted(scheme, line):
     with babbler(line) as (port, gone):
         assert "uses another protocol" in await outcome(f"{scheme}://127.0.0.1:{port}")
         assert await trio.to_thread.run_sync(gone.wait, 30)
 
 
-async def test_a_silent_server_keeps_no_connection(monkeypatch):
+async def test_silent_server_is_disconnected_after_the_timeout(monkeypatch):
     monkeypatch.setattr(limits, "NOTIFICATION_SECONDS", 0.3)
     monkeypatch.setattr(
         socket.socket, "settimeout", lambda self, _: self.setblocking(True)

@@ -92,7 +92,7 @@ async def leading():
         nursery.cancel_scope.cancel()
 
 
-async def test_each_channel_hears_once_of_its_own_problems_and_an_idle_cluster_does_nothing(autojump_clock):
+async def test_each_channel_is_notified_once_of_matching_problems(autojump_clock):
     async with leading() as leader:
         await trio.sleep(MINUTE)
         assert leader.asked == 0
@@ -118,7 +118,7 @@ async def test_each_channel_hears_once_of_its_own_problems_and_an_idle_cluster_d
         assert len(record.stored_keys(leader.api.store.view())) == 3
 
 
-async def test_a_problem_that_flaps_for_hours_is_four_messages_even_if_nothing_can_be_stored(autojump_clock):
+async def test_flapping_problem_sends_four_messages_even_with_a_full_store(autojump_clock):
     async with leading() as leader:
         await leader.add("all")
         leader.is_full = True
@@ -130,7 +130,7 @@ async def test_a_problem_that_flaps_for_hours_is_four_messages_even_if_nothing_c
         assert leader.outside.story("/all")[3:] == [["-node w1"]]
 
 
-async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_missed(autojump_clock):
+async def test_channel_is_reported_after_five_failures_and_later_catches_up(autojump_clock):
     async with leading() as leader:
         await leader.add("all")
         await leader.add("own", "default")
@@ -150,7 +150,7 @@ async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_mi
         assert leader.outside.story("/all") == [["+pod default/a"], ["+secret default/own"], ["-secret default/own"]]
 
 
-async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_leader(autojump_clock, monkeypatch):
+async def test_slow_receivers_and_exceptions_do_not_block_other_channels(autojump_clock, monkeypatch):
     take, log = Outside.__call__, CapturingLogger()
 
     async def receive(outside, settings, *more):
@@ -176,7 +176,7 @@ async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_lea
     }
 
 
-def test_many_problems_of_applications_leave_room_for_the_cluster_and_fit_the_record():
+def test_flood_of_workload_problems_does_not_hide_cluster_problems():
     alike = [problem(f"pod shop/p{number}") for number in range(50)]
     flood = [problem(f"pod n{number}/{'x' * 2000}") for number in range(1000)]
     notice = decide.next_notice(NotificationRecord(), by_id([*alike, *flood]), {}, NOW)
@@ -188,7 +188,7 @@ def test_many_problems_of_applications_leave_room_for_the_cluster_and_fit_the_re
     assert [each.hurts for each in later.opened.values()] == ["node w1"]
 
 
-async def test_the_routes_need_the_rights_on_secrets_and_show_no_credential():
+async def test_routes_require_secret_permissions_and_reveal_no_credentials():
     leader = Leader()
     api = leader.api
     await grant(api, "ann", "default", {"apiGroups": [""], "resources": ["secrets"], "verbs": ["*"]})
@@ -210,7 +210,7 @@ async def test_the_routes_need_the_rights_on_secrets_and_show_no_credential():
         assert (await api.call("POST", f"{PATH}/{namespace}/near", {"url": "http://127.0.0.1/"})).status == status
 
 
-async def test_status_metrics_and_notifications_agree_through_the_loss_of_the_leader_and_of_the_quorum(autojump_clock):
+async def test_status_metrics_and_notifications_agree_during_leader_and_quorum_loss(autojump_clock):
     outside = Outside()
 
     async def until(holds):

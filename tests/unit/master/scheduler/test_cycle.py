@@ -21,12 +21,12 @@ def placed(made: SchedulerCache) -> dict[str, str]:
     return {binding.pod.name: binding.node_name for binding in schedule(waiting(made), made).placements}
 
 
-def test_a_pod_goes_to_the_node_with_the_most_free_room() -> None:
+def test_pod_is_placed_on_the_least_allocated_node() -> None:
     made = cluster([node("a"), node("b")], [pod("busy", cpu="2", memory="4Gi", on="a"), pod("new", cpu="1")])
     assert placed(made) == {"new": "b"}
 
 
-def test_pods_that_request_nothing_are_spread_all_the_same() -> None:
+def test_pods_without_requests_are_still_spread() -> None:
     made = cluster([node("a"), node("b"), node("c")], [pod(f"p{i}", owner="web") for i in range(6)])
     assert sorted(placed(made).values()) == ["a", "a", "b", "b", "c", "c"]
 
@@ -49,21 +49,21 @@ def test_higher_priority_is_placed_first_and_then_the_older_pod() -> None:
     assert sorted(placed(made)) == ["important", "old"]
 
 
-def test_a_round_never_overfills_a_node() -> None:
+def test_cycle_never_overcommits_a_node() -> None:
     made = cluster(
         [node("a", cpu="3", pods="10"), node("b", cpu="2", pods="1")], [pod(f"p{i}", cpu="1") for i in range(9)]
     )
     assert sorted(placed(made).values()) == ["a", "a", "a", "b"]
 
 
-def test_the_cluster_is_not_changed_by_a_round() -> None:
+def test_cycle_does_not_modify_the_cache() -> None:
     made = cluster([node("a")], [pod("p", cpu="1")])
     before = made.allocation("a")
     assert placed(made) == placed(made) == {"p": "a"}
     assert made.allocation("a") == before
 
 
-def test_pods_of_a_family_that_fits_nowhere_share_one_explanation() -> None:
+def test_unschedulable_pods_of_a_family_share_one_explanation() -> None:
     made = cluster([node("a", cpu="1")], [pod(f"p{i}", cpu="4", owner="big") for i in range(3)])
     plan = schedule(waiting(made), made)
     assert [facts.name for facts, _ in plan.unschedulable] == ["p0", "p1", "p2"]
@@ -76,7 +76,7 @@ def test_without_any_node_nothing_is_placed() -> None:
     assert "no nodes available" in refusal.message
 
 
-def test_a_sampled_search_goes_on_where_the_last_one_stopped(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sampled_search_resumes_from_its_cursor(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycle, "SAMPLE_ABOVE_NODES", 10)
     monkeypatch.setattr(cycle, "_SAMPLE_NODES_MIN", 5)
     made = cluster([node(f"n{i:02}") for i in range(20)], [pod("p")])
@@ -86,7 +86,7 @@ def test_a_sampled_search_goes_on_where_the_last_one_stopped(monkeypatch: pytest
     assert (first.placements[0].node_name, second.placements[0].node_name) == ("n00", "n05")
 
 
-def test_a_sampled_search_looks_everywhere_before_it_gives_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sampled_search_tries_all_nodes_before_giving_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycle, "SAMPLE_ABOVE_NODES", 10)
     monkeypatch.setattr(cycle, "_SAMPLE_NODES_MIN", 2)
     nodes = [node(f"n{i:02}", cpu="1") for i in range(40)]
@@ -183,9 +183,7 @@ pods_strategy = st.lists(
 
 @settings(max_examples=150, deadline=None)
 @given(nodes_strategy, pods_strategy)
-def test_the_fast_search_places_every_pod_where_looking_at_every_node_would(
-    nodes: list[dict], pods: list[dict]
-) -> None:
+def test_optimised_search_matches_the_naive_search(nodes: list[dict], pods: list[dict]) -> None:
     made = cluster(
         [node(f"n{i}", **each) for i, each in enumerate(nodes)],
         [pod(f"p{i}", preempts=False, **each) for i, each in enumerate(pods)],
@@ -198,9 +196,7 @@ def test_the_fast_search_places_every_pod_where_looking_at_every_node_would(
 
 @settings(max_examples=50, deadline=None)
 @given(nodes_strategy, pods_strategy, st.data())
-def test_answers_kept_from_earlier_rounds_change_nothing(
-    nodes: list[dict], pods: list[dict], data: st.DataObject
-) -> None:
+def test_cached_results_do_not_change_placements(nodes: list[dict], pods: list[dict], data: st.DataObject) -> None:
     made = cluster(
         [node(f"n{i}", **each) for i, each in enumerate(nodes)],
         [pod(f"p{i}", preempts=False, **each) for i, each in enumerate(pods)],

@@ -60,7 +60,7 @@ def end(store: FakeStore, name: str) -> None:
         store.put(change(its_claim, status=ResourceClaimStatus()))
 
 
-async def test_pods_that_come_together_get_different_devices_and_the_last_waits_for_one(
+async def test_concurrent_pods_get_different_devices_and_the_last_one_waits(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     async with scheduler(*with_gpus("a", 2), *by_claim("p"), *by_claim("q"), *by_claim("r")) as store:
@@ -83,7 +83,7 @@ async def test_pods_that_share_a_claim_follow_it_to_its_node(autojump_clock: tri
         assert [user.name for user in claim_of(store, "p").status.reserved_for] == list("pqrs")
 
 
-async def test_a_unit_that_a_claim_has_is_not_counted_as_an_extended_resource(autojump_clock: trio.abc.Clock) -> None:
+async def test_claimed_device_is_unavailable_as_an_extended_resource(autojump_clock: trio.abc.Clock) -> None:
     counted = [pod(name, requests={GPU: "1"}) for name in "xy"]
     async with scheduler(*with_gpus("a", 2), *by_claim("p"), *counted) as store:
         await trio.sleep(1)
@@ -94,7 +94,7 @@ async def test_a_unit_that_a_claim_has_is_not_counted_as_an_extended_resource(au
         assert nodes_of(store) == {"x": "a", "y": "a"}
 
 
-async def test_no_claim_gets_a_unit_while_the_worker_gives_some_as_an_extended_resource(
+async def test_devices_used_as_an_extended_resource_are_unavailable_to_claims(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     async with scheduler(*with_gpus("a", 2), pod("x", requests={GPU: "1"}, priority=1), *by_claim("p")) as store:
@@ -107,7 +107,7 @@ async def test_no_claim_gets_a_unit_while_the_worker_gives_some_as_an_extended_r
         assert nodes_of(store) == {"p": "a"}
 
 
-async def test_a_commit_whose_outcome_was_unknown_cannot_give_the_device_a_second_time(
+async def test_commit_with_unknown_outcome_cannot_allocate_a_device_twice(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     async with scheduler(*with_gpus("a", 1)) as store:
@@ -128,7 +128,7 @@ async def test_a_commit_whose_outcome_was_unknown_cannot_give_the_device_a_secon
         assert len(given(store)) == 1
 
 
-async def test_a_new_leader_knows_what_the_last_one_gave(autojump_clock: trio.abc.Clock) -> None:
+async def test_new_leader_respects_existing_allocations(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(*with_gpus("a", 2), *by_claim("p")) as store:
         await trio.sleep(1)
     state = [each.obj for kind in store.view().kinds() for each in store.view().stored_list(kind)]
@@ -138,9 +138,7 @@ async def test_a_new_leader_knows_what_the_last_one_gave(autojump_clock: trio.ab
 
 
 @pytest.mark.parametrize("seed", range(5))
-async def test_however_pods_come_and_go_no_node_gives_more_than_it_has(
-    seed: int, autojump_clock: trio.abc.Clock
-) -> None:
+async def test_random_churn_never_overallocates_devices(seed: int, autojump_clock: trio.abc.Clock) -> None:
     rng = random.Random(seed)
     async with scheduler(*with_gpus("a", 3), *with_gpus("b", 2)) as store:
         most = 0
@@ -170,7 +168,7 @@ async def test_an_older_worker_gets_no_pod_with_claims_until_it_is_upgraded(auto
         assert nodes_of(store) == {"p": "a"}
 
 
-async def test_a_pod_says_what_is_missing_and_is_placed_when_that_comes(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_reports_the_missing_object_and_is_scheduled_once_it_exists(autojump_clock: trio.abc.Clock) -> None:
     its_claim, its_pod = by_claim("p")
     its_node, its_slice, its_class = with_gpus("a", 1)
     async with scheduler(its_node, its_pod) as store:
@@ -199,7 +197,7 @@ async def test_a_tainted_device_goes_only_to_a_claim_that_tolerates_it(autojump_
         assert nodes_of(store) == {"p": "a", "q": "a"}
 
 
-async def test_only_the_whole_newest_generation_of_a_pool_counts(autojump_clock: trio.abc.Clock) -> None:
+async def test_only_the_complete_newest_generation_of_a_pool_is_used(autojump_clock: trio.abc.Clock) -> None:
     def part(name: str, generation: int, count: int) -> Any:
         pool = {"name": "pool", "generation": generation, "resourceSliceCount": count}
         return stored(resource_slice(name, OTHER, [{"name": name}], allNodes=True, pool=pool))
@@ -213,21 +211,21 @@ async def test_only_the_whole_newest_generation_of_a_pool_counts(autojump_clock:
         assert given(store) == [("pool", "d1")]
 
 
-async def test_a_claim_with_too_many_ways_to_fail_is_given_up(autojump_clock: trio.abc.Clock) -> None:
+async def test_allocation_search_times_out_on_too_many_combinations(autojump_clock: trio.abc.Clock) -> None:
     requests = exactly("a", class_name(GPU), count=16), exactly("b", class_name(GPU), count=16)
     async with scheduler(*with_gpus("a", 31), stored(claim("p", *requests)), stored(claiming_pod("p", "p"))) as store:
         await trio.sleep(1)
         assert scheduled(store, "p").message.endswith("1 timed out trying to allocate devices.")
 
 
-async def test_selectors_that_are_costly_for_each_device_are_given_up(autojump_clock: trio.abc.Clock) -> None:
+async def test_expensive_selectors_hit_the_cost_limit(autojump_clock: trio.abc.Clock) -> None:
     costly = f"'{'x' * 8000}'.split('').all(each, each == 'x')"
     async with scheduler(*with_gpus("a", 128), *by_claim("p", costly)) as store:
         await trio.sleep(1)
         assert "the selectors exceed the cost limit for this many devices" in scheduled(store, "p").message
 
 
-async def test_devices_differ_where_they_must_and_have_the_capacity_asked_for(autojump_clock: trio.abc.Clock) -> None:
+async def test_distinct_attribute_and_capacity_requests_are_honoured(autojump_clock: trio.abc.Clock) -> None:
     devices = [
         {"name": f"d{number}", "attributes": {"bus": {"int": bus}}, "capacity": {"memory": {"value": memory}}}
         for number, (bus, memory) in enumerate(((0, "1Gi"), (1, "8Gi"), (1, "8Gi"), (2, "4Gi")))

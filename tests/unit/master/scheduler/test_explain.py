@@ -22,7 +22,7 @@ def stored(*objects: object) -> FakeStore:
     return store
 
 
-def test_the_table_shows_every_node_with_all_that_is_wrong_and_what_would_help() -> None:
+def test_table_shows_failed_filters_and_hints_for_every_node() -> None:
     store = stored(
         node("w1", cpu="4", labels={"disk": "ssd"}),
         node("w2", cpu="4", labels={"disk": "hdd"}),
@@ -43,7 +43,7 @@ def test_the_table_shows_every_node_with_all_that_is_wrong_and_what_would_help()
     ]
 
 
-def test_two_small_wrongs_are_told_together_and_many_are_not_a_hint() -> None:
+def test_hint_combines_two_failures_but_not_more() -> None:
     store = stored(
         node("near", cordoned=True, cpu="1"),
         node("far", cordoned=True, cpu="1", memory="1Gi", ready=False),
@@ -52,20 +52,20 @@ def test_two_small_wrongs_are_told_together_and_many_are_not_a_hint() -> None:
     assert explain(store.view(), "default", "web", NOON).hints == ("orchestr8 uncordon near and near had 1 more cpu",)
 
 
-def test_a_node_under_pressure_is_told_by_what_it_is_short_of() -> None:
+def test_hint_for_a_node_under_pressure_names_the_resource() -> None:
     full = Taint(key="node.kubernetes.io/disk-pressure", effect="NoSchedule")
     store = stored(node("w1", taints=[full]), pod("web"))
     assert explain(store.view(), "default", "web", NOON).hints == ("w1 had more free disk space",)
 
 
-def test_a_pod_for_one_node_gets_no_hint_about_others() -> None:
+def test_pod_pinned_to_a_node_gets_no_hints_about_other_nodes() -> None:
     only = NodeSelectorRequirement(key="metadata.name", operator="In", values=("full",))
     wanted = [NodeSelectorTerm(match_fields=(only,))]
     store = stored(node("full", cpu="1"), node("other"), pod("log", cpu="2", required=wanted))
     assert explain(store.view(), "default", "log", NOON).hints == ("full had 1 more cpu",)
 
 
-def test_a_bound_pod_is_rated_as_if_it_were_not_there_yet() -> None:
+def test_bound_pod_is_scored_as_if_it_were_pending() -> None:
     store = stored(node("a", cpu="2"), node("b", cpu="4"), pod("web", cpu="2", on="a"))
     explanation = explain(store.view(), "default", "web", NOON)
     assert explanation.state == "Bound"
@@ -84,17 +84,17 @@ def test_gates_are_named() -> None:
     )
 
 
-def test_without_nodes_the_reader_learns_what_to_do() -> None:
+def test_cluster_without_nodes_suggests_joining_one() -> None:
     text = format_table(explain(stored(pod("web")).view(), "default", "web", NOON), NOON)
     assert text == ("Pending 0 s: no nodes available to schedule pods: no worker has joined yet (orchestr8 join).")
 
 
-def test_a_pod_that_is_not_there() -> None:
+def test_missing_pod_raises_not_found() -> None:
     with pytest.raises(NotFound, match='pod "web" not found'):
         explain(stored().view(), "default", "web", NOON)
 
 
-def test_the_condition_counts_reasons_over_nodes_and_names_what_may_help() -> None:
+def test_message_aggregates_reasons_and_lists_retry_events() -> None:
     made = cluster(
         [node("a", cpu="1"), node("b", cpu="1", cordoned=True), node("c", labels={"disk": "hdd"})],
         [pod("web", cpu="2", selector={"disk": "ssd"})],

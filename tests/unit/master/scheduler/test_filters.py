@@ -187,7 +187,7 @@ FITS_NOT: list[tuple[str, dict[str, Any], dict[str, Any], list[Pod]]] = [
     "Scheduler, node selector matching", "Scheduling, HostPort matching and HostIP and Protocol not-matching"
 )
 @pytest.mark.parametrize(("what", "wanting", "on", "there"), FITS, ids=[row[0] for row in FITS])
-def test_a_pod_fits_on(what: str, wanting: dict[str, Any], on: dict[str, Any], there: list[Pod]) -> None:
+def test_pod_passes_all_filters(what: str, wanting: dict[str, Any], on: dict[str, Any], there: list[Pod]) -> None:
     assert failed(pod("p", **wanting), node("n", **on), *there) == []
 
 
@@ -197,13 +197,15 @@ def test_a_pod_fits_on(what: str, wanting: dict[str, Any], on: dict[str, Any], t
     "Scheduling, HostPort and Protocol match, HostIPs different but one is default HostIP (0.0.0.0)",
 )
 @pytest.mark.parametrize(("summary", "wanting", "on", "there"), FITS_NOT)
-def test_a_pod_fits_not_because(summary: str, wanting: dict[str, Any], on: dict[str, Any], there: list[Pod]) -> None:
+def test_failed_filter_has_a_summary_detail_and_remedy(
+    summary: str, wanting: dict[str, Any], on: dict[str, Any], there: list[Pod]
+) -> None:
     (cell,) = failed(pod("p", **wanting), node("n", **on), *there)
     assert cell.summary == summary
     assert cell.detail and cell.remedy
 
 
-def test_every_reason_of_a_node_is_told_not_only_the_first() -> None:
+def test_all_failed_filters_of_a_node_are_reported() -> None:
     wanting = pod("p", cpu="9", memory="99Gi", selector={"disk": "ssd"})
     on = node("n", ready=False, cordoned=True, taints=[no_schedule()])
     assert [cell.column.split()[0] for cell in failed(wanting, on)] == [

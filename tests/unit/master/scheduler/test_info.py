@@ -39,7 +39,7 @@ def with_containers(*containers: Container, init: tuple[Container, ...] = (), ov
     return msgspec.structs.replace(base, spec=spec)
 
 
-def test_a_pod_takes_the_sum_of_its_containers_and_its_overhead() -> None:
+def test_pod_request_is_the_sum_of_containers_and_overhead() -> None:
     made = with_containers(container("a", "100m"), container("b", "250m"), overhead="50m")
     assert pod_requests(made).cpu_millis == 400
 
@@ -49,7 +49,7 @@ def test_an_init_container_counts_only_where_it_is_the_peak() -> None:
     assert pod_requests(with_containers(container("a", "3"), init=(container("i", "2"),))).cpu_millis == 3000
 
 
-def test_what_a_pod_requests_as_a_whole_counts_instead_of_its_containers_sum() -> None:
+def test_pod_level_requests_override_the_container_sum() -> None:
     made = with_containers(container("a", "100m"), overhead="50m")
     whole = ResourceRequirements(requests={"cpu": "2"})
     assert (
@@ -62,7 +62,7 @@ def test_what_a_pod_requests_as_a_whole_counts_instead_of_its_containers_sum() -
     ("asked", "set_aside", "reason", "counts"),
     [("1", "1", "", 1000), ("1", "2", "", 2000), ("3", "2", "Deferred", 3000), ("3", "2", "Infeasible", 2000)],
 )
-def test_a_resize_counts_with_the_larger_of_before_and_after_until_it_is_done(
+def test_pending_resize_counts_the_larger_of_old_and_new_requests(
     asked: str, set_aside: str, reason: str, counts: int
 ) -> None:
     conditions = (PodCondition(type="PodResizePending", status="True", reason=reason),) if reason else ()
@@ -77,13 +77,13 @@ def test_a_resize_counts_with_the_larger_of_before_and_after_until_it_is_done(
     assert pod_requests(msgspec.structs.replace(made, spec=whole, status=status)).cpu_millis == counts
 
 
-def test_a_sidecar_runs_beside_later_init_containers_and_the_containers() -> None:
+def test_sidecar_adds_to_later_init_containers_and_main_containers() -> None:
     init = (container("first", "4"), container("side", "1", restart="Always"), container("later", "2"))
     assert pod_requests(with_containers(container("a", "500m"), init=init)).cpu_millis == 4000
     assert pod_requests(with_containers(container("a", "3500m"), init=init)).cpu_millis == 4500
 
 
-def test_what_is_no_quantity_counts_as_nothing() -> None:
+def test_invalid_quantity_counts_as_zero() -> None:
     assert pod_requests(pod("p", cpu="lots")) == PodRequests()
     assert cluster([node("a", cpu="lots")]).nodes()[0].cpu_millis == 0
 
@@ -98,7 +98,7 @@ def test_pods_of_one_template_and_owner_are_one_family() -> None:
     assert other_demand.family is not one.family and other_demand.family.requirements is one.family.requirements
 
 
-def test_a_pod_is_not_taken_for_the_one_before_when_its_node_or_its_claims_give_it_something_else() -> None:
+def test_family_is_not_reused_when_allocated_resources_or_volumes_differ() -> None:
     families, plain = PodFamilies(), pod("p", cpu="1", owner="rs")
     shrinking = msgspec.structs.replace(plain, status=PodStatus(allocated_resources={"cpu": "2"}))
     read = [families.read(each).family for each in (plain, shrinking, plain)]
@@ -138,7 +138,7 @@ steps = st.lists(
 
 @settings(max_examples=150, deadline=None)
 @given(steps)
-def test_following_changes_gives_what_a_fresh_look_gives(script: list[tuple[str, Any]]) -> None:
+def test_incremental_cache_matches_a_rebuilt_one(script: list[tuple[str, Any]]) -> None:
     store = FakeStore()
     followed = SchedulerCache.from_view(store.view())
     for verb, obj in script:
@@ -164,7 +164,7 @@ def _some(amounts: dict[str, int]) -> dict[str, int]:
     return {name: amount for name, amount in amounts.items() if amount}
 
 
-def test_changes_say_whom_they_may_help() -> None:
+def test_changes_return_the_matching_cluster_events() -> None:
     made = cluster([node("a")], [pod("p", cpu="1", on="a")])
     assert made.put_node(node("b")) == ClusterEvent.NODE_ADDED
     assert made.put_node(node("b")) == ClusterEvent.NONE

@@ -32,13 +32,13 @@ async def test_a_pod_is_bound_with_its_condition_and_event_in_one_transaction(
         assert len(store.proposals) == 1
 
 
-async def test_pods_that_waited_before_the_tenure_are_placed(autojump_clock: trio.abc.Clock) -> None:
+async def test_pods_pending_before_the_leader_started_are_scheduled(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a"), pod("web")) as store:
         await trio.sleep(1)
         assert get(store, "web").spec.node_name == "a"
 
 
-async def test_many_pods_travel_in_few_transactions(autojump_clock: trio.abc.Clock) -> None:
+async def test_many_pods_are_bound_in_few_transactions(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(
         *(node(f"n{i}") for i in range(20)), *(pod(f"p{i}", owner="rs") for i in range(1_000))
     ) as store:
@@ -47,7 +47,7 @@ async def test_many_pods_travel_in_few_transactions(autojump_clock: trio.abc.Clo
         assert len(store.proposals) <= 4
 
 
-async def test_a_pod_that_fits_nowhere_says_why_once(autojump_clock: trio.abc.Clock) -> None:
+async def test_unschedulable_pod_is_reported_once(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a", cpu="1"), pod("web", cpu="2")) as store:
         await trio.sleep(100)
         condition = scheduled(store, "web")
@@ -69,7 +69,7 @@ CHANGES = [
 
 
 @pytest.mark.parametrize(("what", "waiting", "on", "change"), CHANGES, ids=[row[0] for row in CHANGES])
-async def test_a_waiting_pod_is_placed_at_once_by(
+async def test_node_change_schedules_a_pending_pod_immediately(
     what: str, waiting: Pod, on: Node, change: Node, autojump_clock: trio.abc.Clock
 ) -> None:
     async with scheduler(on, waiting) as store:
@@ -80,7 +80,7 @@ async def test_a_waiting_pod_is_placed_at_once_by(
         assert get(store, "web").spec.node_name is not None
 
 
-async def test_a_waiting_pod_takes_the_room_that_another_leaves(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_deletion_schedules_a_pending_pod_immediately(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a", cpu="2"), pod("busy", cpu="2", on="a"), pod("web", cpu="1")) as store:
         await trio.sleep(7)
         assert get(store, "web").spec.node_name is None
@@ -89,7 +89,7 @@ async def test_a_waiting_pod_takes_the_room_that_another_leaves(autojump_clock: 
         assert get(store, "web").spec.node_name == "a"
 
 
-async def test_messages_that_keep_changing_are_rewritten_slowly(autojump_clock: trio.abc.Clock) -> None:
+async def test_changing_unschedulable_messages_are_rate_limited(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("n0", cpu="1"), pod("web", cpu="2")) as store:
         for i in range(1, 41):
             await trio.sleep(0.25)
@@ -109,7 +109,7 @@ async def test_gates_hold_a_pod_back_until_the_last_is_removed(autojump_clock: t
         assert get(store, "web").spec.node_name == "a"
 
 
-async def test_pods_of_another_scheduler_and_pods_that_end_are_left_alone(autojump_clock: trio.abc.Clock) -> None:
+async def test_foreign_terminating_and_finished_pods_are_ignored(autojump_clock: trio.abc.Clock) -> None:
     ending = with_metadata(pod("ending"), deletion_timestamp=pod("x").metadata.creation_timestamp)
     async with scheduler(node("a"), pod("foreign", scheduler="mine"), ending, pod("done", phase="Failed")) as store:
         await trio.sleep(40)
@@ -122,7 +122,7 @@ async def test_a_pod_that_tolerates_a_cordon_is_placed_on_a_cordoned_node(autoju
         assert get(store, "web").spec.node_name == "a"
 
 
-async def test_a_node_cordoned_at_the_last_moment_gets_nothing(autojump_clock: trio.abc.Clock) -> None:
+async def test_node_cordoned_before_the_commit_gets_no_pod(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a", cpu="8"), node("b")) as store:
         await trio.sleep(1)
         store.before_apply = lambda: store.put(node("a", cpu="8", cordoned=True))
@@ -131,7 +131,7 @@ async def test_a_node_cordoned_at_the_last_moment_gets_nothing(autojump_clock: t
         assert get(store, "web").spec.node_name == "b"
 
 
-async def test_a_pod_changed_at_the_last_moment_spoils_only_its_own_binding(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_changed_before_the_commit_affects_only_its_own_binding(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a"), node("b")) as store:
         await trio.sleep(1)
         edits = iter([with_metadata(pod("p3"), labels={"x": "y"})])
@@ -148,7 +148,7 @@ async def test_a_pod_changed_at_the_last_moment_spoils_only_its_own_binding(auto
         assert get(store, "p3").metadata.labels == {"x": "y"}
 
 
-async def test_a_pod_deleted_at_the_last_moment_is_not_brought_back(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_deleted_before_the_commit_is_not_recreated(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a")) as store:
         await trio.sleep(1)
         deletions = iter([pod("web")])
@@ -164,7 +164,7 @@ async def test_a_pod_deleted_at_the_last_moment_is_not_brought_back(autojump_clo
 
 
 @pytest.mark.parametrize("error", [Unavailable("no leader"), OutcomeUnknown("connection lost")])
-async def test_a_store_that_does_not_answer_is_asked_again(error: Exception, autojump_clock: trio.abc.Clock) -> None:
+async def test_unavailable_store_is_retried(error: Exception, autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a")) as store:
         await trio.sleep(1)
         store.failures = [error, error]
@@ -174,7 +174,7 @@ async def test_a_store_that_does_not_answer_is_asked_again(error: Exception, aut
         assert scheduled(store, "big").reason == "Unschedulable"
 
 
-async def test_falling_out_of_the_history_starts_afresh(autojump_clock: trio.abc.Clock) -> None:
+async def test_expired_watch_rebuilds_the_cache(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a")) as store:
         await trio.sleep(1)
         for i in range(17_000):  # more changes than the history keeps, without yielding to the event loop
@@ -192,7 +192,7 @@ async def test_an_idle_cluster_is_left_alone(autojump_clock: trio.abc.Clock) -> 
         assert store.revision == revision
 
 
-async def test_the_slow_full_pass_makes_up_for_a_change_that_nobody_thought_of(
+async def test_periodic_full_pass_recovers_from_a_missed_event(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock
 ) -> None:
     monkeypatch.setattr(loop.SchedulerCache, "put_node", _silent(loop.SchedulerCache.put_node))

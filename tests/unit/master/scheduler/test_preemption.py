@@ -62,23 +62,25 @@ def low(name: str, on: str, cpu: str = "1", priority: int = 0, age: int = 60) ->
         ([node("a", cpu="500m")], [low("x", "a", "500m")], None),
     ],
 )
-def test_where_the_least_is_lost(nodes: list[Node], there: list[Pod], expected: tuple[str, set[str]] | None) -> None:
+def test_least_disruptive_victims_are_chosen(
+    nodes: list[Node], there: list[Pod], expected: tuple[str, set[str]] | None
+) -> None:
     nominations = nominated(nodes, [HIGH, *there])
     assert [node_and_victims(each) for each in nominations] == ([expected] if expected is not None else [])
 
 
 @pytest.mark.conformance("Scheduler, Preemption for critical pod")
-def test_a_critical_pod_pushes_away_what_is_more_important_than_any_other() -> None:
+def test_critical_pod_preempts_the_highest_user_priority() -> None:
     critical = pod("critical", cpu="1", priority=2_000_000_000)  # the priority of system-cluster-critical
     (nomination,) = nominated([A], [critical, low("x", "a", "2", priority=1_000_000_000)])
     assert node_and_victims(nomination) == ("a", {"x"})
 
 
-def test_who_never_preempts_waits() -> None:
+def test_preemption_policy_never_does_not_preempt() -> None:
     assert nominated([A], [pod("high", cpu="1", priority=10, preempts=False), low("x", "a", "2")]) == ()
 
 
-def test_a_budget_is_broken_only_where_no_node_can_do_without() -> None:
+def test_disruption_budget_is_violated_only_as_a_last_resort() -> None:
     there = [low("x", "a", "2"), low("y", "b", "2", priority=5)]
     over = {("default", "x"): ("web",)}
     (nomination,) = nominated(
@@ -95,7 +97,7 @@ def test_a_budget_is_broken_only_where_no_node_can_do_without() -> None:
     assert node_and_victims(nomination) == ("a", {"x"})
 
 
-def test_two_pods_of_one_round_do_not_count_on_the_same_room() -> None:
+def test_two_preemptors_in_a_cycle_do_not_share_capacity() -> None:
     nominations = nominated(
         [A, B], [HIGH, pod("other", cpu="1500m", priority=10), low("x", "a", "2"), low("y", "b", "2")]
     )
@@ -110,7 +112,7 @@ CPUS = st.sampled_from(["250m", "500m", "1", "2"])
     wanted=CPUS,
     there=st.lists(st.tuples(st.sampled_from(["a", "b"]), CPUS, st.integers(0, 12)), max_size=10),
 )
-def test_only_less_important_pods_leave_and_none_for_nothing(wanted: str, there: list[tuple[str, str, int]]) -> None:
+def test_victims_have_lower_priority_and_are_minimal(wanted: str, there: list[tuple[str, str, int]]) -> None:
     high = pod("high", cpu=wanted, priority=10)
     others = [low(f"p{i}", on, cpu, priority) for i, (on, cpu, priority) in enumerate(there)]
     for nomination in nominated([A, B], [high, *others]):
@@ -129,7 +131,7 @@ def test_only_less_important_pods_leave_and_none_for_nothing(wanted: str, there:
 @pytest.mark.conformance(
     "Pod preemption verification", "Verify the DisruptionTarget condition is added to the preempted pod"
 )
-async def test_victims_end_and_the_room_is_kept_for_whom_it_is_made(autojump_clock: trio.abc.Clock) -> None:
+async def test_victims_are_deleted_and_capacity_is_reserved_for_the_preemptor(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a", cpu="2"), low("x", "a", "2")) as store:
         await trio.sleep(1)
         store.put(HIGH)
@@ -148,7 +150,7 @@ async def test_victims_end_and_the_room_is_kept_for_whom_it_is_made(autojump_clo
         assert get(store, "high").status.nominated_node_name is None
 
 
-async def test_nobody_less_important_takes_what_becomes_free(autojump_clock: trio.abc.Clock) -> None:
+async def test_lower_priority_pod_cannot_take_the_freed_capacity(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a", cpu="2"), low("x", "a"), low("y", "a")) as store:
         await trio.sleep(1)
         store.put(pod("high", cpu="2", priority=10))
@@ -174,7 +176,7 @@ async def test_nobody_less_important_takes_what_becomes_free(autojump_clock: tri
         (pod("high", cpu="1"), "Would fit if:"),
     ],
 )
-async def test_why_tells_of_it(waits: Pod, line: str, autojump_clock: Any) -> None:
+async def test_why_explains_preemption(waits: Pod, line: str, autojump_clock: Any) -> None:
     budget = PodDisruptionBudget(
         metadata=ObjectMeta(name="all", namespace="default"),
         spec=PodDisruptionBudgetSpec(min_available=1, selector=LabelSelector()),

@@ -11,7 +11,7 @@ def facts(*pods: object) -> list:
     return waiting(cluster([], pods))  # type: ignore[arg-type]
 
 
-def test_priority_goes_before_age_and_age_before_name() -> None:
+def test_queue_orders_by_priority_then_age_then_name() -> None:
     queue = SchedulingQueue()
     for each in facts(pod("a", age=1), pod("b", age=9), pod("c", priority=5), pod("d", age=1)):
         queue.add(each)
@@ -19,7 +19,7 @@ def test_priority_goes_before_age_and_age_before_name() -> None:
     assert queue.pop(10, 10) == []
 
 
-def test_a_round_is_bounded_by_pods_and_by_families() -> None:
+def test_batch_is_limited_by_pods_and_by_families() -> None:
     queue = SchedulingQueue()
     for each in facts(*(pod(f"p{i}", age=9 - i, owner=f"rs{i // 2}") for i in range(6))):
         queue.add(each)
@@ -28,7 +28,7 @@ def test_a_round_is_bounded_by_pods_and_by_families() -> None:
     assert len(queue) == 1
 
 
-def test_a_parked_pod_waits_for_what_can_help_it() -> None:
+def test_unschedulable_pod_is_requeued_only_by_a_relevant_event() -> None:
     queue = SchedulingQueue()
     (one,) = facts(pod("p"))
     queue.add(one)
@@ -40,7 +40,7 @@ def test_a_parked_pod_waits_for_what_can_help_it() -> None:
     assert [each.name for each in queue.pop(1, 1)] == ["p"]
 
 
-def test_the_full_pass_wakes_everybody() -> None:
+def test_retry_all_requeues_unschedulable_pods() -> None:
     queue = SchedulingQueue()
     (one,) = facts(pod("p"))
     queue.add_unschedulable(one, ClusterEvent.NODE_ADDED)
@@ -48,7 +48,7 @@ def test_the_full_pass_wakes_everybody() -> None:
     assert len(queue) == 1
 
 
-def test_a_write_that_changes_nothing_about_a_parked_pod_leaves_it_parked() -> None:
+def test_unchanged_pod_stays_unschedulable() -> None:
     queue = SchedulingQueue()
     made = cluster([], [pod("p", cpu="1")])
     (one,) = waiting(made)
@@ -61,7 +61,7 @@ def test_a_write_that_changes_nothing_about_a_parked_pod_leaves_it_parked() -> N
     assert len(queue) == 1
 
 
-def test_a_discarded_pod_is_gone_wherever_it_was() -> None:
+def test_discard_removes_active_and_unschedulable_pods() -> None:
     queue = SchedulingQueue()
     one, two = facts(pod("a"), pod("b"))
     queue.add(one)
@@ -72,7 +72,7 @@ def test_a_discarded_pod_is_gone_wherever_it_was() -> None:
     assert queue.pop(10, 10) == []
 
 
-def test_a_pod_offered_twice_is_tried_once() -> None:
+def test_pod_added_twice_is_popped_once() -> None:
     queue = SchedulingQueue()
     (one,) = facts(pod("a"))
     queue.add(one)

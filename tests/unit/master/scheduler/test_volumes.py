@@ -67,30 +67,30 @@ def bound(made: PersistentVolumeClaim, to: PersistentVolume) -> tuple[Any, Any]:
 NODES = (node("w1"), node("w2"))
 
 
-async def test_a_pod_goes_where_its_data_are(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_is_scheduled_on_the_node_of_its_volume(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, *bound(claim(), volume("one", on="w2")), pod("web", "data"))
     assert on(store) == "w2"
 
 
-async def test_a_pod_whose_data_are_on_a_lost_node_waits_and_says_so(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_with_a_volume_on_a_lost_node_stays_pending(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, *bound(claim(), volume("one", on="w3")), pod("web", "data"))
     assert on(store) == "" and "2 node(s) had volume node affinity conflict" in why(store)
 
 
-async def test_the_first_pod_of_a_claim_chooses_its_node_in_one_transaction(autojump_clock: trio.abc.Clock) -> None:
+async def test_first_consumer_selects_the_node_of_its_claim(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, local_class(), claim(), pod("web", "data"))
     stored_claim = store.view().get(PersistentVolumeClaim, "default", "data")
     assert stored_claim is not None and stored_claim.metadata.annotations[storage.SELECTED_NODE] == on(store) != ""
 
 
-async def test_a_node_is_chosen_for_an_external_provisioner_whatever_its_disk(autojump_clock: trio.abc.Clock) -> None:
+async def test_external_provisioner_gets_a_node_regardless_of_disk_size(autojump_clock: trio.abc.Clock) -> None:
     theirs = msgspec.structs.replace(local_class(), provisioner="rancher.io/local-path")
     store = await placed(*NODES, theirs, claim(size="9Ti"), pod("web", "data"))
     stored_claim = store.view().get(PersistentVolumeClaim, "default", "data")
     assert stored_claim is not None and stored_claim.metadata.annotations[storage.SELECTED_NODE] == on(store) != ""
 
 
-async def test_an_existing_volume_that_fits_is_taken_there(autojump_clock: trio.abc.Clock) -> None:
+async def test_existing_volume_is_reserved_only_if_its_node_is_chosen(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, local_class(), volume("one", of="local", on="w2"), claim(), pod("web", "data"))
     taken = store.view().get(PersistentVolume, "", "one")
     assert taken is not None
@@ -100,7 +100,7 @@ async def test_an_existing_volume_that_fits_is_taken_there(autojump_clock: trio.
         assert taken.spec.claim_ref is None
 
 
-async def test_two_pods_placed_together_do_not_get_one_volume(autojump_clock: trio.abc.Clock) -> None:
+async def test_two_pods_in_a_cycle_do_not_get_the_same_volume(autojump_clock: trio.abc.Clock) -> None:
     none_made = msgspec.structs.replace(local_class(), provisioner="kubernetes.io/no-provisioner")
     store = await placed(
         *NODES, none_made, volume("one", of="local"), claim("a"), claim("b"), pod("pa", "a"), pod("pb", "b")
@@ -108,7 +108,7 @@ async def test_two_pods_placed_together_do_not_get_one_volume(autojump_clock: tr
     assert sorted([on(store, "pa") == "", on(store, "pb") == ""]) == [False, True]
 
 
-async def test_pods_fill_the_disks_and_no_more(autojump_clock: trio.abc.Clock) -> None:
+async def test_claims_fill_the_disks_without_overcommitting(autojump_clock: trio.abc.Clock) -> None:
     claims = [claim(f"c{i}", "4Gi") for i in range(5)]
     pods = [pod(f"p{i}", f"c{i}") for i in range(5)]
     store = await placed(*NODES, local_class(), *claims, *pods)
@@ -118,7 +118,7 @@ async def test_pods_fill_the_disks_and_no_more(autojump_clock: trio.abc.Clock) -
     assert "2 node(s) did not have enough free storage" in why(store, waiting)
 
 
-async def test_what_pods_request_of_a_disk_and_what_volumes_have_of_it_are_one_sum(
+async def test_ephemeral_storage_and_volumes_share_the_disk_capacity(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     scratch = ResourceRequirements(requests={"ephemeral-storage": "7Gi"})
@@ -141,21 +141,21 @@ async def test_what_pods_request_of_a_disk_and_what_volumes_have_of_it_are_one_s
         ([claim(volume="gone")], 'bound to non-existent persistentvolume "gone"'),
     ],
 )
-async def test_a_pod_waits_for_its_claim_and_says_why(
+async def test_pod_with_an_unusable_claim_stays_pending_with_a_reason(
     objects: list[Any], reason: str, autojump_clock: trio.abc.Clock
 ) -> None:
     store = await placed(*NODES, *objects, pod("web", "data"))
     assert on(store) == "" and reason in why(store)
 
 
-async def test_a_waiting_pod_is_placed_as_soon_as_its_claim_is_there(autojump_clock: trio.abc.Clock) -> None:
+async def test_pending_pod_is_scheduled_once_its_claim_exists(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, local_class(), pod("web", "data"))
     assert on(store) == ""
     await look(store, claim())
     assert on(store) != ""
 
 
-async def test_a_pod_waits_while_its_data_are_moved(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_waits_while_its_volume_is_being_moved(autojump_clock: trio.abc.Clock) -> None:
     held, data = bound(claim(), volume("one", on="w2"))
     busy = with_metadata(data, annotations={storage.BUSY: "2030-01-01T00:00:00+00:00 move"})
     store = await placed(*NODES, held, busy, pod("web", "data"))
@@ -164,7 +164,7 @@ async def test_a_pod_waits_while_its_data_are_moved(autojump_clock: trio.abc.Clo
     assert on(store) == "w2"
 
 
-async def test_a_claim_of_one_pod_alone_is_not_shared(autojump_clock: trio.abc.Clock) -> None:
+async def test_read_write_once_pod_claim_is_not_shared(autojump_clock: trio.abc.Clock) -> None:
     held, data = bound(claim(modes=["ReadWriteOncePod"]), volume("one", modes=["ReadWriteOncePod"]))
     store = await placed(*NODES, held, data, pod("first", "data", on="w1", phase="Running"), pod("second", "data"))
     assert on(store, "second") == "" and "in use by another pod" in why(store, "second")
@@ -177,7 +177,7 @@ async def test_two_pods_of_one_claim_placed_together_share_its_node(autojump_clo
     assert on(store, "a") == on(store, "b") != ""
 
 
-async def test_orchestr8_why_shows_where_the_data_are(autojump_clock: trio.abc.Clock) -> None:
+async def test_why_reports_a_volume_on_another_node(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, *bound(claim(), volume("one", on="w3")), pod("web", "data"))
     answer = explain(store.view(), "default", "web", Clock(EPOCH_SECONDS).now())
     assert [cell.detail for each in answer.nodes for cell in each.cells if cell.column == "volumes"] == [

@@ -37,7 +37,7 @@ async def reaches(clock: MockClock, encryption: StateEncryption, generation: int
             await trio.sleep(0.1)
 
 
-async def test_a_master_that_did_not_encrypt_begins_to_when_its_upgrade_is_settled(
+async def test_encryption_starts_once_the_upgrade_has_settled(
     autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "LOG_ENTRIES_BEFORE_SNAPSHOT", 5)
@@ -57,7 +57,7 @@ async def test_a_master_that_did_not_encrypt_begins_to_when_its_upgrade_is_settl
         nursery.cancel_scope.cancel()
 
 
-async def test_a_rotation_goes_on_under_load_and_leaves_only_the_new_key(
+async def test_key_rotation_under_load_leaves_only_the_new_key(
     autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "LOG_ENTRIES_BEFORE_SNAPSHOT", 20)
@@ -92,11 +92,13 @@ async def test_a_rotation_goes_on_under_load_and_leaves_only_the_new_key(
     ("own", "wanted", "up_seconds", "expected"),
     [(0, 1, 0.0, 0), (0, 1, 600.0, 1), (0, 2, 0.0, 2), (1, 1, 0.0, 1), (1, 2, 0.0, 2), (5, 2, 900.0, 5)],
 )
-def test_which_key_is_due(own: int, wanted: int, up_seconds: float, expected: int) -> None:
+def test_due_key_generation_depends_on_settings_and_uptime(
+    own: int, wanted: int, up_seconds: float, expected: int
+) -> None:
     assert generation_due(own, wanted, up_seconds) == expected
 
 
-def test_status_says_who_is_behind() -> None:
+def test_status_names_masters_without_the_current_key() -> None:
     assert status_json(1, {"m1": 1, "m2": 1})["line"] == "encrypted, key 1"
     assert status_json(2, {"m1": 2, "m2": 1})["line"] == "encrypted; m2 not yet using key 2"
     assert status_json(1, {"m1": 1, "m2": 0})["line"].startswith("unencrypted on m2")

@@ -10,7 +10,7 @@ from orchestr8.store.plan import PlannedEvent
 from tests.support.controllers.cluster import World, replica_set
 
 
-def test_the_events_of_a_replication_controller_come_from_the_component_that_kubernetes_has_for_it() -> None:
+def test_replication_controller_events_use_the_kubernetes_component_name() -> None:
     world = World()
     owners = replica_set(), ReplicationController(metadata=ObjectMeta(name="old", namespace="default"))
     notes = [("replicaset-controller", PlannedEvent(each, "Normal", "SuccessfulCreate", "made")) for each in owners]

@@ -16,7 +16,7 @@ _HOLD = "import sys; from pathlib import Path; from orchestr8.master.state.lock 
 )
 
 
-def test_a_second_process_is_refused_until_the_first_has_ended_however_it_did(tmp_path: Path) -> None:
+def test_second_process_is_rejected_until_the_first_exits(tmp_path: Path) -> None:
     holder = subprocess.Popen(
         [sys.executable, "-c", _HOLD, str(tmp_path)], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     )

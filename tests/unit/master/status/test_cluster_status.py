@@ -17,11 +17,11 @@ from tests.simulation.cluster.world import world_of
     ("theirs", "ahead"),
     [(99.0, -1.0), (100.0, 0.0), (101.5, 0.0), (102.0, 0.0), (110.0, 8.0)],
 )
-def test_what_the_way_there_and_back_explains_is_no_difference(theirs: float, ahead: float) -> None:
+def test_round_trip_time_is_not_counted_as_skew(theirs: float, ahead: float) -> None:
     assert ahead_seconds(theirs, asked=100.0, answered=102.0) == ahead
 
 
-def test_clocks_that_are_more_than_five_seconds_apart_are_shown() -> None:
+def test_skew_above_five_seconds_is_reported() -> None:
     assert clock_skew({"m1": 0.0}) is None
     assert clock_skew({"m1": 0.0, "m2": 2.0, "m3": -3.0}) is None
     one = clock_skew({"m1": 0.0, "m3": -3600.0, "m2": 2.0})
@@ -31,7 +31,7 @@ def test_clocks_that_are_more_than_five_seconds_apart_are_shown() -> None:
     assert either is not None and (either.hosts, either.severity) == (("m1", "m2"), "warning")
 
 
-async def test_status_tells_of_a_clock_that_is_an_hour_wrong_at_every_master(autojump_clock: MockClock) -> None:
+async def test_every_master_reports_a_clock_that_is_an_hour_off(autojump_clock: MockClock) -> None:
     async with world_of(seed=1, masters=3, workers=0) as world:
 
         async def clock_warnings(master: str) -> list[str]:
@@ -52,7 +52,7 @@ async def test_status_tells_of_a_clock_that_is_an_hour_wrong_at_every_master(aut
         await until(differ=False)
 
 
-async def test_a_port_that_a_firewall_drops_is_told_with_the_command_and_looked_at_again(
+async def test_blocked_port_is_reported_with_a_fix_and_rechecked(
     autojump_clock: MockClock,
 ) -> None:
     dropped = {"10.0.0.2"}
@@ -73,7 +73,7 @@ async def test_a_port_that_a_firewall_drops_is_told_with_the_command_and_looked_
     assert await ports.problems(masters) == []
 
 
-async def test_who_listens_and_who_refuses_are_there_and_silence_is_not() -> None:
+async def test_open_and_refused_ports_are_reachable_but_a_timeout_is_not() -> None:
     with socket.create_server(("127.0.0.1", 0), backlog=0) as listening:
         port = listening.getsockname()[1]
         assert await probe_port("127.0.0.1", port)

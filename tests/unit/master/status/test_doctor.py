@@ -12,7 +12,7 @@ from orchestr8.errors import TooManyRequests
 from tests.simulation.cluster.world import world_of
 
 
-async def test_all_are_asked_and_who_is_older_silent_or_an_hour_wrong_is_named(autojump_clock: MockClock) -> None:
+async def test_all_hosts_are_checked_and_old_silent_or_skewed_ones_are_reported(autojump_clock: MockClock) -> None:
     knocked: set[tuple[str, int]] = set()
 
     def instruments(name: str) -> Instruments | None:

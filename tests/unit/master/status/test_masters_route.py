@@ -35,15 +35,13 @@ async def api() -> Api:
         ("/transfer-leadership", None, ""),
     ],
 )
-async def test_a_change_is_asked_of_the_store_and_answered_with_the_list(
-    api: Api, path: str, body: Any, asked: Any
-) -> None:
+async def test_request_changes_the_membership_and_returns_the_list(api: Api, path: str, body: Any, asked: Any) -> None:
     answer = await api.made("POST", PATH + path, body)
     assert api.masters.asked == [asked]
     assert answer["masters"][0]["name"] == "m1"
 
 
-async def test_a_refusal_says_why_and_is_no_success(api: Api) -> None:
+async def test_store_error_is_returned_with_its_message(api: Api) -> None:
     for error, status in ((Conflict("it would cost the quorum"), 409), (NoQuorum("m1 hears none of m2, m3"), 503)):
         api.masters.failure = error
         answer = await api.call("POST", f"{PATH}/m3/remove")
@@ -64,7 +62,7 @@ async def test_a_refusal_says_why_and_is_no_success(api: Api) -> None:
         ("DELETE", "", None, 404),
     ],
 )
-async def test_what_is_not_understood_changes_nothing(api: Api, method: str, path: str, body: Any, status: int) -> None:
+async def test_malformed_request_changes_nothing(api: Api, method: str, path: str, body: Any, status: int) -> None:
     assert (await api.call(method, PATH + path, body)).status == status
     assert api.masters.asked == []
 
@@ -77,7 +75,7 @@ async def test_administrators_change_masters_viewers_list_them_and_nodes_do_neit
     assert api.masters.asked == []
 
 
-async def test_the_certificate_of_a_removed_master_is_nobodys(api: Api) -> None:
+async def test_certificate_of_a_removed_master_is_rejected(api: Api) -> None:
     present = ClientCertificate("system:master:m2", ("system:masters-internal",))
     removed = ClientCertificate("system:master:m9", ("system:masters-internal",))
     assert (await api.call("GET", "/version", who=present)).status == 200
@@ -85,7 +83,7 @@ async def test_the_certificate_of_a_removed_master_is_nobodys(api: Api) -> None:
     assert refused.status == 401 and "no longer) a master of this cluster" in refused.value["message"]
 
 
-async def test_our_own_command_line_is_told_with_every_answer_whether_masters_have_moved(api: Api) -> None:
+async def test_only_our_cli_gets_the_masters_fingerprint_header(api: Api) -> None:
     ours = await api.call("GET", "/version", user_agent="orchestr8/0.1")
     assert ours.headers["orchestr8-masters"] == api.masters.fingerprint()
     assert "orchestr8-masters" not in (await api.call("GET", "/version", user_agent="kubectl/v1.30")).headers

@@ -28,7 +28,7 @@ async def test_a_new_master_is_admitted_as_a_learner_by_any_other(autojump_clock
         assert cluster.stores["m1"].members().members["m4"] == Member(INVITED, "m4:7443", voter=False, held=held)
 
 
-async def test_one_that_was_added_is_where_it_says_it_is(autojump_clock: MockClock) -> None:
+async def test_invited_master_can_change_its_address(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
         with trio.fail_after(5):
@@ -36,7 +36,7 @@ async def test_one_that_was_added_is_where_it_says_it_is(autojump_clock: MockClo
             assert (await of(cluster, "m2").admit("m4", "elsewhere:7443", held=False))["m4"] == "elsewhere:7443"
 
 
-async def test_one_that_comes_back_keeps_its_place_whatever_it_says(autojump_clock: MockClock) -> None:
+async def test_returning_member_keeps_its_address(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
         before = cluster.stores["m1"].members()
@@ -45,14 +45,14 @@ async def test_one_that_comes_back_keeps_its_place_whatever_it_says(autojump_clo
         assert cluster.stores["m1"].members() == before
 
 
-async def test_nobody_is_admitted_at_the_address_of_another(autojump_clock: MockClock) -> None:
+async def test_address_of_another_master_is_rejected(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
         with trio.fail_after(5), pytest.raises(Conflict, match="m3:7443 is the address of master m3"):
             await of(cluster, "m1").admit("m4", "m3:7443", held=False)
 
 
-async def test_who_follows_the_members_is_told_at_once_and_the_mark_changes(autojump_clock: MockClock) -> None:
+async def test_membership_change_notifies_followers_and_changes_the_fingerprint(autojump_clock: MockClock) -> None:
     async with running() as cluster, trio.open_nursery() as nursery:
         await cluster.wait_leader()
         seen: list[tuple[set[str], set[str]]] = []
@@ -69,7 +69,7 @@ async def test_who_follows_the_members_is_told_at_once_and_the_mark_changes(auto
         nursery.cancel_scope.cancel()
 
 
-async def test_without_a_leader_the_list_still_answers(autojump_clock: MockClock) -> None:
+async def test_list_works_without_a_leader(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
         await cluster.converge()

@@ -36,12 +36,12 @@ def node(name: str, ready: str) -> Node:
     )
 
 
-def test_a_leader_with_one_of_two_others_has_quorum_and_alone_it_has_not() -> None:
+def test_leader_has_quorum_only_while_connected_to_a_majority() -> None:
     assert has_quorum(LEADER)
     assert not has_quorum(replace(LEADER, connected=()))
 
 
-def test_a_follower_has_quorum_while_it_hears_its_leader() -> None:
+def test_follower_has_quorum_while_in_contact_with_its_leader() -> None:
     follower = replace(LEADER, role="follower", leader="m2", last_contact_seconds=0.3)
     assert has_quorum(follower)
     assert not has_quorum(replace(follower, connected=("m3",))), "what it last said proves nothing any more"
@@ -49,14 +49,14 @@ def test_a_follower_has_quorum_while_it_hears_its_leader() -> None:
     assert not has_quorum(replace(follower, leader=None))
 
 
-def test_a_master_is_ready_when_it_has_a_quorum_and_the_first_namespaces_are_there() -> None:
+def test_readiness_requires_a_quorum_and_the_initial_namespaces() -> None:
     there = holding(Namespace(metadata=ObjectMeta(name="default")))
     assert why_not_ready(LEADER, there) == ""
     assert "no quorum" in why_not_ready(replace(LEADER, connected=()), there)
     assert "namespaces" in why_not_ready(LEADER, holding())
 
 
-def test_status_without_quorum_answers_and_says_what_to_do() -> None:
+def test_status_without_quorum_suggests_a_fix() -> None:
     answer = cluster_status(replace(LEADER, connected=()), MEMBERS, None, holding())
     assert (answer["quorum"], answer["leader"]) == (False, None)
     assert "start the missing masters" in answer["warnings"][0]
@@ -74,7 +74,7 @@ def test_nodes_and_pods_are_counted_and_a_silent_node_is_named() -> None:
     assert one_line(LEADER, view) == "leading, term 7, 1/2 nodes ready"
 
 
-def test_a_node_under_pressure_is_named_and_what_nodes_use_is_shown() -> None:
+def test_node_pressure_and_usage_are_reported() -> None:
     pressed = node("w1", "True")
     conditions = (*pressed.status.conditions, NodeCondition(type="DiskPressure", status="True"))
     status = NodeStatus(conditions=conditions, allocatable={"cpu": "2", "memory": "4Gi"})
@@ -99,7 +99,7 @@ def with_learner(id: str, *, held: bool = False) -> Members:
     return Members({**MEMBERS.members, "m4": Member(id, "d:1", voter=False, held=held)}, epoch=2)
 
 
-def test_the_list_tells_role_lag_and_last_contact_as_the_leader_sees_them() -> None:
+def test_master_list_shows_role_lag_and_last_contact() -> None:
     progress = {**ALL_THERE, "m3": FollowerProgress(120, True, 0.4), "m4": FollowerProgress(9, True, 1.5)}
     listed = master_list(replace(LEADER, connected=("m2", "m3", "m4")), with_learner("x"), progress)
     assert (listed["epoch"], listed["leader"]) == (2, "m1")
@@ -113,12 +113,12 @@ def test_the_list_tells_role_lag_and_last_contact_as_the_leader_sees_them() -> N
     assert listed["warnings"] == []
 
 
-def test_without_the_leaders_word_nobodys_lag_is_made_up() -> None:
+def test_lag_is_unknown_without_data_from_the_leader() -> None:
     listed = master_list(replace(LEADER, connected=()), MEMBERS, None)
     assert {each["lagEntries"] for each in listed["masters"]} == {None}
 
 
-def test_each_masters_version_is_shown_as_far_as_it_was_told() -> None:
+def test_master_versions_are_shown_when_known() -> None:
     listed = master_list(replace(LEADER, versions={"m1": "0.1.2", "m2": ""}), MEMBERS, ALL_THERE)
     assert [each["version"] for each in listed["masters"]] == ["0.1.2", "", ""]
 
@@ -150,25 +150,25 @@ def test_each_masters_version_is_shown_as_far_as_it_was_told() -> None:
         ),
     ],
 )
-def test_what_is_wrong_with_a_master_is_told_with_the_command_that_mends_it(members, progress, warning) -> None:
+def test_master_warnings_include_the_command_that_fixes_them(members, progress, warning) -> None:
     raft = replace(LEADER, members=members.addresses, voters=members.voters, connected=("m2", "m3", "m4"))
     (message,) = master_list(raft, members, progress)["warnings"]
     assert warning in message and ("orchestr8 master" in message)
 
 
-def test_a_learner_that_shall_only_follow_is_no_reason_to_worry() -> None:
+def test_held_learner_causes_no_warning() -> None:
     progress = {**ALL_THERE, "m4": FollowerProgress(5_000, True, 0.1)}
     assert (
         master_list(replace(LEADER, connected=("m2", "m3")), with_learner("x", held=True), progress)["warnings"] == []
     )
 
 
-def test_a_refused_master_tells_why() -> None:
+def test_incompatible_master_reports_the_reason() -> None:
     lonely = replace(LEADER, role="follower", leader=None, connected=(), refusal_reasons={"m2": "m1 was removed"})
     assert "m1 and m2 are incompatible: m1 was removed" in master_list(lonely, MEMBERS, None)["warnings"][1]
 
 
-def test_a_master_that_has_heard_nobody_since_it_started_is_as_old_as_its_disk() -> None:
+def test_age_falls_back_to_the_last_disk_write_after_a_restart() -> None:
     started = replace(LEADER, role="follower", leader=None, connected=(), last_contact_seconds=None)
     now = dt.datetime(2026, 11, 24, 12, tzinfo=dt.UTC)
     written_at = now - dt.timedelta(minutes=10)
@@ -178,7 +178,7 @@ def test_a_master_that_has_heard_nobody_since_it_started_is_as_old_as_its_disk()
     assert not has_quorum(with_disk_age(started, now, now)), "to have written proves no quorum"
 
 
-def test_the_network_line_says_plainly_that_traffic_is_not_encrypted() -> None:
+def test_network_line_reports_unencrypted_traffic() -> None:
     said = NodeStatus(overlay=NodeOverlay(wireguard=False, problem="no module", mtu=1450))
     answer = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(Node(metadata=ObjectMeta(name="w1"), status=said)))
     assert answer["network"]["encrypted"] is False
@@ -188,7 +188,7 @@ def test_the_network_line_says_plainly_that_traffic_is_not_encrypted() -> None:
     )
 
 
-def test_external_addresses_that_an_earlier_version_took_and_nodes_leave_out_are_named() -> None:
+def test_disallowed_external_ips_are_reported() -> None:
     spec = ServiceSpec(external_ips=("192.0.2.1",))
     old = Service(metadata=ObjectMeta(name="web", namespace="default"), spec=spec)
     assert not cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old))["warnings"]
@@ -200,7 +200,7 @@ def test_external_addresses_that_an_earlier_version_took_and_nodes_leave_out_are
     )
 
 
-def test_what_a_node_cannot_do_in_an_encrypted_cluster_is_a_warning() -> None:
+def test_node_network_problems_in_an_encrypted_cluster_are_reported() -> None:
     decided = NetworkStatus(mode="wireguard", encrypted=True, reason="EncryptionRequired")
     wanted = ClusterSettings(
         metadata=ObjectMeta(name="cluster"), status=ClusterSettingsStatus(network=decided)

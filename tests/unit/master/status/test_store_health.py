@@ -22,17 +22,17 @@ UNDECIDED = AuditStatus(index=9, seconds_ago=2.0, differing=(), undecided=("m1",
 AGREES = AuditStatus(index=9, seconds_ago=2.0, differing=(), undecided=())
 
 
-def test_a_master_that_differs_raises_an_alarm_that_says_what_happens_and_what_to_do() -> None:
+def test_diverged_master_raises_an_alarm_with_a_remedy() -> None:
     (alarm,) = cluster_status(replace(LEADER, audit=DIFFERS), MEMBERS, None, holding())["alarms"]
     assert "state of m3 differs" in alarm and "fresh copy" in alarm and "orchestr8 master remove" in alarm
 
 
-def test_without_a_majority_the_alarm_says_that_writes_are_refused() -> None:
+def test_divergence_without_a_majority_reports_rejected_writes() -> None:
     (alarm,) = cluster_status(replace(LEADER, audit=UNDECIDED), MEMBERS, None, holding())["alarms"]
     assert "m1, m2 differ" in alarm and "writes are rejected" in alarm and "orchestr8 backup restore" in alarm
 
 
-def test_equal_states_raise_none_and_are_told_with_their_age() -> None:
+def test_matching_states_raise_no_alarm_and_show_the_check_age() -> None:
     status = cluster_status(replace(LEADER, audit=AGREES), MEMBERS, None, holding())
     assert status["alarms"] == []
     assert status["store"]["selfCheck"] == {"secondsAgo": 2.0, "index": 9, "odd": [], "undecided": []}
@@ -64,7 +64,7 @@ def test_each_master_that_differs_gets_an_event() -> None:
     assert store_health.mismatch_events(AGREES) == ()
 
 
-def test_status_tells_what_the_store_holds() -> None:
+def test_status_shows_the_store_size() -> None:
     status = cluster_status(replace(LEADER, stats=HELD), MEMBERS, None, holding())
     assert status["store"] | {"selfCheck": None} == status["store"]
     assert (status["store"]["objects"], status["store"]["bytes"], status["store"]["bytesMax"]) == (
@@ -89,7 +89,7 @@ def test_status_tells_what_the_store_holds() -> None:
         ({"store_bytes": limits.STORE_BYTES}, "the store is 100% full"),
     ],
 )
-def test_each_trouble_of_the_store_is_named_with_what_to_do(changes: dict[str, object], said: str) -> None:
+def test_each_store_problem_has_a_remedy(changes: dict[str, object], said: str) -> None:
     (problem,) = store_problems(replace(LEADER, stats=replace(HELD, **changes)))  # type: ignore[arg-type]
     assert said in problem.text() and any(word in problem.remedy for word in ("free up space", "iostat", "delete"))
 
@@ -103,7 +103,7 @@ def test_the_fsync_histogram_adds_up() -> None:
     assert "orchestr8_store_objects 10\n" in text and "orchestr8_disk_short 0\n" in text
 
 
-async def test_the_leader_writes_an_event_about_the_odd_one(autojump_clock: object) -> None:
+async def test_leader_records_an_event_for_the_diverged_master(autojump_clock: object) -> None:
     async with world_of(seed=3, masters=3, workers=0) as world:
         with trio.fail_after(20):
             while not any(store.leads for store in world.stores()):  # noqa: ASYNC110 - time is virtual

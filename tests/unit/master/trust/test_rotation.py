@@ -23,7 +23,7 @@ HOSTS = [*MASTERS, Participant(MASTER, "learner"), Participant(NODE, "m1"), Part
 BEGUN = rotation.with_new_ca(rotation.requested(None, OWN, NOW), "new")
 
 
-def test_no_step_comes_too_early_and_every_rotation_ends() -> None:
+def test_no_step_starts_early_and_every_rotation_finishes() -> None:
     for seed in range(200):
         rng, now = random.Random(seed), NOW
         shut_out = tuple(each.name for each in HOSTS if rng.random() < 0.2)
@@ -62,8 +62,8 @@ def test_a_lost_key_is_replaced(step: Step, holds_key: dict[str, bool], is_neede
     assert rotation.needs_new_ca(replace(BEGUN, step=step), hosts, holds_key) == is_needed
 
 
-def test_status_warns_a_year_before_the_ca_ends() -> None:
+def test_status_warns_a_year_before_the_ca_expires() -> None:
     def remedies(days: int) -> list[str]:
         return [each.remedy for each in certificate_problems(State().view(), HOSTS, OWN, NOW + dt.timedelta(days))]
 
-    assert (remedies(3_280), remedies(3_290)) == ([], ["orchestr8 cert rotate-ca"])
+    assert (remedies(3_280), remedies(3_290)) == ([], ["orchestr8 certificate rotate-ca"])

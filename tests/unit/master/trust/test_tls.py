@@ -60,7 +60,9 @@ async def reaches(network: TlsNetwork, address: str) -> bool:
         ("DROP", "SIGN SERVE DROP"),  # hosts that confirmed SIGN can reconnect, but not with the old CA
     ],
 )
-async def test_who_reaches_a_master(nursery, tmp_path: Path, server: str, clients: str) -> None:
+async def test_only_hosts_at_compatible_steps_can_connect_to_a_master(
+    nursery, tmp_path: Path, server: str, clients: str
+) -> None:
     address = await nursery.start(serve, (await master_at(tmp_path / "m", server)).network, "127.0.0.1:0", RpcService())
     masters = [each for each in STAGES if await reaches((await master_at(tmp_path / each, each)).network, address)]
     workers = [each for each in STAGES if await reaches(worker_at(tmp_path, each).network, address)]
@@ -79,7 +81,7 @@ async def test_keys_are_private_and_the_old_one_is_gone_after_the_drop(tmp_path:
     assert holding(BEGUN.newest) == {"authorities.json": 0o600, "ca.key": 0o600} and not holding(BEFORE.current)
 
 
-async def test_a_power_cut_between_the_files_is_mended_at_the_start(tmp_path: Path) -> None:
+async def test_crash_between_file_writes_is_repaired_at_startup(tmp_path: Path) -> None:
     await master_at(tmp_path, "SIGN")
     files.write_private(tmp_path / files.AUTHORITIES, authorities.encode(STAGES["SERVE"]))
     files.write_private(tmp_path / "ca.key", BEGUN.newest.key_pem)
@@ -88,7 +90,7 @@ async def test_a_power_cut_between_the_files_is_mended_at_the_start(tmp_path: Pa
     assert len(master.api.get_ca_certs()) == 2
 
 
-async def test_a_damaged_file_is_named_and_a_new_join_forgets_it(tmp_path: Path) -> None:
+async def test_corrupt_file_is_reported_and_a_new_join_replaces_it(tmp_path: Path) -> None:
     await master_at(tmp_path, "DROP")
     (tmp_path / files.AUTHORITIES).write_text("{")
     with pytest.raises(CorruptState, match="copy it from another master"):

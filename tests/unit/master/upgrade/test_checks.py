@@ -41,7 +41,7 @@ def test_each_obstacle_is_named_once_with_its_hosts(fields: dict[str, object], w
     assert line.startswith(f"w2, w4: {words}")
 
 
-def test_a_master_that_is_away_refuses_it_and_a_node_does_not() -> None:
+def test_offline_master_blocks_the_upgrade_but_an_offline_node_does_not() -> None:
     model = Model()
     model.off = {"m3", "w1"}
     model.begin()
@@ -49,7 +49,7 @@ def test_a_master_that_is_away_refuses_it_and_a_node_does_not() -> None:
     assert line.startswith("without m3, restarting another master would lose the quorum")
 
 
-def test_a_pause_after_a_host_that_does_not_change_is_refused() -> None:
+def test_pause_after_an_unknown_host_is_rejected() -> None:
     model = Model("m1", "w1", pause_after="w9")
     (line,) = checks.upgrade_obstacles(model.upgrade, model.observe(), manifest_of(NEW))
     assert line == "--pause-after w9: specify one of the hosts that will change: m1, w1"
@@ -67,7 +67,7 @@ def test_a_rollback_needs_the_old_version_on_each_host_and_the_old_feature_level
     assert "from the backup the-backup.o8b" in too_late
 
 
-def test_an_upgrade_whose_file_is_gone_cannot_go_on() -> None:
+def test_upgrade_cannot_resume_without_its_release_file() -> None:
     model = Model()
     model.hosts["m1"].received.clear()
     (line,) = checks.continuing_obstacles(model.upgrade, model.observe())

@@ -18,7 +18,7 @@ def on(model: Model, version: str) -> list[str]:
     return [name for name, each in model.versions().items() if each == version]
 
 
-def test_masters_go_one_at_a_time_the_leader_last_then_one_worker_then_several() -> None:
+def test_order_is_followers_then_leader_then_one_worker_then_batches() -> None:
     model = Model(workers="w1 w2 w3 w4 w5")
     assert model.run() == DONE
     assert model.order() == [["m2"], ["m3"], ["m1"], ["w1"], ["w2", "w3", "w4"], ["w5"]]
@@ -43,7 +43,7 @@ def test_no_host_restarts_before_all_have_the_file() -> None:
 
 
 @pytest.mark.parametrize(("sick", "upgraded"), [("m3", ["m2"]), ("w1", ["m1", "m2", "m3"])])
-def test_the_first_unhealthy_host_stops_it_and_is_put_back(sick: str, upgraded: list[str]) -> None:
+def test_first_unhealthy_host_stops_the_upgrade_and_is_rolled_back(sick: str, upgraded: list[str]) -> None:
     model = Model()
     model.sick.add(sick)
     assert model.run(300) == STOPPED
@@ -54,7 +54,7 @@ def test_the_first_unhealthy_host_stops_it_and_is_put_back(sick: str, upgraded: 
     assert model.hosts["w5"].history == [OLD]
 
 
-def test_a_master_is_not_kept_while_the_worker_on_its_host_is_unhealthy() -> None:
+def test_master_is_rolled_back_if_the_worker_on_its_host_is_unhealthy() -> None:
     class SickWorker(Model):
         def observe(self) -> Observation:
             seen, node = super().observe(), record.Target("worker", "m2")
@@ -66,14 +66,14 @@ def test_a_master_is_not_kept_while_the_worker_on_its_host_is_unhealthy() -> Non
 
 
 @pytest.mark.parametrize(("host", "upgraded"), [("m2", "m2"), ("m1", "m1 m2 m3"), ("w3", "m1 m2 m3 w1 w2 w3")])
-def test_it_pauses_after_the_host_that_was_named(host: str, upgraded: str) -> None:
+def test_upgrade_pauses_after_the_named_host(host: str, upgraded: str) -> None:
     model = Model(pause_after=host)
     assert (model.run(300), on(model, NEW)) == (PAUSED, upgraded.split())
     model.begin()
     assert (model.run(), on(model, OLD)) == (DONE, [])
 
 
-def test_a_node_that_was_away_gets_the_version_when_it_returns() -> None:
+def test_offline_node_is_upgraded_when_it_returns() -> None:
     model = Model()
     model.off.add("w2")
     assert (model.run(), on(model, OLD)) == (DONE, ["w2"])
@@ -83,7 +83,7 @@ def test_a_node_that_was_away_gets_the_version_when_it_returns() -> None:
 
 
 @pytest.mark.parametrize("changed", [["w2"], ["m1", "m2", "m3"]])
-def test_a_node_that_returns_is_left_alone_if_it_or_the_masters_got_another_version(changed: list[str]) -> None:
+def test_returning_node_is_skipped_if_versions_have_changed_since(changed: list[str]) -> None:
     model = Model()
     model.off.add("w2")
     model.run()
@@ -93,7 +93,7 @@ def test_a_node_that_returns_is_left_alone_if_it_or_the_masters_got_another_vers
     assert (model.run(100), model.hosts["w2"].history) == (DONE, [OLD])
 
 
-def test_of_three_masters_none_restarts_while_another_is_away() -> None:
+def test_no_master_restarts_while_one_of_three_is_offline() -> None:
     model = Model()
     model.hosts["m2"].placed.append(NEW)
     model.off.add("m1")
@@ -105,13 +105,13 @@ def test_of_three_masters_none_restarts_while_another_is_away() -> None:
     assert (model.run(), on(model, OLD)) == (DONE, ["m1"])
 
 
-def test_five_masters_go_on_without_one() -> None:
+def test_upgrade_continues_with_one_of_five_masters_offline() -> None:
     model = Model("m1 m2 m3 m4 m5", "w1")
     model.off.add("m4")
     assert (model.run(), [step.name for step in model.upgrade.having(AWAY)]) == (DONE, ["m4"])
 
 
-def test_a_host_that_falls_silent_on_trial_stops_it_and_puts_itself_back_when_it_boots() -> None:
+def test_host_lost_during_its_trial_stops_the_upgrade_and_rolls_back_on_boot() -> None:
     model = Model()
     model.run_until(lambda: model.hosts["w1"].trial)
     model.off.add("w1")
@@ -121,7 +121,7 @@ def test_a_host_that_falls_silent_on_trial_stops_it_and_puts_itself_back_when_it
     assert on(model, NEW) == ["m1", "m2", "m3"]
 
 
-def test_a_node_that_joins_meanwhile_takes_part_unless_it_cannot() -> None:
+def test_node_that_joins_during_the_upgrade_is_included_or_stops_it() -> None:
     model = Model(workers="w1")
     for name in ("w2", "w3"):
         model.workers.append(name)
@@ -133,7 +133,7 @@ def test_a_node_that_joins_meanwhile_takes_part_unless_it_cannot() -> None:
     assert (model.run(), on(model, OLD)) == (DONE, ["w3"])
 
 
-def test_no_master_goes_back_once_the_feature_level_has_risen() -> None:
+def test_masters_cannot_roll_back_after_the_feature_level_has_risen() -> None:
     model = Model()
     model.run()
     model.roll_back()
@@ -142,7 +142,7 @@ def test_no_master_goes_back_once_the_feature_level_has_risen() -> None:
     assert "kinds of object that 1.0 does not support" in model.upgrade.message
 
 
-def test_an_upgrade_out_of_a_restored_backup_does_not_go_on_by_itself() -> None:
+def test_upgrade_from_a_restored_backup_does_not_resume_automatically() -> None:
     model = Model()
     model.run_until(lambda: model.hosts["m2"].trial)
     in_backup = model.upgrade
@@ -154,7 +154,7 @@ def test_an_upgrade_out_of_a_restored_backup_does_not_go_on_by_itself() -> None:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_whatever_happens_the_rules_hold_and_a_resumed_upgrade_ends_with_one_version(seed: int) -> None:
+def test_invariants_hold_under_random_faults_and_the_upgrade_converges(seed: int) -> None:
     """``Model.tick`` checks that only a few healthy hosts restart at once, never the leader, and keeps the quorum."""
     rng = Random(seed)
     masters = [f"m{number}" for number in range(1, rng.choice((1, 2, 3, 3, 5)) + 1)]

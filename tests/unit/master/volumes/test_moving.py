@@ -109,7 +109,7 @@ async def quietly(sent_bytes: int) -> None:
     await trio.lowlevel.checkpoint()
 
 
-async def test_a_move_takes_the_data_and_the_pods_along(autojump_clock: trio.abc.Clock) -> None:
+async def test_move_copies_the_data_and_repins_the_volume(autojump_clock: trio.abc.Clock) -> None:
     ground = Ground()
     assert await ground.move() == 9
     bound = ground.bound
@@ -119,7 +119,7 @@ async def test_a_move_takes_the_data_and_the_pods_along(autojump_clock: trio.abc
 
 
 @pytest.mark.parametrize("broken", [("w1", "volume.read"), ("w2", "volume.write")])
-async def test_a_node_that_is_lost_on_the_way_leaves_all_as_it_was(
+async def test_node_failure_during_a_move_changes_nothing(
     broken: tuple[str, str], autojump_clock: trio.abc.Clock
 ) -> None:
     ground = Ground()
@@ -129,7 +129,7 @@ async def test_a_node_that_is_lost_on_the_way_leaves_all_as_it_was(
     assert ground.is_as_it_was()
 
 
-async def test_a_client_that_leaves_ends_the_move(autojump_clock: trio.abc.Clock) -> None:
+async def test_client_disconnect_aborts_the_move(autojump_clock: trio.abc.Clock) -> None:
     async def gone(sent_bytes: int) -> None:
         raise Unavailable("the client left")
 
@@ -139,7 +139,7 @@ async def test_a_client_that_leaves_ends_the_move(autojump_clock: trio.abc.Clock
     assert ground.is_as_it_was()
 
 
-async def test_a_master_that_is_stopped_on_the_way_lets_go(autojump_clock: trio.abc.Clock) -> None:
+async def test_cancelled_move_releases_the_hold(autojump_clock: trio.abc.Clock) -> None:
     async def for_ever(sent_bytes: int) -> None:
         await trio.sleep_forever()
 
@@ -149,7 +149,7 @@ async def test_a_master_that_is_stopped_on_the_way_lets_go(autojump_clock: trio.
     assert ground.is_as_it_was()
 
 
-async def test_a_hold_is_renewed_while_the_work_goes_on(autojump_clock: trio.abc.Clock) -> None:
+async def test_hold_is_renewed_during_a_long_move(autojump_clock: trio.abc.Clock) -> None:
     held: list[str] = []
 
     async def slowly(sent_bytes: int) -> None:
@@ -161,7 +161,7 @@ async def test_a_hold_is_renewed_while_the_work_goes_on(autojump_clock: trio.abc
     assert len(set(held)) == 2
 
 
-async def test_a_last_write_of_unknown_outcome_is_looked_up(autojump_clock: trio.abc.Clock) -> None:
+async def test_commit_with_unknown_outcome_is_verified_in_the_store(autojump_clock: trio.abc.Clock) -> None:
     ground = Ground()
     propose = ground.store.propose
 
@@ -176,7 +176,7 @@ async def test_a_last_write_of_unknown_outcome_is_looked_up(autojump_clock: trio
     assert ground.bound.node.metadata.name == "w2" and ground.name in ground.nodes.data["w2"]
 
 
-async def test_a_pod_that_was_placed_just_before_the_hold_ends_the_move(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_scheduled_just_before_the_hold_aborts_the_move(autojump_clock: trio.abc.Clock) -> None:
     ground = Ground()
 
     def slips_in() -> None:
@@ -189,7 +189,7 @@ async def test_a_pod_that_was_placed_just_before_the_hold_ends_the_move(autojump
     assert ground.is_as_it_was()
 
 
-async def test_a_restore_replaces_the_data_or_says_why_not(autojump_clock: trio.abc.Clock) -> None:
+async def test_restore_replaces_the_data_or_reports_the_error(autojump_clock: trio.abc.Clock) -> None:
     async def two() -> bytes | None:
         await trio.lowlevel.checkpoint()
         return pieces.pop(0) if pieces else None
@@ -204,7 +204,7 @@ async def test_a_restore_replaces_the_data_or_says_why_not(autojump_clock: trio.
     assert storage.BUSY not in ground.bound.volume.metadata.annotations
 
 
-async def test_the_list_asks_every_node_and_waits_for_none_for_ever(autojump_clock: trio.abc.Clock) -> None:
+async def test_list_reports_usage_and_unavailable_nodes(autojump_clock: trio.abc.Clock) -> None:
     ground = Ground()
     ground.nodes.broken[("w2", "volume.usage")] = Unavailable("node w2 is not connected")
     listed = await ground.work.list_volumes()

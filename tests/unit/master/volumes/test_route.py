@@ -35,8 +35,6 @@ async def test_viewers_list_volumes_and_only_administrators_touch_data(api: Api)
         ("GET", f"{CLAIM}/burn", 404, "not found"),
     ],
 )
-async def test_a_wrong_question_is_told_what_is_wrong(
-    method: str, path: str, status: int, words: str, api: Api
-) -> None:
+async def test_unknown_claim_or_path_returns_404(method: str, path: str, status: int, words: str, api: Api) -> None:
     answer = await api.call(method, path)
     assert (answer.status, words in answer.body.decode()) == (status, True), answer.body

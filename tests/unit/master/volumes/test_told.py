@@ -25,7 +25,7 @@ def named(kind: str, messages: list[dict[str, Any]]) -> int:
     return sum(each["kind"] == kind for each in everything)
 
 
-def test_a_node_is_told_the_claims_of_its_pods_with_their_volumes_and_no_others() -> None:
+def test_node_receives_only_the_claims_and_volumes_of_its_pods() -> None:
     made = world(
         node("w1"),
         volume("mine"),
@@ -39,7 +39,7 @@ def test_a_node_is_told_the_claims_of_its_pods_with_their_volumes_and_no_others(
     assert (named("PersistentVolumeClaim", messages), named("PersistentVolume", messages)) == (1, 1)
 
 
-def test_a_volume_is_told_as_soon_as_the_claim_is_bound_to_it_and_forgotten_with_the_pod() -> None:
+def test_volume_is_sent_once_bound_and_withdrawn_with_the_pod() -> None:
     made = world(node("w1"), volume("mine"), claim("mine"), pod("here", "mine", on="w1"))
     assigned = NodeAssignments("w1")
     assert "PersistentVolume" not in kinds_in(assigned.full_state(made.view))
@@ -51,7 +51,7 @@ def test_a_volume_is_told_as_soon_as_the_claim_is_bound_to_it_and_forgotten_with
     assert {each[0] for each in message["gone"]} == {"Namespace", "Pod", "PersistentVolumeClaim", "PersistentVolume"}
 
 
-def test_a_node_is_told_which_folders_to_remove() -> None:
+def test_node_receives_the_volumes_whose_directories_it_must_remove() -> None:
     mine = volume("old", policy="Delete", on="w1")
     deleted = with_metadata(
         msgspec.structs.replace(mine, spec=msgspec.structs.replace(mine.spec, node_affinity=pinned_to("w1"))),

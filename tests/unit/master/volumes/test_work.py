@@ -47,7 +47,7 @@ def busy(made: World) -> str:
     return bound_claim(made).volume.metadata.annotations.get(storage.BUSY, "")
 
 
-def test_a_volume_is_held_by_one_at_a_time_and_let_go_by_none_but_him() -> None:
+def test_hold_is_exclusive_and_only_its_owner_can_release_it() -> None:
     made = world()
     bound = bound_claim(made)
     write(made, listing.hold_step(made.view, bound.volume, "move-1", NOON))
@@ -77,7 +77,7 @@ def test_a_moved_volume_changes_its_node_path_and_hold_in_one_write() -> None:
     assert listing.is_on(made.view, bound.volume, to)
 
 
-def test_a_move_whose_hold_has_ended_changes_nothing() -> None:
+def test_move_fails_if_its_hold_was_lost() -> None:
     made = world()
     bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
@@ -85,7 +85,7 @@ def test_a_move_whose_hold_has_ended_changes_nothing() -> None:
         listing.move_step(made.view, bound.volume, bound.claim, "move-1", bound.node, to)
 
 
-def test_what_is_in_use_is_not_touched() -> None:
+def test_claim_in_use_is_rejected() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), pod("done", "data", on="w1", phase="Succeeded"))
     with pytest.raises(Conflict, match="in use by user: stop the workload first"):
         listing.check_unused(made.view, bound_claim(made))
@@ -93,7 +93,7 @@ def test_what_is_in_use_is_not_touched() -> None:
     listing.check_unused(made.view, bound_claim(made))
 
 
-def test_a_target_must_be_another_ready_node_with_room() -> None:
+def test_target_must_be_another_ready_node_with_free_space() -> None:
     made = world()
     bound = bound_claim(made)
     assert listing.check_target(made.view, bound, "w2").metadata.name == "w2"
@@ -116,7 +116,7 @@ def test_a_target_must_be_another_ready_node_with_room() -> None:
         listing.check_target(made.view, bound, "w2")
 
 
-def test_only_claims_whose_data_are_ours_can_be_asked_for() -> None:
+def test_only_claims_with_local_volumes_can_be_used() -> None:
     made = world(claim("unbound"), volume("theirs"), claim("theirs", of=""))
     made.settle(volume_binding.decide, Key("PersistentVolumeClaim", "", ""))
     with pytest.raises(NotFound):
@@ -131,7 +131,7 @@ def test_only_claims_whose_data_are_ours_can_be_asked_for() -> None:
         bound_claim(made)
 
 
-def test_the_list_says_where_and_how_much_and_what_does_not_belong() -> None:
+def test_list_shows_nodes_usage_and_stray_directories() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), volume("theirs"))
     name = bound_claim(made).volume.metadata.name
     used: dict[str, Any] = {"w1": {name: 4096, "old": 7}, "w2": "no answer"}

@@ -8,7 +8,7 @@ from tests.support.cli.kubectl_comparison import both
 from tests.support.scheduler.cluster import node
 
 
-async def test_a_webhook_changes_the_pods_of_a_file_in_dry_runs(tmp_path):
+async def test_mutating_webhook_is_applied_to_simulated_pods_as_a_dry_run(tmp_path):
     resources = {"op": "add", "path": "/spec/containers/0/resources", "value": {"requests": {"cpu": "3"}}}
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
     async with both(tmp_path) as two, webhook(lambda _: patch(resources)) as hook:

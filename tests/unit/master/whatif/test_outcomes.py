@@ -49,7 +49,7 @@ async def really_drain(live, name):
         await live.rest()
 
 
-async def test_a_drain_goes_as_foreseen_and_what_does_not_fit_has_a_remedy(live, autojump_clock):
+async def test_drain_matches_the_prediction_and_pending_pods_have_remedies(live, autojump_clock):
     live.add_nodes("w1", cpu="8")
     # On w3, db would take the capacity of a web pod, and the result would depend on which is scheduled first.
     not_w3 = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "NotIn", "values": ["w3"]}]}
@@ -72,7 +72,7 @@ async def test_a_drain_goes_as_foreseen_and_what_does_not_fit_has_a_remedy(live,
     assert live.placement() == foreseen
 
 
-async def test_a_drain_leaves_the_proxy_of_its_node(live, autojump_clock):
+async def test_drain_skips_the_proxy_pod(live, autojump_clock):
     live.add_nodes("w1")
     proxy = samples.pod("proxy")
     proxy["metadata"]["labels"] = {PROXY_LABEL: "other"}
@@ -81,7 +81,7 @@ async def test_a_drain_leaves_the_proxy_of_its_node(live, autojump_clock):
     assert (await live.whatif("drain", nodes=["w1"]))["pods"] == []
 
 
-async def test_a_drain_says_what_becomes_of_data_and_of_jobs(live, autojump_clock):
+async def test_drain_reports_local_data_and_jobs(live, autojump_clock):
     live.add_nodes("w1")
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     claims = {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}]}
@@ -117,7 +117,7 @@ async def test_a_budget_slows_a_drain_or_blocks_it(live, autojump_clock, needed,
     assert live.placement() == foreseen
 
 
-async def test_a_lost_node_is_replaced_as_foreseen_but_not_its_stateful_pods(live, autojump_clock):
+async def test_node_loss_matches_the_prediction_and_stateful_pods_stay(live, autojump_clock):
     live.add_nodes("w1")
     patient = [{"operator": "Exists"}]
     await live.create(workload(), workload("db", 1, kind="StatefulSet"), workload("old", 1, tolerations=patient))
@@ -148,7 +148,7 @@ async def test_nothing_is_replaced_when_most_nodes_or_masters_are_lost(live, aut
     assert [each["after"] for each in outcome["services"]] == [0]
 
 
-async def test_more_replicas_preempt_and_meet_the_quota_as_foreseen(live, autojump_clock):
+async def test_scale_up_with_preemption_and_quota_matches_the_prediction(live, autojump_clock):
     live.add_nodes("w1", "w2", cpu="2")
     high = {"kind": "PriorityClass", "metadata": {"name": "high"}, "value": 9}
     quota = {"kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": {"pods": "3"}}}
@@ -172,7 +172,7 @@ async def test_more_replicas_preempt_and_meet_the_quota_as_foreseen(live, autoju
         ({}, "9", ["waits"], 0),
     ],
 )
-async def test_a_changed_workload_rolls_out_as_foreseen(live, autojump_clock, spec, cpu, expected, gaps):
+async def test_rollout_matches_the_prediction(live, autojump_clock, spec, cpu, expected, gaps):
     live.add_nodes("w1")
     await live.create(workload(spec=spec), service())
     await live.rest(100)
@@ -186,7 +186,7 @@ async def test_a_changed_workload_rolls_out_as_foreseen(live, autojump_clock, sp
     assert live.placement() == foreseen
 
 
-async def test_later_objects_of_a_text_use_earlier_ones_and_a_refused_one_says_why(live, autojump_clock):
+async def test_apply_handles_dependent_objects_and_reports_rejected_ones(live, autojump_clock):
     live.add_nodes("w1")
     await live.rest()
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "new"}}
@@ -199,7 +199,7 @@ async def test_later_objects_of_a_text_use_earlier_ones_and_a_refused_one_says_w
     assert [each["name"] for each in outcome["services"]] == ["typo"]
 
 
-async def test_the_answer_has_only_what_the_caller_may_read_and_write(live, autojump_clock):
+async def test_result_is_limited_to_the_callers_permissions(live, autojump_clock):
     live.add_nodes("vault", cpu="2")
     high = {"kind": "PriorityClass", "metadata": {"name": "high"}, "value": 9}
     await live.create(workload("hidden", 1), service("hidden"), namespace="other")
@@ -234,12 +234,12 @@ async def test_the_answer_has_only_what_the_caller_may_read_and_write(live, auto
         ({"action": "boil"}, 400, "$.action"),
     ],
 )
-async def test_a_question_that_makes_no_sense_is_refused_with_words(live, autojump_clock, question, status, words):
+async def test_invalid_request_is_rejected_with_a_message(live, autojump_clock, question, status, words):
     answer = await live.call("POST", WHATIF, question)
     assert answer.status == status and words in answer.value["message"]
 
 
-async def test_too_much_work_ends_with_a_part_of_the_answer_and_others_run_meanwhile(
+async def test_write_limit_gives_a_partial_result_and_excess_requests_get_429(
     live, autojump_clock, monkeypatch, nursery
 ):
     monkeypatch.setattr(limits, "WHATIF_WRITES", 20)
@@ -257,7 +257,7 @@ async def test_too_much_work_ends_with_a_part_of_the_answer_and_others_run_meanw
     assert not answers[-1].value["complete"] and "is incomplete" in answers[-1].value["notes"][0]
 
 
-async def test_a_slow_question_ends_in_time_with_a_part_of_the_answer_and_holds_up_no_other_user(
+async def test_timeout_gives_a_partial_result_and_does_not_block_other_users(
     live, autojump_clock, monkeypatch, nursery
 ):
     live.add_nodes("w1")

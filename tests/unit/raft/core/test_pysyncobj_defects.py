@@ -47,7 +47,7 @@ def led_by_a(names: str = "abc", writes: int = 3, **options: object) -> ManualMa
 
 
 # -- row 1 -------------------------------------------------------------------------------------------------------
-def test_row_1_a_late_heartbeat_cuts_nothing() -> None:
+def test_row_1_late_heartbeat_does_not_truncate_the_log() -> None:
     hand = led_by_a(writes=5)
     b = hand["b"]
     end = b.journal.last_index
@@ -58,7 +58,7 @@ def test_row_1_a_late_heartbeat_cuts_nothing() -> None:
     assert (answer["success"], answer["next_node_idx"]) == (True, 3), "it vouches for what the message proved, no more"
 
 
-def test_row_1_without_the_guard_it_cuts_what_was_acknowledged() -> None:
+def test_row_1_without_the_guard_acknowledged_entries_are_truncated() -> None:
     class Without(Guard):
         def skip_known_entries(self, message: Message) -> Message:
             return message
@@ -70,7 +70,7 @@ def test_row_1_without_the_guard_it_cuts_what_was_acknowledged() -> None:
     assert b.journal.last_index < end
 
 
-def test_row_1_entries_sent_again_are_taken_once_and_the_rest_appended() -> None:
+def test_row_1_resent_entries_are_skipped_and_new_ones_appended() -> None:
     hand = led_by_a(writes=2)
     b = hand["b"]
     term, end = b.term, b.journal.last_index
@@ -117,7 +117,7 @@ def _old_acknowledgement(guard: type[Guard]) -> tuple[ManualMasters, list[Propos
     return hand, outcomes
 
 
-def test_row_2_an_acknowledgement_of_an_old_term_counts_for_nothing() -> None:
+def test_row_2_acknowledgement_from_an_old_term_is_ignored() -> None:
     hand, outcomes = _old_acknowledgement(Guard)
     assert outcomes == []
     assert not hand.applied("a", "two of five hold it")
@@ -130,7 +130,7 @@ def test_row_2_without_the_guard_a_write_on_two_of_five_is_acknowledged() -> Non
 
 
 # -- row 3 -------------------------------------------------------------------------------------------------------
-def test_row_3_a_message_that_proves_nothing_about_the_log_commits_nothing() -> None:
+def test_row_3_message_without_a_log_match_commits_nothing() -> None:
     hand = led_by_a(writes=1)
     hand.propose("a", "unconfirmed")  # only in a's log
     hand.lose("ab", "ac")
@@ -164,7 +164,7 @@ def test_row_4_a_snapshot_newer_than_the_journal_keeps_what_follows_it() -> None
     assert journal.last_index == 102
 
 
-def test_row_5_nothing_that_rests_on_the_journal_leaves_before_it_is_safe() -> None:
+def test_row_5_acknowledgements_and_commits_wait_for_the_journal_flush() -> None:
     hand = led_by_a(writes=0)
     hand.settle()
     hand.propose("a", "w")
@@ -192,7 +192,7 @@ def test_row_5_votes_and_requests_for_votes_wait_for_the_journal() -> None:
     assert [m["type"] for m in hand.wire["b", "a"]] == ["response_vote"]
 
 
-def test_row_7_term_and_vote_come_back_after_a_restart() -> None:
+def test_row_7_term_and_vote_survive_a_restart() -> None:
     journal = Journal()
     name, head = journal.next_segment()
     journal.segment_created(len(head))
@@ -226,7 +226,7 @@ def _same_vote_twice(guard: type[Guard]) -> Replica:
     return hand["a"]
 
 
-def test_row_11_one_voter_is_one_vote() -> None:
+def test_row_11_duplicate_vote_counts_once() -> None:
     assert not _same_vote_twice(Guard).leads
 
 
@@ -236,7 +236,7 @@ def test_row_11_without_the_guard_two_of_five_elect_a_leader() -> None:
 
 # -- rows 12, 13, 14, 15 -------------------------------------------------------------------------------------------
 @pytest.mark.parametrize("command", [b"\0", b"\0garbage", b"\2junk", b"\7junk", b"\xff"])
-def test_rows_12_13_an_entry_nobody_understands_is_passed_over_once_and_the_next_is_applied(command: bytes) -> None:
+def test_rows_12_13_undecodable_entry_is_skipped_and_the_next_is_applied(command: bytes) -> None:
     hand = led_by_a(writes=1)
     a = hand["a"]
     a.core._applyCommand(command, None)
@@ -250,7 +250,7 @@ def test_rows_12_13_an_entry_nobody_understands_is_passed_over_once_and_the_next
     assert len({hand[name].state.digest() for name in "abc"}) == 1
 
 
-def test_row_14_nothing_pickles() -> None:
+def test_row_14_pickle_is_disabled() -> None:
     with pytest.raises(RuntimeError, match="never pickles"):
         pysyncobj_core.pysyncobj.syncobj.pickle.loads(b"")
     with pytest.raises(RuntimeError, match="never pickles"):
@@ -258,12 +258,12 @@ def test_row_14_nothing_pickles() -> None:
 
 
 @pytest.mark.parametrize("kind", ["apply_command", "apply_command_response", "status", "add", "remove", "set_version"])
-def test_rows_14_15_messages_the_library_would_serve_are_no_messages(kind: str) -> None:
+def test_rows_14_15_library_command_messages_are_rejected(kind: str) -> None:
     with pytest.raises(RemoteProtocolError):
         messages.parse({"type": kind, "term": 1, "command": b"x"})
 
 
-def test_row_15_a_chunked_entry_is_refused() -> None:
+def test_row_15_chunked_entry_is_rejected() -> None:
     chunk = {**heartbeat(1, 1, 0), "transmission": "finish", "data": b"\x80\x04."}
     with pytest.raises(RemoteProtocolError, match="transmission"):
         messages.parse(chunk)
@@ -289,7 +289,7 @@ def _conflicting_batches(guard: type[Guard]) -> ManualMasters:
     return hand
 
 
-def test_row_16_a_follower_with_conflicts_catches_up_while_batches_are_in_flight() -> None:
+def test_row_16_conflicting_follower_catches_up_with_batches_in_flight() -> None:
     hand = _conflicting_batches(Guard)
     for _ in range(30):
         hand.tick("c", limits.APPEND_PERIOD_IDLE_SECONDS + 0.01)
@@ -299,7 +299,7 @@ def test_row_16_a_follower_with_conflicts_catches_up_while_batches_are_in_flight
 
 
 # -- rows 17, 18, 19 -----------------------------------------------------------------------------------------------
-def test_row_17_a_master_that_was_cut_off_comes_back_without_a_new_term() -> None:
+def test_row_17_partitioned_master_rejoins_without_a_new_term() -> None:
     hand = led_by_a()
     term = hand["a"].term
     for _ in range(40):  # c is partitioned
@@ -312,7 +312,7 @@ def test_row_17_a_master_that_was_cut_off_comes_back_without_a_new_term() -> Non
     assert hand["a"].leads and hand["a"].term == term
 
 
-def test_row_17_nobody_votes_while_a_leader_is_heard_unless_it_handed_over() -> None:
+def test_row_17_vote_requests_are_ignored_under_a_live_leader_unless_transferring() -> None:
     hand = led_by_a()
     b = hand["b"]
     request = {"type": "request_vote", "term": b.term + 1, "last_log_index": 99, "last_log_term": 99, "transfer": False}
@@ -322,7 +322,7 @@ def test_row_17_nobody_votes_while_a_leader_is_heard_unless_it_handed_over() -> 
     assert b.term == hand["a"].term + 1
 
 
-def test_row_17_a_master_stuck_in_a_higher_term_is_not_left_out() -> None:
+def test_row_17_master_stuck_in_a_higher_term_can_rejoin() -> None:
     hand = led_by_a()
     hand["c"].receive("b", {"type": "higher_term", "term": hand["a"].term + 3}, hand.now)
     hand.tick("a", limits.APPEND_PERIOD_IDLE_SECONDS + 0.01)
@@ -334,7 +334,7 @@ def test_row_17_a_master_stuck_in_a_higher_term_is_not_left_out() -> None:
     assert hand["c"].leader == "a"
 
 
-def test_row_18_a_leader_that_hears_no_majority_steps_down_in_two_seconds() -> None:
+def test_row_18_leader_without_a_majority_steps_down_in_two_seconds() -> None:
     hand = led_by_a()
     outcomes: list[ProposalOutcome] = []
     hand.propose("a", "in vain", outcomes)
@@ -347,7 +347,7 @@ def test_row_18_a_leader_that_hears_no_majority_steps_down_in_two_seconds() -> N
     assert not hand["a"].core._SyncObj__commandsWaitingCommit, "row 19: and forgotten"
 
 
-def test_row_19_a_proposal_to_a_follower_is_refused_at_once() -> None:
+def test_row_19_proposal_to_a_follower_is_rejected_immediately() -> None:
     hand = led_by_a()
     outcomes: list[ProposalOutcome] = []
     hand.propose("b", "x", outcomes)
@@ -355,7 +355,7 @@ def test_row_19_a_proposal_to_a_follower_is_refused_at_once() -> None:
 
 
 # -- rows 20, 24, 27, 28, 29, 30 -----------------------------------------------------------------------------------
-def test_row_20_a_follower_that_takes_a_snapshot_counts_as_following() -> None:
+def test_row_20_follower_receiving_a_snapshot_counts_as_alive() -> None:
     hand = led_by_a()
     a = hand["a"]
     a.journal.compact(a.applied_index)
@@ -371,7 +371,7 @@ def test_row_20_a_follower_that_takes_a_snapshot_counts_as_following() -> None:
     assert beats and all(beat == {"type": "append_entries", "term": a.term, "commit_index": 0} for beat in beats)
 
 
-def test_row_24_the_last_entries_stay_after_a_snapshot() -> None:
+def test_row_24_recent_entries_are_kept_after_a_snapshot() -> None:
     journal = fresh_journal("abc")
     for index in range(2, 30_002):
         journal.add(b"\0x", index, 1)
@@ -381,14 +381,14 @@ def test_row_24_the_last_entries_stay_after_a_snapshot() -> None:
     assert kept == 30_001 - limits.LOG_ENTRIES_KEPT_AFTER_SNAPSHOT
 
 
-def test_row_27_an_entry_is_sent_in_the_round_it_comes_in() -> None:
+def test_row_27_entry_is_sent_in_the_tick_that_it_is_proposed_in() -> None:
     hand = led_by_a()
     hand.lose("ab")
     hand.propose("a", "w")
     assert [len(m["entries"]) for m in hand.wire["a", "b"] if m.get("entries")] == [1]
 
 
-def test_row_28_few_entries_are_in_flight_at_once() -> None:
+def test_row_28_entries_in_flight_are_limited() -> None:
     hand = led_by_a()
     for number in range(limits.COMMANDS_IN_TICK):
         assert hand["a"].may_propose
@@ -396,7 +396,7 @@ def test_row_28_few_entries_are_in_flight_at_once() -> None:
     assert not hand["a"].may_propose
 
 
-def test_row_29_a_batch_of_the_library_is_larger_than_any_entry_and_is_cut_to_frames() -> None:
+def test_row_29_batch_exceeds_any_entry_and_is_split_into_frames() -> None:
     assert limits.LOG_ENTRY_BYTES + 1 < limits.APPEND_BATCH_BYTES
     big = [(b"\0" * limits.TXN_BYTES, index, 1) for index in range(2, 6)]
     parts = list(messages.pieces({**heartbeat(1, 1, 0), "entries": big}))
@@ -405,7 +405,7 @@ def test_row_29_a_batch_of_the_library_is_larger_than_any_entry_and_is_cut_to_fr
     assert all(messages.size_bytes(part) <= limits.LOG_ENTRY_BYTES for part in parts)
 
 
-def test_row_30_a_member_is_a_name_and_sets_of_members_have_one_order() -> None:
+def test_row_30_member_sets_have_a_deterministic_order() -> None:
     script = (
         "from orchestr8.raft.core.pysyncobj_core import RaftNode;"
         "print([str(m) for m in {RaftNode(n) for n in ('m1','m2','m3')}])"
@@ -419,7 +419,7 @@ def test_row_30_a_member_is_a_name_and_sets_of_members_have_one_order() -> None:
     assert len(orders) == 1
 
 
-def test_a_leader_that_overrules_a_committed_entry_stops_this_master() -> None:
+def test_overwriting_a_committed_entry_stops_this_master() -> None:
     hand = led_by_a(writes=2)
     hand.settle()
     b = hand["b"]
@@ -428,7 +428,7 @@ def test_a_leader_that_overrules_a_committed_entry_stops_this_master() -> None:
         b.receive("a", {**heartbeat(b.term + 5, 1, 0), "entries": wrong}, hand.now)
 
 
-def test_an_upgraded_library_is_refused_on_import() -> None:
+def test_other_library_version_is_rejected_on_import() -> None:
     with pytest.raises(RuntimeError, match=r"0\.3\.18 is installed, but .* 0\.3\.17"):
         pysyncobj_core.check_private_names("0.3.18", pysyncobj_core.SyncObj, pysyncobj_core.pysyncobj.syncobj)
 

@@ -26,7 +26,7 @@ class Reads:
             self.index.receive_answer(peer, self.probes[peer])
 
 
-def test_close_reads_ask_only_the_last_majority_and_all_once_a_second() -> None:
+def test_frequent_reads_probe_the_last_majority_and_all_once_a_second() -> None:
     reads = Reads("a", "b", "c", "d")
     assert reads.read(0.0) == ["a", "b", "c", "d"]
     reads.answer("d", "b", "a")
@@ -38,7 +38,7 @@ def test_close_reads_ask_only_the_last_majority_and_all_once_a_second() -> None:
     assert reads.read(1.0) == ["a", "b", "c", "d"]
 
 
-def test_the_others_are_asked_when_the_last_majority_is_late() -> None:
+def test_other_voters_are_probed_when_the_last_majority_is_late() -> None:
     reads = Reads("a", "b")
     reads.read(0.0)
     reads.answer("a")
@@ -50,7 +50,7 @@ def test_the_others_are_asked_when_the_last_majority_is_late() -> None:
     assert reads.read(0.2) == ["b"]
 
 
-def test_all_are_asked_when_the_last_majority_no_longer_votes() -> None:
+def test_all_voters_are_probed_when_the_last_majority_no_longer_votes() -> None:
     reads = Reads("a", "b")
     reads.read(0.0)
     reads.answer("a")

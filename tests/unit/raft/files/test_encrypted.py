@@ -26,7 +26,7 @@ def keys(tmp_path: Path) -> EncryptionKeys:
     return made
 
 
-async def test_a_file_is_read_in_any_pieces(autojump_clock: MockClock, keys: EncryptionKeys) -> None:
+async def test_file_can_be_read_at_any_offset(autojump_clock: MockClock, keys: EncryptionKeys) -> None:
     random, below = Random(7), SimDisk(Random(1))
     disk, content = EncryptedDisk(below, keys), b""
     await disk.replace("wal-1", [])
@@ -40,7 +40,7 @@ async def test_a_file_is_read_in_any_pieces(autojump_clock: MockClock, keys: Enc
         assert await EncryptedDisk(below, keys).read("wal-1", offset, size) == content[offset : offset + size]
 
 
-async def test_what_an_older_version_wrote_is_read_and_gets_a_key(
+async def test_plaintext_files_of_an_older_version_are_read_and_encrypted(
     autojump_clock: MockClock, keys: EncryptionKeys
 ) -> None:
     below = SimDisk(Random(1))
@@ -55,7 +55,7 @@ async def test_what_an_older_version_wrote_is_read_and_gets_a_key(
     assert below.files["node-id"] == b"m1\n"
 
 
-async def test_after_a_rotation_the_old_key_is_of_no_use(
+async def test_old_key_cannot_decrypt_after_a_rotation(
     autojump_clock: MockClock, keys: EncryptionKeys, tmp_path: Path
 ) -> None:
     below, old = SimDisk(Random(1)), (tmp_path / FILE).read_text()
@@ -72,7 +72,7 @@ async def test_after_a_rotation_the_old_key_is_of_no_use(
         await EncryptedDisk(below, EncryptionKeys(tmp_path, Random(3))).read("snapshot-1")
 
 
-async def test_an_old_key_is_needed_until_the_snapshot_that_is_being_written_is_there(
+async def test_old_key_is_needed_until_a_snapshot_in_progress_is_written(
     autojump_clock: MockClock, keys: EncryptionKeys
 ) -> None:
     disk = EncryptedDisk(SimDisk(Random(1), sync_seconds=(5.0, 5.0)), keys)
@@ -84,9 +84,7 @@ async def test_an_old_key_is_needed_until_the_snapshot_that_is_being_written_is_
     assert await disk.reencrypt()
 
 
-async def test_what_is_removed_while_it_is_encrypted_anew_does_not_come_back(
-    autojump_clock: MockClock, keys: EncryptionKeys
-) -> None:
+async def test_file_removed_during_reencryption_stays_removed(autojump_clock: MockClock, keys: EncryptionKeys) -> None:
     for steps in range(12):
         below = SimDisk(Random(steps))
         disk = EncryptedDisk(below, keys)
@@ -101,7 +99,7 @@ async def test_what_is_removed_while_it_is_encrypted_anew_does_not_come_back(
 
 
 @pytest.mark.parametrize("lost_bytes", range(1, 60, 7))
-async def test_a_journal_whose_end_was_never_written_goes_on_before_it(
+async def test_journal_with_a_zeroed_tail_resumes_before_it(
     autojump_clock: MockClock, keys: EncryptionKeys, lost_bytes: int
 ) -> None:
     """Simulate a power cut, after which a file can have its new length but zeros in place of its last bytes."""
@@ -123,9 +121,7 @@ async def test_a_journal_whose_end_was_never_written_goes_on_before_it(
     assert recovered.journal.last_index == 2
 
 
-async def test_what_takes_the_place_of_a_torn_end_is_under_another_key_stream(
-    autojump_clock: MockClock, keys: EncryptionKeys
-) -> None:
+async def test_rewriting_a_torn_tail_uses_a_new_key_stream(autojump_clock: MockClock, keys: EncryptionKeys) -> None:
     below = SimDisk(Random(1))
     disk = EncryptedDisk(below, keys)
     await disk.replace("wal-1", [b"good"])

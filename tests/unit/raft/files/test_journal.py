@@ -72,7 +72,7 @@ _steps = st.lists(
 
 
 @given(_steps)
-def test_what_was_written_comes_back(steps: list[tuple[object, ...]]) -> None:
+def test_journal_round_trips_after_any_operations(steps: list[tuple[object, ...]]) -> None:
     files = Files()
     journal = files.journal
     snapshot: tuple[int, int] | None = None
@@ -109,7 +109,7 @@ def test_what_was_written_comes_back(steps: list[tuple[object, ...]]) -> None:
     assert recovered.durable_index == recovered.last_index
 
 
-def test_a_write_torn_at_any_byte_is_cut_and_what_was_safe_stays() -> None:
+def test_torn_write_is_truncated_and_durable_entries_are_kept() -> None:
     whole = written(3, 2)
     safe = content(whole.recover().journal)
     whole.journal.add(b"\0torn", 7, 1)
@@ -123,7 +123,7 @@ def test_a_write_torn_at_any_byte_is_cut_and_what_was_safe_stays() -> None:
 
 
 @pytest.mark.parametrize("fill", [b"\0", b"\xff"])
-def test_row_6_a_last_block_of_zeros_or_with_a_flipped_bit_is_cut(fill: bytes) -> None:
+def test_row_6_zeroed_or_bit_flipped_last_block_is_truncated(fill: bytes) -> None:
     files = written(3, 2)
     name, data = next(iter(files.files.items()))
     safe = len(data)
@@ -134,7 +134,7 @@ def test_row_6_a_last_block_of_zeros_or_with_a_flipped_bit_is_cut(fill: bytes) -
     assert journals.recover([(name, flipped)]).torn == (name, start)
 
 
-def test_row_6_damage_before_the_end_is_never_cut_away() -> None:
+def test_row_6_damage_before_the_last_block_is_an_error() -> None:
     files = written(3, 2, 2)
     name, data = next(iter(files.files.items()))
     last_block = len(written(3, 2).files[name])
@@ -144,7 +144,7 @@ def test_row_6_damage_before_the_end_is_never_cut_away() -> None:
             journals.recover([(name, damaged)])
 
 
-def test_damage_at_the_end_of_an_older_segment_is_never_cut_away() -> None:
+def test_damage_at_the_end_of_an_older_segment_is_an_error() -> None:
     files = written(3)
     files.next_segment()
     (first, one), (second, two) = sorted(files.files.items())
@@ -152,7 +152,7 @@ def test_damage_at_the_end_of_an_older_segment_is_never_cut_away() -> None:
         journals.recover([(first, one[:-1]), (second, two)])
 
 
-def test_a_missing_segment_is_noticed() -> None:
+def test_missing_segment_is_detected() -> None:
     files = written(3)
     files.next_segment()
     files.journal.add(b"\0x", 5, 1)
@@ -164,7 +164,7 @@ def test_a_missing_segment_is_noticed() -> None:
         files.recover()
 
 
-def test_user_data_that_looks_like_a_block_is_not_taken_for_one() -> None:
+def test_user_data_that_looks_like_a_block_is_not_parsed_as_one() -> None:
     files = written(2)
     block = files.files[journals.segment_name(1)][-60:]
     files.journal.add(b"\0" + block * 3, 4, 1)
@@ -174,13 +174,13 @@ def test_user_data_that_looks_like_a_block_is_not_taken_for_one() -> None:
     assert journals.recover([(name, data[:-1])]).torn == (name, start)
 
 
-def test_row_7_an_empty_or_foreign_file_is_refused() -> None:
+def test_row_7_empty_or_foreign_file_is_rejected() -> None:
     for data in (b"", b"PYSYNCOBJ" + b"\0" * 100):
         with pytest.raises(CorruptState):
             journals.recover([(journals.segment_name(1), data)])
 
 
-def test_row_8_a_cut_is_one_more_record_so_that_nothing_is_rewritten() -> None:
+def test_row_8_truncation_appends_a_record_and_rewrites_nothing() -> None:
     files = written(5)
     before = dict(files.files)
     files.journal.deleteEntriesFrom(3)
@@ -198,7 +198,7 @@ def test_row_23_offsets_have_eight_bytes() -> None:
     assert int.from_bytes(block.data[4:12], "little") == 2**40 == block.offset
 
 
-def test_a_block_that_could_not_be_written_is_taken_again_with_what_came_since() -> None:
+def test_failed_block_is_retried_with_newer_entries() -> None:
     files = Files()
     files.journal.add(b"\0one", 2, 1)
     first = files.journal.take_block()
@@ -209,7 +209,7 @@ def test_a_block_that_could_not_be_written_is_taken_again_with_what_came_since()
     assert [entry[0] for entry in files.recover().journal[1:]] == [b"\0one", b"\0two"]
 
 
-def test_the_durable_index_never_counts_what_replaced_a_cut_entry() -> None:
+def test_durable_index_excludes_unflushed_replacement_entries() -> None:
     files = written(5)
     journal = files.journal
     journal.add(b"\0six", 7, 1)
@@ -224,7 +224,7 @@ def test_the_durable_index_never_counts_what_replaced_a_cut_entry() -> None:
 
 
 @pytest.mark.parametrize("size", [5, 90, 150, 300, 700])
-def test_a_last_block_whose_length_is_harmed_is_cut_as_any_other(size: int) -> None:
+def test_last_block_with_a_corrupt_length_is_truncated(size: int) -> None:
     """A shorter length leaves part of the payload after the block's end, which must not look like a later write."""
     first = blocks.block(0, b"first")
     content = first + blocks.block(len(first), (bytes(range(1, 252)) * 3)[:size])

@@ -43,7 +43,7 @@ async def disk_with(entries: int, snapshot_at: int | None = None) -> SimDisk:
     return disk
 
 
-async def test_a_first_start_names_the_folder(autojump_clock: trio.testing.MockClock) -> None:
+async def test_first_start_binds_the_directory_to_the_master(autojump_clock: trio.testing.MockClock) -> None:
     disk = SimDisk(Random(0))
     recovered = await recover(disk, "a", FOUNDERS)
     assert recovered.journal.is_pristine and disk.files["node-id"] == b"a\n"
@@ -51,18 +51,20 @@ async def test_a_first_start_names_the_folder(autojump_clock: trio.testing.MockC
         await recover(disk, "b", FOUNDERS)
 
 
-async def test_a_first_start_that_was_cut_short_starts_again(autojump_clock: trio.testing.MockClock) -> None:
+async def test_interrupted_first_start_is_repeated(autojump_clock: trio.testing.MockClock) -> None:
     disk = await disk_with(0)
     del disk.files["node-id"]
     await recover(disk, "a", FOUNDERS)
 
 
-async def test_a_snapshot_and_the_entries_after_it_come_back(autojump_clock: trio.testing.MockClock) -> None:
+async def test_snapshot_and_later_entries_are_recovered(autojump_clock: trio.testing.MockClock) -> None:
     recovered = await recover(await disk_with(10, snapshot_at=6), "a", FOUNDERS)
     assert (recovered.applied_index, recovered.state.revision, recovered.journal.last_index) == (6, 5, 11)
 
 
-async def test_row_4_a_snapshot_newer_than_the_journal_starts_it_anew(autojump_clock: trio.testing.MockClock) -> None:
+async def test_row_4_snapshot_newer_than_the_journal_restarts_the_journal(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
     disk = await disk_with(3, snapshot_at=None)
     newer = await disk_with(20, snapshot_at=15)
     name = snapshot.newest(list(newer.files))
@@ -73,7 +75,7 @@ async def test_row_4_a_snapshot_newer_than_the_journal_starts_it_anew(autojump_c
 
 
 @pytest.mark.parametrize("place", [3, 20, 40, -20, -3])
-async def test_row_9_a_damaged_snapshot_is_refused(place: int, autojump_clock: trio.testing.MockClock) -> None:
+async def test_row_9_damaged_snapshot_is_rejected(place: int, autojump_clock: trio.testing.MockClock) -> None:
     disk = await disk_with(10, snapshot_at=6)
     name = snapshot.newest(list(disk.files))
     assert name is not None
@@ -84,7 +86,7 @@ async def test_row_9_a_damaged_snapshot_is_refused(place: int, autojump_clock: t
         await recover(disk, "a", FOUNDERS)
 
 
-async def test_a_snapshot_cut_short_is_refused_at_every_length(autojump_clock: trio.testing.MockClock) -> None:
+async def test_truncated_snapshot_is_rejected_at_every_length(autojump_clock: trio.testing.MockClock) -> None:
     disk = await disk_with(10, snapshot_at=6)
     name = snapshot.newest(list(disk.files))
     assert name is not None
@@ -96,7 +98,7 @@ async def test_a_snapshot_cut_short_is_refused_at_every_length(autojump_clock: t
 
 
 @pytest.mark.parametrize("lost", ["wal-", "snapshot-"])
-async def test_what_the_disk_does_not_give_back_is_damage(
+async def test_read_error_counts_as_corruption(
     lost: str, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk = await disk_with(10, snapshot_at=6)
@@ -122,14 +124,14 @@ async def test_an_unfinished_snapshot_is_removed(autojump_clock: trio.testing.Mo
 
 
 @pytest.mark.parametrize("gone", ["wal-0000000000000001", "node-id"])
-async def test_a_missing_file_is_refused(gone: str, autojump_clock: trio.testing.MockClock) -> None:
+async def test_missing_file_is_rejected(gone: str, autojump_clock: trio.testing.MockClock) -> None:
     disk = await disk_with(10, snapshot_at=6)
     del disk.files[gone]
     with pytest.raises(CorruptState, match="missing"):
         await recover(disk, "a", FOUNDERS)
 
 
-async def test_a_missing_snapshot_is_refused_when_the_journal_needs_it(autojump_clock: trio.testing.MockClock) -> None:
+async def test_missing_snapshot_is_rejected_when_the_journal_needs_it(autojump_clock: trio.testing.MockClock) -> None:
     disk = await disk_with(0)
     journal = Journal()
     journal.restart_at(50, 3)
@@ -164,13 +166,13 @@ async def test_the_real_disk_keeps_what_was_appended_replaced_and_renamed(tmp_pa
     assert (tmp_path / "raft" / "wal-1").stat().st_mode & 0o777 == 0o600
 
 
-async def test_the_real_disk_reports_an_error_of_the_system(tmp_path: Path) -> None:
+async def test_real_disk_raises_os_errors(tmp_path: Path) -> None:
     async with DirectoryDisk(tmp_path) as disk:
         with pytest.raises(FileNotFoundError):
             await disk.read("wal-1")
 
 
-async def test_a_failed_fsync_is_told_apart_from_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_fsync_raises_sync_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(_descriptor: int) -> None:
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 

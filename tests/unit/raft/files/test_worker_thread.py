@@ -31,7 +31,7 @@ async def test_each_waiter_gets_its_own_result_or_error(thread):
     assert await thread.run(lambda: 4) == 4
 
 
-async def test_a_cancelled_waiter_gets_the_result_first_and_the_cancel_afterwards(thread):
+async def test_cancellation_is_delivered_after_the_result(thread):
     may_end, scope, happened = threading.Event(), trio.CancelScope(), []
 
     async def wait():

@@ -34,7 +34,7 @@ VOTERS = ("a", "b", "c")
         ("x y/2 z/2", "", "bc", ""),
     ],
 )
-def test_the_odd_one_differs_from_a_majority(digests: str, odd: str, undecided: str, silent: str) -> None:
+def test_master_that_differs_from_the_majority_is_flagged(digests: str, odd: str, undecided: str, silent: str) -> None:
     notes = {}
     for name, word in zip(VOTERS, digests.split(), strict=True):
         digest, _, version = word.partition("/")
@@ -44,7 +44,7 @@ def test_the_odd_one_differs_from_a_majority(digests: str, odd: str, undecided: 
     assert (comparison.odd, comparison.undecided, comparison.silent) == (tuple(odd), tuple(undecided), tuple(silent))
 
 
-def test_a_learner_that_differs_is_odd_but_makes_no_majority() -> None:
+def test_learner_can_be_flagged_but_does_not_count_towards_a_majority() -> None:
     notes = {name: MasterDigest("x", "1") for name in ("a", "b")} | {"l": MasterDigest("y", "1")}
     assert compare_digests(7, notes, VOTERS).odd == ("l",)
     assert compare_digests(7, {"a": MasterDigest("x", "1"), "l": MasterDigest("y", "1")}, VOTERS).undecided == (
@@ -76,7 +76,7 @@ async def audited(cluster: Cluster, seconds: float = limits.AUDIT_SECONDS + 60) 
     return leader.auditor.result
 
 
-async def test_equal_states_are_found_equal_and_everybody_is_told(autojump_clock: MockClock) -> None:
+async def test_clean_audit_is_reported_to_all_masters(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         failed = failures(cluster)
         await cluster.propose(await cluster.wait_leader(), put("a"))
@@ -89,7 +89,7 @@ async def test_equal_states_are_found_equal_and_everybody_is_told(autojump_clock
             assert status is not None and status.seconds_ago < limits.AUDIT_SECONDS and not status.differing
 
 
-async def test_a_follower_that_differs_ends_and_the_others_go_on(autojump_clock: MockClock) -> None:
+async def test_diverged_follower_stops_and_the_others_continue(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         failed = failures(cluster)
         leader = await cluster.wait_leader()
@@ -104,7 +104,7 @@ async def test_a_follower_that_differs_ends_and_the_others_go_on(autojump_clock:
         await cluster.propose(leader, put("b"))
 
 
-async def test_a_leader_that_differs_is_the_odd_one_itself(autojump_clock: MockClock) -> None:
+async def test_diverged_leader_flags_itself(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         failed = failures(cluster)
         leader = await cluster.wait_leader()
@@ -117,9 +117,7 @@ async def test_a_leader_that_differs_is_the_odd_one_itself(autojump_clock: MockC
 
 
 @pytest.mark.parametrize("leads", [True, False])
-async def test_the_odd_one_stops_and_comes_back_with_the_majoritys_state(
-    autojump_clock: MockClock, leads: bool
-) -> None:
+async def test_diverged_master_restarts_with_the_majority_state(autojump_clock: MockClock, leads: bool) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await cluster.propose(leader, put("a"))
@@ -139,7 +137,7 @@ async def test_the_odd_one_stops_and_comes_back_with_the_majoritys_state(
                 await trio.sleep(0.1)
 
 
-async def test_without_a_majority_writes_are_refused_until_one_agrees(autojump_clock: MockClock) -> None:
+async def test_writes_are_rejected_until_a_majority_agrees(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         failed = failures(cluster)
         leader = await cluster.wait_leader()
@@ -162,13 +160,15 @@ async def test_without_a_majority_writes_are_refused_until_one_agrees(autojump_c
         await cluster.propose(leader, put("after"))
 
 
-async def test_while_nothing_is_written_no_mark_is_either(autojump_clock: MockClock) -> None:
+async def test_idle_cluster_writes_no_audit_entries(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         index = (await audited(cluster)).index
         assert (await audited(cluster)).index == index == cluster.stores["m1"].status().last_index
 
 
-async def test_a_master_of_before_is_not_judged(autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_older_master_without_a_digest_is_not_flagged(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def knows_nothing(self: Any, index: int) -> MasterDigest:
         return MasterDigest("", "")
 
@@ -182,5 +182,5 @@ async def test_a_master_of_before_is_not_judged(autojump_clock: MockClock, monke
         assert verdict.clean and verdict.silent == (old,)
 
 
-def test_notes_name_the_version_of_this_program() -> None:
+def test_master_digest_has_the_program_version() -> None:
     assert __version__ and audit.MasterDigest("x", __version__).version == __version__

@@ -21,7 +21,7 @@ TOTAL = 2_000_000
 WANTED = reserve_bytes(TOTAL)
 
 
-def test_the_reserve_is_a_twentieth_of_a_small_disk_and_never_more_than_its_bound() -> None:
+def test_reserve_is_a_twentieth_of_the_disk_up_to_a_limit() -> None:
     assert reserve_bytes(1 << 40) == limits.DISK_RESERVE_BYTES
     assert WANTED == 98_304 and reserve_bytes(10_000) == 0
 
@@ -51,7 +51,7 @@ def test_the_reserve_is_a_twentieth_of_a_small_disk_and_never_more_than_its_boun
         (WANTED + WANTED // 2, False, True, False, ReserveDecision(low_on_space=False, make_reserve=True)),
     ],
 )
-def test_when_the_reserve_goes_and_comes(
+def test_when_the_reserve_is_created_and_released(
     free: int, reserved: bool, short: bool, refused: bool, course: ReserveDecision
 ) -> None:
     assert decide(DiskSpace(TOTAL, free), reserved=reserved, short=short, refused=refused) == course
@@ -79,7 +79,7 @@ async def until(cluster: Cluster, holds: object, seconds: float = 30.0) -> None:
 
 
 @pytest.mark.usefixtures("small_disks")
-async def test_a_leader_short_of_room_hands_over_within_five_seconds_and_comes_back(autojump_clock: MockClock) -> None:
+async def test_leader_low_on_space_hands_over_and_recovers(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await until(cluster, lambda: all(RESERVE in disk.files for disk in cluster.disks.values()))
@@ -101,7 +101,7 @@ async def test_a_leader_short_of_room_hands_over_within_five_seconds_and_comes_b
 
 
 @pytest.mark.usefixtures("small_disks")
-async def test_with_all_disks_full_deletes_pass_and_what_grows_is_refused(autojump_clock: MockClock) -> None:
+async def test_full_disks_allow_deletes_and_reject_other_writes(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await until(cluster, lambda: all(RESERVE in disk.files for disk in cluster.disks.values()))
@@ -131,7 +131,7 @@ async def test_with_all_disks_full_deletes_pass_and_what_grows_is_refused(autoju
 
 
 @pytest.mark.usefixtures("small_disks")
-async def test_a_marked_object_may_be_finished_while_disks_are_full(autojump_clock: MockClock) -> None:
+async def test_object_marked_for_deletion_can_be_updated_on_a_full_disk(autojump_clock: MockClock) -> None:
     async with running(size=1) as cluster:
         await cluster.wait_leader()
         await cluster.propose("m1", put("a"))
@@ -147,7 +147,7 @@ async def test_a_marked_object_may_be_finished_while_disks_are_full(autojump_clo
 
 
 @pytest.mark.usefixtures("small_disks")
-async def test_one_of_two_short_masters_back_is_enough_to_write_again(autojump_clock: MockClock) -> None:
+async def test_writes_resume_once_a_majority_has_space(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         fill(cluster, *(name for name in cluster.members if name != leader))
@@ -160,9 +160,7 @@ async def test_one_of_two_short_masters_back_is_enough_to_write_again(autojump_c
 
 
 @pytest.mark.usefixtures("small_disks")
-async def test_a_master_short_of_room_compacts_its_log(
-    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_master_low_on_space_compacts_its_log(autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "JOURNAL_SEGMENT_BYTES", 4_000)
     async with running(size=1) as cluster:
         await cluster.wait_leader()
@@ -175,7 +173,7 @@ async def test_a_master_short_of_room_compacts_its_log(
         assert before > 80_000
 
 
-async def test_a_follower_whose_disk_takes_nothing_holds_little_in_memory(
+async def test_follower_with_a_full_disk_buffers_a_bounded_amount(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "LOG_BYTES_UNSAFE", 20_000)
@@ -191,7 +189,7 @@ async def test_a_follower_whose_disk_takes_nothing_holds_little_in_memory(
         await cluster.converge()
 
 
-async def test_a_slow_disk_of_the_leader_costs_no_leadership_and_one_of_a_follower_no_time(
+async def test_slow_disk_neither_deposes_a_leader_nor_delays_the_quorum(
     autojump_clock: MockClock,
 ) -> None:
     async with running() as cluster:
@@ -211,7 +209,7 @@ async def test_a_slow_disk_of_the_leader_costs_no_leadership_and_one_of_a_follow
         assert stats is not None and stats.sync_p99_seconds is not None and stats.sync_p99_seconds >= 0.5
 
 
-def test_the_recent_past_is_a_minute_and_too_little_says_nothing() -> None:
+def test_sync_p99_covers_one_minute_and_needs_enough_samples() -> None:
     timings = SyncLatency()
     for number in range(19):
         timings.add(0.2, number)
@@ -222,7 +220,7 @@ def test_the_recent_past_is_a_minute_and_too_little_says_nothing() -> None:
     assert timings.counts[7] == 20 and timings.sum_seconds == pytest.approx(4.0)
 
 
-async def test_the_real_disk_really_takes_what_it_reserves(tmp_path: Path) -> None:
+async def test_real_disk_allocates_the_reserve(tmp_path: Path) -> None:
     async with DirectoryDisk(tmp_path / "raft") as disk:
         await disk.allocate(RESERVE, 1 << 20)
         assert (tmp_path / "raft" / RESERVE).stat().st_blocks * 512 >= 1 << 20

@@ -40,7 +40,7 @@ async def survived_by_m1(cluster: Cluster) -> None:
     await cluster.wait_leader()
 
 
-async def test_the_survivor_leads_alone_with_everything_it_had(autojump_clock: MockClock) -> None:
+async def test_survivor_leads_alone_with_all_its_data(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await survived_by_m1(cluster)
         assert await cluster.propose("m1", put("after"))
@@ -51,7 +51,7 @@ async def test_the_survivor_leads_alone_with_everything_it_had(autojump_clock: M
         assert (members.epoch, members.voters, members.learners) == (1, ("m1",), ())
 
 
-async def test_old_members_that_come_back_are_refused_and_disturb_nobody(autojump_clock: MockClock) -> None:
+async def test_returning_old_members_do_not_disrupt_the_new_cluster(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await survived_by_m1(cluster)
         before = cluster.stores["m1"].status()
@@ -64,7 +64,7 @@ async def test_old_members_that_come_back_are_refused_and_disturb_nobody(autojum
         assert await cluster.propose("m1", put("after"))
 
 
-async def test_replaced_masters_say_so_form_no_quorum_and_refuse_a_second_recovery(autojump_clock: MockClock) -> None:
+async def test_replaced_masters_report_it_and_cannot_form_a_quorum_or_recover(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await survived_by_m1(cluster)
         await cluster.start("m2", "m3")
@@ -115,7 +115,7 @@ async def test_a_lagging_survivor_names_the_master_with_the_longer_log(
             await cluster.propose("m2", put("refused"))
 
 
-async def test_an_old_member_comes_back_with_a_fresh_copy_once_it_is_added(autojump_clock: MockClock) -> None:
+async def test_readded_old_member_rejoins_with_a_fresh_copy(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await survived_by_m1(cluster)
         with trio.fail_after(5):
@@ -128,7 +128,7 @@ async def test_an_old_member_comes_back_with_a_fresh_copy_once_it_is_added(autoj
         assert cluster.stores["m1"].digest() == cluster.stores["m2"].digest()
 
 
-async def test_a_second_survivor_is_invited_and_votes_again_by_itself(autojump_clock: MockClock) -> None:
+async def test_second_survivor_rejoins_as_a_voter_automatically(autojump_clock: MockClock) -> None:
     async with running(size=5) as cluster:
         await cluster.propose("m1", put("a"))
         await cluster.converge()
@@ -141,7 +141,7 @@ async def test_a_second_survivor_is_invited_and_votes_again_by_itself(autojump_c
         await cluster.propose("m2", put("b"))
 
 
-async def test_a_full_disk_leaves_all_as_it_was(autojump_clock: MockClock) -> None:
+async def test_full_disk_leaves_the_old_cluster_intact(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await all_down(cluster)
         disk = cluster.disks["m1"]
@@ -160,7 +160,7 @@ async def test_a_full_disk_leaves_all_as_it_was(autojump_clock: MockClock) -> No
         await cluster.propose("m2", put("goes on"))
 
 
-async def test_an_empty_folder_is_no_copy(autojump_clock: MockClock) -> None:
+async def test_empty_directory_cannot_be_recovered(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.kill("m1")
         cluster.disks["m1"].files.clear()
@@ -168,7 +168,7 @@ async def test_an_empty_folder_is_no_copy(autojump_clock: MockClock) -> None:
             await read_surviving_copy(cluster.decrypted("m1"), "m1", cluster.members)
 
 
-async def test_only_who_is_a_member_can_be_lost_and_only_the_loss_of_a_majority_needs_this(
+async def test_lost_masters_must_be_members_and_a_majority(
     autojump_clock: MockClock,
 ) -> None:
     async with running() as cluster:

@@ -56,7 +56,7 @@ async def add_m4(cluster: Cluster) -> None:
 
 
 # -- changes ---------------------------------------------------------------------------------------------------
-async def test_a_new_master_learns_first_and_votes_when_it_has_caught_up(autojump_clock: MockClock) -> None:
+async def test_new_master_is_a_learner_until_it_has_caught_up(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for number in range(20):
             await cluster.propose("m1", put(f"n{number}"))
@@ -66,7 +66,7 @@ async def test_a_new_master_learns_first_and_votes_when_it_has_caught_up(autojum
         await cluster.converge()
 
 
-async def test_a_held_learner_stays_one_until_it_is_promoted(autojump_clock: MockClock) -> None:
+async def test_held_learner_stays_a_learner_until_promoted(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.stores["m2"].change_members(DemoteMember("m3"))
         await trio.sleep(30.0)
@@ -91,7 +91,7 @@ async def test_a_leader_that_is_removed_hands_over_first(autojump_clock: MockClo
         await cluster.propose(other, put("a"))
 
 
-async def test_a_removed_master_that_comes_back_disturbs_nobody(autojump_clock: MockClock) -> None:
+async def test_returning_removed_master_does_not_disrupt_the_cluster(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         gone, other = followers(cluster)
@@ -104,7 +104,7 @@ async def test_a_removed_master_that_comes_back_disturbs_nobody(autojump_clock: 
         assert cluster.stores[gone].status().role != "leader"
 
 
-async def test_a_removed_master_that_is_added_again_takes_a_fresh_copy_by_itself(autojump_clock: MockClock) -> None:
+async def test_readded_master_takes_a_fresh_copy_automatically(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         gone, other = followers(cluster)
@@ -117,7 +117,7 @@ async def test_a_removed_master_that_is_added_again_takes_a_fresh_copy_by_itself
         await cluster.converge()
 
 
-async def test_a_change_that_would_cost_the_quorum_is_refused(autojump_clock: MockClock) -> None:
+async def test_change_that_would_lose_the_quorum_is_rejected(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         gone, other = followers(cluster)
@@ -147,7 +147,7 @@ async def test_a_dead_master_is_replaced_by_a_new_host(autojump_clock: MockClock
         await cluster.propose("m4", put("b"))
 
 
-async def test_members_survive_a_restart_of_all_and_a_snapshot(
+async def test_membership_survives_a_snapshot_and_a_full_restart(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "LOG_ENTRIES_BEFORE_SNAPSHOT", 40)
@@ -166,7 +166,7 @@ async def test_members_survive_a_restart_of_all_and_a_snapshot(
         await cluster.converge()
 
 
-async def test_all_addresses_may_change_one_after_another(autojump_clock: MockClock) -> None:
+async def test_all_addresses_can_change_one_at_a_time(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         stores = cluster.stores
         for name in ("m1", "m2", "m3"):
@@ -180,7 +180,7 @@ async def test_all_addresses_may_change_one_after_another(autojump_clock: MockCl
         await cluster.converge()
 
 
-async def test_all_addresses_may_change_at_once_when_the_settings_tell_the_new_ones(autojump_clock: MockClock) -> None:
+async def test_all_addresses_can_change_at_once_through_the_settings(autojump_clock: MockClock) -> None:
     """Workers and clients get the addresses from the log, so it must be updated, even for a master that starts late."""
     async with running() as cluster:
         await cluster.propose("m1", put("a"))
@@ -194,14 +194,14 @@ async def test_all_addresses_may_change_at_once_when_the_settings_tell_the_new_o
         await cluster.converge()
 
 
-async def test_an_address_may_be_given_by_hand(autojump_clock: MockClock) -> None:
+async def test_address_can_be_changed_manually(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.stores["m2"].change_members(MoveMember("m3", "elsewhere:7443"))
         assert cluster.stores["m2"].members().addresses["m3"] == "elsewhere:7443"
         await cluster.propose("m3", put("a"))
 
 
-async def test_when_the_leader_dies_in_the_middle_the_members_are_the_old_or_the_new(autojump_clock: MockClock) -> None:
+async def test_membership_change_is_atomic_when_the_leader_dies(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         other = followers(cluster)[0]
@@ -233,7 +233,7 @@ def fail_once(disk: SimDisk) -> None:
     disk.append = fails  # type: ignore[method-assign]
 
 
-async def test_after_a_failed_fsync_the_only_master_ends_and_says_why(autojump_clock: MockClock) -> None:
+async def test_failed_fsync_stops_a_single_master_with_the_reason(autojump_clock: MockClock) -> None:
     with pytest.RaisesGroup(
         pytest.RaisesExc(CorruptState, match=r"cannot be trusted .*fdatasync failed"),
         flatten_subgroups=True,
@@ -246,7 +246,7 @@ async def test_after_a_failed_fsync_the_only_master_ends_and_says_why(autojump_c
 
 
 @pytest.mark.parametrize("which", ["leader", "follower"])
-async def test_after_a_failed_fsync_a_master_comes_back_as_another_with_the_leaders_copy(
+async def test_master_rejoins_with_a_new_id_and_copy_after_a_failed_fsync(
     autojump_clock: MockClock, which: str
 ) -> None:
     async with running() as cluster:
@@ -263,9 +263,7 @@ async def test_after_a_failed_fsync_a_master_comes_back_as_another_with_the_lead
 
 
 @pytest.mark.parametrize("which", ["leader", "follower"])
-async def test_a_master_whose_disk_was_emptied_does_not_vote_under_its_old_id(
-    autojump_clock: MockClock, which: str
-) -> None:
+async def test_wiped_master_does_not_vote_under_its_old_id(autojump_clock: MockClock, which: str) -> None:
     async with running() as cluster:
         leader = await cluster.wait_leader()
         hit = leader if which == "leader" else followers(cluster)[0]
@@ -278,7 +276,7 @@ async def test_a_master_whose_disk_was_emptied_does_not_vote_under_its_old_id(
         await cluster.converge()
 
 
-async def test_an_emptied_master_waits_when_nobody_can_tell_whether_the_cluster_exists(
+async def test_wiped_master_waits_while_no_peer_is_reachable(
     autojump_clock: MockClock,
 ) -> None:
     async with running() as cluster:

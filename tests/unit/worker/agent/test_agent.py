@@ -48,7 +48,7 @@ async def test_a_bound_pod_runs_with_an_address_and_is_ready(autojump_clock: Moc
         assert [reason for reason, _ in w.cluster.events] == ["Pulled", "Created", "Started"]
 
 
-async def test_a_pod_is_running_after_four_runtime_calls_and_little_else(autojump_clock: MockClock) -> None:
+async def test_pod_starts_within_the_time_of_four_runtime_calls(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
         began = trio.current_time()
@@ -57,7 +57,7 @@ async def test_a_pod_is_running_after_four_runtime_calls_and_little_else(autojum
         assert trio.current_time() - began < 0.4
 
 
-async def test_a_killed_process_runs_again_at_once_and_the_second_time_after_ten_seconds(
+async def test_killed_container_restarts_at_once_then_after_ten_seconds(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -77,7 +77,7 @@ async def test_a_killed_process_runs_again_at_once_and_the_second_time_after_ten
         assert 9 < trio.current_time() - began < 11
 
 
-async def test_a_deleted_pod_gets_sigterm_then_everything_of_it_is_gone(autojump_clock: MockClock) -> None:
+async def test_deleted_pod_gets_sigterm_and_is_cleaned_up(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve"),))
         w.cluster.put(web)
@@ -101,7 +101,7 @@ async def test_a_process_that_ignores_sigterm_is_killed_after_the_grace_period(a
         assert 7 <= trio.current_time() - began < 8
 
 
-async def test_a_second_delete_with_a_shorter_grace_is_obeyed(autojump_clock: MockClock) -> None:
+async def test_second_delete_shortens_the_grace_period(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod()
         w.cluster.put(web)
@@ -134,7 +134,7 @@ async def test_a_failing_post_start_hook_stops_the_container(autojump_clock: Moc
         assert "FailedPostStartHook" in [reason for reason, _ in w.cluster.events]
 
 
-async def test_a_post_start_hook_without_end_does_not_keep_a_deleted_pod(autojump_clock: MockClock) -> None:
+async def test_hanging_post_start_hook_does_not_block_deletion(autojump_clock: MockClock) -> None:
     async with world() as w:
         lifecycle = Lifecycle(
             post_start=LifecycleHandler(exec=ExecAction(command=("sleep", "100000"))),
@@ -149,7 +149,7 @@ async def test_a_post_start_hook_without_end_does_not_keep_a_deleted_pod(autojum
         assert 4 < trio.current_time() - began < 8, "it is stopped as any other: hook, SIGTERM, end"
 
 
-async def test_a_sandbox_whose_monitor_was_killed_is_no_container_of_its_pod(
+async def test_sandbox_with_lost_monitor_is_not_treated_as_a_container(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with world() as w:
@@ -169,7 +169,7 @@ async def test_a_sandbox_whose_monitor_was_killed_is_no_container_of_its_pod(
         await w.cluster.until(lambda: bool(w.cluster.finished))
 
 
-async def test_a_new_pod_does_not_wait_for_ever_for_one_that_cannot_be_removed(autojump_clock: MockClock) -> None:
+async def test_unremovable_pod_does_not_block_new_pods_forever(autojump_clock: MockClock) -> None:
     async with world() as w:
         old, new = pod("old"), pod("new")
         w.cluster.put(old)
@@ -180,7 +180,7 @@ async def test_a_new_pod_does_not_wait_for_ever_for_one_that_cannot_be_removed(a
         await w.cluster.until(lambda: w.cluster.ready("uid-new"))
 
 
-async def test_old_pods_end_before_new_ones_start(autojump_clock: MockClock) -> None:
+async def test_old_pods_stop_before_new_ones_start(autojump_clock: MockClock) -> None:
     async with world() as w:
         old, new = pod(uid="uid-old"), pod(uid="uid-new")
         w.cluster.put(old)
@@ -244,7 +244,7 @@ async def test_with_all_masters_down_a_worker_starts_its_pods_from_the_disk(auto
         assert last is not None and last.terminated is not None and last.terminated.reason == "Unknown"
 
 
-async def test_a_readiness_probe_takes_the_pod_out_and_back(autojump_clock: MockClock) -> None:
+async def test_readiness_probe_toggles_pod_readiness(autojump_clock: MockClock) -> None:
     async with world() as w:
         probe = Probe(http_get=HTTPGetAction(port=80), period_seconds=1, failure_threshold=1)
         w.cluster.put(pod(containers=(container(readiness_probe=probe),)))
@@ -286,7 +286,7 @@ async def test_a_startup_probe_holds_back_liveness(autojump_clock: MockClock) ->
         assert trio.current_time() >= 20 and w.cluster.restarts("uid-web") == 0
 
 
-async def test_init_containers_run_one_after_the_other_before_the_rest(autojump_clock: MockClock) -> None:
+async def test_init_containers_run_in_order_before_main_containers(autojump_clock: MockClock) -> None:
     async with world() as w:
         inits = (container("first", "sleep 3"), container("second", "sleep 2"))
         w.cluster.put(pod(init_containers=inits))
@@ -300,7 +300,7 @@ async def test_init_containers_run_one_after_the_other_before_the_rest(autojump_
         assert first.finished_at <= second.started_at and second.finished_at <= main.started_at
 
 
-async def test_an_image_that_cannot_be_pulled_is_told_and_tried_again(autojump_clock: MockClock) -> None:
+async def test_failed_pull_is_reported_and_retried(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.images.here.clear()
         w.runtime.images.registry = set()
@@ -312,7 +312,7 @@ async def test_an_image_that_cannot_be_pulled_is_told_and_tried_again(autojump_c
         assert [reason for reason, _ in w.cluster.events][:2] == ["Pulling", "Failed"]
 
 
-async def test_a_pull_in_progress_does_not_hold_up_a_deletion(autojump_clock: MockClock) -> None:
+async def test_pull_in_progress_does_not_block_deletion(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.images.here.clear()
         w.runtime.fail = lambda verb: None
@@ -326,7 +326,7 @@ async def test_a_pull_in_progress_does_not_hold_up_a_deletion(autojump_clock: Mo
         assert trio.current_time() - began < 1
 
 
-async def test_a_missing_config_map_holds_the_container_until_it_comes(autojump_clock: MockClock) -> None:
+async def test_container_waits_for_a_missing_config_map(autojump_clock: MockClock) -> None:
     async with world() as w:
         source = EnvVarSource(config_map_key_ref=ConfigMapKeySelector(name="conf", key="greeting"))
         variable = EnvVar(name="GREETING", value_from=source)
@@ -344,7 +344,7 @@ async def test_a_missing_config_map_holds_the_container_until_it_comes(autojump_
     ("script", "policy", "phase"),
     [("exit 0", "Never", "Succeeded"), ("exit 3", "Never", "Failed"), ("exit 0", "OnFailure", "Succeeded")],
 )
-async def test_a_pod_that_ends_for_good_says_how(
+async def test_finished_pod_reports_its_terminal_phase(
     script: str, policy: str, phase: str, autojump_clock: MockClock
 ) -> None:
     async with world() as w:
@@ -364,7 +364,7 @@ async def test_a_command_that_does_not_exist_is_a_start_error(autojump_clock: Mo
         assert (state.terminated.reason, state.terminated.exit_code) == ("StartError", 128)
 
 
-async def test_what_carries_our_label_but_is_in_no_set_goes_once_a_master_has_confirmed_it(
+async def test_orphaned_sandbox_is_removed_only_after_a_master_confirms(
     autojump_clock: MockClock,
 ) -> None:
     async with world(agent=False, masters=()) as w:
@@ -378,7 +378,7 @@ async def test_what_carries_our_label_but_is_in_no_set_goes_once_a_master_has_co
                 pass
 
 
-async def test_a_node_goes_on_with_another_master(autojump_clock: MockClock) -> None:
+async def test_node_fails_over_to_another_master(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
         first = w.cluster.heartbeats[-1]
@@ -388,7 +388,7 @@ async def test_a_node_goes_on_with_another_master(autojump_clock: MockClock) -> 
         assert trio.current_time() - began < 2
 
 
-async def test_when_one_of_several_masters_is_back_a_node_is_heard_before_it_counts_as_silent(
+async def test_node_reconnects_to_a_restarted_master_within_its_lease(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -403,7 +403,7 @@ async def test_when_one_of_several_masters_is_back_a_node_is_heard_before_it_cou
         assert trio.current_time() - began < limits.NODE_LEASE_SECONDS / 2
 
 
-async def test_a_master_without_contact_to_the_others_is_left(autojump_clock: MockClock) -> None:
+async def test_node_leaves_an_isolated_master(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
         first = w.cluster.heartbeats[-1]
@@ -411,7 +411,7 @@ async def test_a_master_without_contact_to_the_others_is_left(autojump_clock: Mo
         await w.cluster.until(lambda: w.cluster.heartbeats[-1] != first)
 
 
-async def test_without_a_quorum_a_node_stays_with_a_master_so_that_logs_can_be_read(autojump_clock: MockClock) -> None:
+async def test_node_keeps_its_session_without_quorum_to_serve_logs(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod(containers=(container(script="echo one; serve"),)))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
@@ -432,7 +432,7 @@ async def test_without_a_quorum_a_node_stays_with_a_master_so_that_logs_can_be_r
         assert trio.current_time() - began < limits.NODE_LEASE_SECONDS, "it changed over before it looked dead"
 
 
-async def test_when_the_quorum_is_back_the_node_reports_again_over_the_session_it_kept(
+async def test_node_resumes_reports_on_the_same_session_when_quorum_returns(
     autojump_clock: MockClock,
 ) -> None:
     async with world(masters=("m1",)) as w:
@@ -463,7 +463,7 @@ async def test_a_node_follows_masters_that_all_move_one_after_another(autojump_c
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats)
 
 
-async def test_a_short_silence_of_the_runtime_harms_no_pod(autojump_clock: MockClock) -> None:
+async def test_brief_runtime_outage_harms_no_pod(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
@@ -478,7 +478,7 @@ async def test_a_short_silence_of_the_runtime_harms_no_pod(autojump_clock: MockC
         assert await w.running("uid-web") == before
 
 
-async def test_a_hung_runtime_makes_the_node_not_ready_for_as_long_and_stops_no_heartbeat(
+async def test_hung_runtime_makes_node_not_ready_but_heartbeats_continue(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -498,7 +498,7 @@ async def test_a_hung_runtime_makes_the_node_not_ready_for_as_long_and_stops_no_
         assert await w.running("uid-web") == before
 
 
-async def test_logs_of_the_attempt_before_are_still_there(autojump_clock: MockClock) -> None:
+async def test_logs_of_the_previous_attempt_are_available(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod(containers=(container(script="echo once; sleep 5; exit 1"),)))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
@@ -553,7 +553,7 @@ async def test_masters_attach_to_a_containers_input_and_output(autojump_clock: M
         assert said == [{"channel": "stdout", "data": b"typed\n"}, {"exit_code": 0}]
 
 
-async def test_masters_reach_the_ports_of_a_pods_localhost(autojump_clock: MockClock) -> None:
+async def test_port_forward_reaches_the_pods_localhost(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.network.echo_ports = frozenset((8080,))
         w.cluster.put(pod())
@@ -576,7 +576,7 @@ async def forwarded(connection: object, **params: object) -> None:
 
 
 @pytest.mark.conformance("Ephemeral Container, update ephemeral containers")
-async def test_an_ephemeral_container_is_started_beside_the_others_and_never_again(autojump_clock: MockClock) -> None:
+async def test_ephemeral_container_runs_once_and_is_not_restarted(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
@@ -601,7 +601,7 @@ async def test_an_ephemeral_container_is_started_beside_the_others_and_never_aga
         assert status.phase == "Running" and w.cluster.ready("uid-web")
 
 
-async def test_rules_that_somebody_flushed_are_asked_for_again(autojump_clock: MockClock) -> None:
+async def test_service_rules_are_resynced_periodically(autojump_clock: MockClock) -> None:
     async with world() as w:
         times: list[float] = []
         sync = w.network.sync_services
@@ -618,7 +618,7 @@ async def test_rules_that_somebody_flushed_are_asked_for_again(autojump_clock: M
         assert len(times) >= before + 2
 
 
-async def test_a_pod_gets_the_nodes_name_servers_as_they_are_when_it_starts(autojump_clock: MockClock) -> None:
+async def test_pod_gets_the_nodes_current_nameservers(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.host.resolver = "nameserver 192.0.2.99\n"
         w.cluster.put(pod(dns_policy="Default"))
@@ -627,7 +627,7 @@ async def test_a_pod_gets_the_nodes_name_servers_as_they_are_when_it_starts(auto
 
 
 @pytest.mark.parametrize("how", ["hangs", "gone"])
-async def test_an_agent_that_starts_while_the_runtime_is_silent_tells_the_masters_and_takes_its_pods_over_later(
+async def test_agent_started_without_runtime_reports_it_and_adopts_pods_later(
     how: str, autojump_clock: MockClock
 ) -> None:
     async with world() as w:
@@ -652,7 +652,7 @@ async def test_an_agent_that_starts_while_the_runtime_is_silent_tells_the_master
         assert w.network.addresses["uid-new"] != w.network.addresses["uid-web"]
 
 
-async def test_a_node_whose_runtime_answers_but_lists_nothing_is_not_ready(autojump_clock: MockClock) -> None:
+async def test_node_is_not_ready_while_listing_sandboxes_fails(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         w.runtime.fail = lambda verb: RuntimeFailed("database is locked") if verb == "list_sandboxes" else None
         await w.start_agent()
@@ -665,7 +665,7 @@ async def test_a_node_whose_runtime_answers_but_lists_nothing_is_not_ready(autoj
             await w.cluster.until(lambda: w.cluster.ready("uid-web") and w.cluster.condition("Ready") == "True")
 
 
-async def test_a_container_starts_again_on_the_files_it_had_when_their_config_map_is_gone(
+async def test_container_restarts_with_old_files_after_config_map_is_deleted(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -684,7 +684,7 @@ async def test_a_container_starts_again_on_the_files_it_had_when_their_config_ma
         await w.cluster.until(lambda: w.host.files[("uid-web", "v")]["a"].data == b"2")
 
 
-async def test_a_container_whose_image_is_changed_is_made_anew_from_the_new_one(autojump_clock: MockClock) -> None:
+async def test_image_change_recreates_the_container(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod(restart_policy="Never")
 

@@ -26,7 +26,7 @@ def full(*objects: Any, revision: int = 5, more: bool = False) -> dict[str, Any]
     return {"full": True, "revision": revision, "objects": items, "more": more}
 
 
-def test_a_set_is_replaced_whole_and_then_changed() -> None:
+def test_snapshot_replaces_assignments_and_changes_update_them() -> None:
     first = Assignments().accept(full(pod("a"), conf("c"), revision=5))
     assert (first.revision, set(first.pods())) == (5, {"uid-a"})
     put = [{"kind": "Pod", "data": codec.encode(pod("b"))}]
@@ -36,7 +36,7 @@ def test_a_set_is_replaced_whole_and_then_changed() -> None:
     assert second.accept(full(pod("z"), revision=9)).objects.keys() == {("Pod", "default", "z")}
 
 
-def test_parts_of_a_set_count_only_when_the_last_is_there() -> None:
+def test_chunked_snapshot_applies_only_after_the_last_chunk() -> None:
     before = Assignments().accept(full(pod("old")))
     half = before.accept(full(pod("a"), more=True))
     assert set(half.pods()) == {"uid-old"} and half.pending is not None
@@ -46,7 +46,7 @@ def test_parts_of_a_set_count_only_when_the_last_is_there() -> None:
     assert set(half.accept(full(pod("c"))).pods()) == {"uid-c"}, "a full set may start anew at any time"
 
 
-def test_kinds_of_a_newer_master_are_passed_over() -> None:
+def test_unknown_kinds_from_a_newer_master_are_ignored() -> None:
     assert Assignments().accept({"full": True, "objects": [{"kind": "Novelty", "data": b"{}"}]}).objects == {}
 
 
@@ -55,7 +55,7 @@ def unreadable(name: str, uid: str) -> dict[str, Any]:
     return {"kind": "Pod", "data": data}
 
 
-def test_an_object_that_this_version_does_not_understand_holds_up_nothing_else() -> None:
+def test_undecodable_object_does_not_block_other_changes() -> None:
     known = Assignments().accept(full(pod("a"), pod("b"), pod("c"), conf("c")))
     news = {"kind": "ConfigMap", "data": codec.encode(conf("c", "new"))}
     put = [unreadable("a", "uid-a"), unreadable("b", "another"), news]
@@ -68,18 +68,18 @@ def test_an_object_that_this_version_does_not_understand_holds_up_nothing_else()
     assert not whole.accept(full(conf("c"))).undecodable
 
 
-def test_an_object_without_readable_metadata_is_refused() -> None:
+def test_object_without_readable_metadata_is_rejected() -> None:
     with pytest.raises(BadRequest):
         Assignments().accept({"full": True, "objects": [{"kind": "Pod", "data": b'{"spec": 3}'}]})
 
 
 @given(st.dictionaries(st.text("abc", min_size=1, max_size=3), st.text(max_size=10), max_size=5), st.integers(0, 2**40))
-def test_what_is_dumped_is_loaded(values: dict[str, str], revision: int) -> None:
+def test_dump_and_load_round_trip(values: dict[str, str], revision: int) -> None:
     made = Assignments().accept(full(*(conf(name, value) for name, value in values.items()), revision=revision))
     assert load(made.dump()) == made
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x01", b"\x80", Assignments().dump()[:-3]])
-def test_a_damaged_file_is_told_as_such(data: bytes) -> None:
+def test_corrupt_file_raises_corrupt_state(data: bytes) -> None:
     with pytest.raises(CorruptState):
         load(data)

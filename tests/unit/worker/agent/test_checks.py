@@ -27,7 +27,7 @@ GRPC = {"grpc": GRPCAction(port=80)}
         param(GRPC, marks=conformance("Pod liveness probe, using grpc call, success"), id="grpc"),
     ],
 )
-async def test_a_container_that_answers_is_left_alone(asked: dict[str, Any], autojump_clock: MockClock) -> None:
+async def test_passing_liveness_probe_causes_no_restart(asked: dict[str, Any], autojump_clock: MockClock) -> None:
     requests: list[HttpRequest] = []
     async with world() as w:
         w.host.http = lambda request: requests.append(request) or 200  # type: ignore[func-returns-value]
@@ -52,7 +52,7 @@ async def test_a_container_that_answers_is_left_alone(asked: dict[str, Any], aut
         param(GRPC, marks=conformance("Pod liveness probe, using grpc call, failure"), id="grpc"),
     ],
 )
-async def test_a_container_that_stops_to_answer_is_started_again_each_time(
+async def test_failing_liveness_probe_restarts_the_container_each_time(
     asked: dict[str, Any], autojump_clock: MockClock
 ) -> None:
     async with world() as w:
@@ -65,7 +65,7 @@ async def test_a_container_that_stops_to_answer_is_started_again_each_time(
 
 
 @pytest.mark.conformance("Pod readiness probe, with initial delay")
-async def test_a_pod_is_not_ready_before_its_probe_has_begun(autojump_clock: MockClock) -> None:
+async def test_pod_is_not_ready_before_the_initial_delay(autojump_clock: MockClock) -> None:
     async with world() as w:
         probe = Probe(**HTTP, initial_delay_seconds=30, period_seconds=1)
         w.cluster.put(pod(containers=(container(readiness_probe=probe),)))
@@ -76,7 +76,7 @@ async def test_a_pod_is_not_ready_before_its_probe_has_begun(autojump_clock: Moc
 
 
 @pytest.mark.conformance("Pod readiness probe, failure")
-async def test_a_pod_whose_readiness_probe_fails_runs_on_and_is_never_ready(autojump_clock: MockClock) -> None:
+async def test_failing_readiness_probe_keeps_pod_running_but_unready(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.host.http = lambda request: 500
         w.cluster.put(pod(containers=(container(readiness_probe=Probe(**HTTP, period_seconds=1)),)))
@@ -86,7 +86,7 @@ async def test_a_pod_whose_readiness_probe_fails_runs_on_and_is_never_ready(auto
 
 
 @pytest.mark.conformance("Pod Lifecycle, post start http hook", "Pod Lifecycle, prestop http hook")
-async def test_hooks_may_be_requests_to_other_pods(autojump_clock: MockClock) -> None:
+async def test_http_hooks_can_target_other_pods(autojump_clock: MockClock) -> None:
     requests: list[tuple[str, str, int]] = []
 
     def note(request: HttpRequest) -> int:

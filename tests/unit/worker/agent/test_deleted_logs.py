@@ -70,7 +70,7 @@ async def test_the_last_megabyte_is_kept_across_rotated_files_for_a_day(tmp_path
                 await trio.sleep(0.01)
 
 
-async def test_a_follower_is_told_once_when_it_has_read_what_was_there(tmp_path):
+async def test_follower_gets_one_marker_at_the_end_of_existing_logs(tmp_path):
     (tmp_path / "0.log").write_text(f"{STAMP} stdout F a\n")
     options = LogOptions(follow=True, marks_end=True)
     assert [each async for each in read_log(str(tmp_path / "0.log"), options, trio.lowlevel.checkpoint)] == [
@@ -79,12 +79,12 @@ async def test_a_follower_is_told_once_when_it_has_read_what_was_there(tmp_path)
     ]
 
 
-def test_containers_share_the_bytes_and_lines_stay_whole():
+def test_containers_share_the_byte_budget_and_lines_stay_whole():
     assert last_lines([b"aaa\n" * 10, b"b\n", b"cc\n" * 10], 20) == [b"aaa\n" * 2, b"b\n", b"cc\n" * 3]
     assert last_lines([b"one long line\n"], 5) == [b"line\n"]
 
 
-def test_the_namespace_that_takes_most_loses_its_oldest():
+def test_largest_namespace_loses_its_oldest_logs():
     quiet = kept("quiet", "a", 0, limits.MIB)
     large = [kept(f"large-{number}", "b", 1 + number, limits.MIB) for number in range(257)]
     assert excess_logs([quiet, *large], 300) == large[:2]

@@ -8,7 +8,7 @@ from orchestr8.api.pods.pod import ProjectedVolumeSource, Volume, VolumeProjecti
 from tests.support.agent.world import pod, world
 
 
-async def test_the_pod_becomes_ready(autojump_clock: MockClock) -> None:
+async def test_pod_with_an_empty_projection_becomes_ready(autojump_clock: MockClock) -> None:
     empty = Volume(name="v", projected=ProjectedVolumeSource(sources=(VolumeProjection(),)))
     async with world() as w:
         w.cluster.put(pod("odd", volumes=(empty,)))

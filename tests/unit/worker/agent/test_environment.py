@@ -60,7 +60,7 @@ def env(
     )
 
 
-def test_variables_that_name_each_other_do_not_grow_without_bound() -> None:
+def test_variable_expansion_is_bounded() -> None:
     """Without a limit, thirty short lines would expand to more text than any host can hold."""
     grown = [EnvVar(name=f"K{n}", value=f"$(K{n - 1})" * 4) for n in range(1, 30)]
     with pytest.raises(ConfigMissing, match="would exceed 131072 characters"):
@@ -108,7 +108,7 @@ SERVICES = (
 
 
 @pytest.mark.conformance("Pods, service environment variables")
-def test_services_of_the_namespace_become_variables_that_the_pods_own_may_use_and_replace() -> None:
+def test_service_link_variables_can_be_referenced_and_overridden() -> None:
     variables = env(
         EnvVar(name="URL", value="http://$(MY_DB_SERVICE_HOST)"),
         EnvVar(name="MY_DB_PORT", value="mine"),
@@ -132,13 +132,13 @@ def test_services_of_the_namespace_become_variables_that_the_pods_own_may_use_an
     }
 
 
-def test_the_masters_are_told_of_even_to_pods_that_want_no_links() -> None:
+def test_kubernetes_service_variables_are_set_even_without_links() -> None:
     variables = env(services=SERVICES, links=False)
     assert (variables["KUBERNETES_SERVICE_HOST"], variables["KUBERNETES_SERVICE_PORT_HTTPS"]) == ("10.96.0.1", "443")
     assert all(name.startswith("KUBERNETES_") for name in variables)
 
 
-def test_whole_config_maps_and_secrets_come_with_a_prefix_and_single_variables_win() -> None:
+def test_env_from_applies_prefix_and_env_takes_precedence() -> None:
     sources = (
         EnvFromSource(config_map_ref=ConfigMapEnvSource(name="conf"), prefix="C_"),
         EnvFromSource(secret_ref=SecretEnvSource(name="key")),
@@ -146,7 +146,7 @@ def test_whole_config_maps_and_secrets_come_with_a_prefix_and_single_variables_w
     assert env(EnvVar(name="C_a", value="mine"), sources=sources) == {"C_a": "mine", "C_b": "2", "token": "s3cret"}
 
 
-def test_resources_are_told_in_units_of_the_divisor_and_an_absent_limit_is_the_nodes() -> None:
+def test_resource_fields_use_the_divisor_and_default_to_allocatable() -> None:
     resources = ResourceRequirements(limits={"memory": "64Mi"}, requests={"cpu": "250m"})
     variables = env(
         variable("MEM", resource_field_ref=ResourceFieldSelector(resource="limits.memory", divisor="1Mi")),
@@ -169,12 +169,12 @@ def test_resources_are_told_in_units_of_the_divisor_and_an_absent_limit_is_the_n
         ({"field_ref": ObjectFieldSelector(field_path="spec.tolerations")}, "not a supported field"),
     ],
 )
-def test_what_is_missing_is_named(source: dict[str, object], message: str) -> None:
+def test_error_names_the_missing_source(source: dict[str, object], message: str) -> None:
     with pytest.raises(ConfigMissing, match=message):
         env(variable("X", **source))
 
 
-def test_what_is_missing_but_optional_is_left_out() -> None:
+def test_missing_optional_source_is_skipped() -> None:
     optional = ConfigMapKeySelector(name="none", key="a", optional=True)
     sources = (EnvFromSource(secret_ref=SecretEnvSource(name="none", optional=True)),)
     assert env(variable("X", config_map_key_ref=optional), sources=sources) == {}
@@ -220,18 +220,18 @@ def spec(
     )
 
 
-def test_processes_and_logs_are_bounded_as_the_settings_say() -> None:
+def test_pid_and_log_limits_follow_the_settings() -> None:
     assert (spec(container()).pids_limit, spec(container()).log_file_bytes) == (-1, 10 * 1024 * 1024)
     container_spec = spec(container(), nodes=NodeSettings(pod_pids_limit=64, container_log_max_size="1Mi"))
     assert (container_spec.pids_limit, container_spec.log_file_bytes) == (64, 1024 * 1024)
 
 
-def test_a_pod_that_its_node_needs_is_killed_last() -> None:
+def test_node_critical_pod_is_oom_killed_last() -> None:
     assert spec(container()).oom_score_adj == 1000
     assert spec(container(), pod(priority=2_000_001_000)).oom_score_adj == -997
 
 
-def test_requests_become_weight_and_limits_become_ceilings() -> None:
+def test_requests_become_cpu_shares_and_limits_become_caps() -> None:
     resources = ResourceRequirements(requests={"cpu": "500m", "memory": "4Gi"}, limits={"cpu": "1", "memory": "4Gi"})
     container_spec = spec(container(resources=resources))
     assert container_spec.limits == ResourceLimits(cpu_shares=512, cpu_millis=1000, memory_bytes=4 << 30)
@@ -242,7 +242,7 @@ def test_requests_become_weight_and_limits_become_ceilings() -> None:
 @pytest.mark.conformance(
     "Environment variables, command argument expansion", "Environment variables, command expansion"
 )
-def test_commands_see_the_environment() -> None:
+def test_variables_are_expanded_in_commands() -> None:
     assert spec(Container(name="c", command=("echo", "$(A)"), args=("$(B)",))).command == ("echo", "1")
 
 
@@ -250,7 +250,7 @@ def test_commands_see_the_environment() -> None:
     ("user", "image_user", "allowed"),
     [(0, "1000", False), (None, "", False), (None, "web", False), (None, "1000:1000", True), (7, "", True)],
 )
-def test_a_container_that_must_not_be_root_is_not(user: int | None, image_user: str, allowed: bool) -> None:
+def test_run_as_non_root_is_enforced(user: int | None, image_user: str, allowed: bool) -> None:
     wanted = container(security_context=SecurityContext(run_as_user=user))
     within = pod(containers=(wanted,), security_context=PodSecurityContext(run_as_non_root=True))
     if allowed:

@@ -51,18 +51,18 @@ def test_only_init_containers_that_have_not_succeeded_are_named(
 
 
 @pytest.mark.conformance("Pods Generation, updates", "Pods Generation, 500 updates")
-def test_status_and_conditions_name_the_generation_that_the_node_saw() -> None:
+def test_status_and_conditions_report_observed_generation() -> None:
     reported = status(with_metadata(pod(), generation=500), observed(state()))
     assert {reported.observed_generation, *(each.observed_generation for each in reported.conditions)} == {500}
 
 
 @pytest.mark.conformance("In-place Pod Resize, burtable pod with multiple containers and various operations")
-def test_a_running_container_that_asks_for_nothing_has_empty_resources() -> None:
+def test_running_container_without_requests_has_empty_resources() -> None:
     (only,) = codec.to_builtins(status(pod(), observed(state())))["containerStatuses"]
     assert only["resources"] == {}
 
 
-def test_each_closed_readiness_gate_is_named_with_its_reason() -> None:
+def test_each_unmet_readiness_gate_is_named_with_its_reason() -> None:
     wanted = pod(readiness_gates=(PodReadinessGate(condition_type="a"), PodReadinessGate(condition_type="b")))
     wanted = msgspec.structs.replace(wanted, status=PodStatus(conditions=(PodCondition(type="b", status="False"),)))
     assert condition(status(wanted, ready(observed(state()), state())), "Ready")[2] == (
@@ -72,7 +72,7 @@ def test_each_closed_readiness_gate_is_named_with_its_reason() -> None:
 
 
 @pytest.mark.parametrize(("seconds", "written"), [(40.0, "40s"), (80.0, "1m20s"), (300.0, "5m0s")])
-def test_a_back_off_is_written_as_go_writes_durations(seconds: float, written: str) -> None:
+def test_backoff_uses_go_duration_format(seconds: float, written: str) -> None:
     seen = observed(state(attempt=5, phase="exited", code=1))
     seen = msgspec.structs.replace(seen, exits={"main-5": 99.0}, backoff_seconds={"main": seconds})
     assert waiting_message(status(pod(), seen)) == (
@@ -80,20 +80,20 @@ def test_a_back_off_is_written_as_go_writes_durations(seconds: float, written: s
     )
 
 
-def test_a_pull_that_backs_off_names_the_image_and_keeps_the_cause() -> None:
+def test_pull_backoff_message_names_the_image_and_cause() -> None:
     problem = PodProblem(reason="ErrImagePull", message="manifest unknown", since=0.0, retry_at=200.0, image="x:1")
     reported = status(pod(), observed().with_problem("main", problem))
     assert waiting_message(reported) == 'Back-off pulling image "x:1": ErrImagePull: manifest unknown'
 
 
-async def test_a_missing_source_of_a_volume_is_told_with_the_volume(autojump_clock: MockClock) -> None:
+async def test_failed_mount_event_names_the_volume_and_missing_source(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod(volumes=(Volume(name="conf", config_map=ConfigMapVolumeSource(name="none")),)))
         told = ("FailedMount", 'MountVolume.SetUp failed for volume "conf" : configmap "none" not found')
         await w.cluster.until(lambda: told in w.cluster.events)
 
 
-async def test_a_stopped_container_is_told_by_its_name_alone(autojump_clock: MockClock) -> None:
+async def test_killing_event_names_the_container(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod(active_deadline_seconds=5))
         await w.cluster.until(lambda: ("Killing", "Stopping container main") in w.cluster.events)

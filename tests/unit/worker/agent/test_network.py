@@ -43,7 +43,7 @@ ROUTE = NodeRoute(
 )  # fmt: skip
 
 
-async def test_where_encryption_is_required_and_impossible_no_pod_starts_until_it_is_possible(
+async def test_no_pod_starts_until_required_encryption_is_available(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -58,7 +58,7 @@ async def test_where_encryption_is_required_and_impossible_no_pod_starts_until_i
         assert w.cluster.condition("TrafficEncrypted") == "True"
 
 
-async def test_pods_that_run_go_on_when_their_node_may_start_no_others(autojump_clock: MockClock) -> None:
+async def test_running_pods_survive_network_unavailable(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
@@ -68,7 +68,7 @@ async def test_pods_that_run_go_on_when_their_node_may_start_no_others(autojump_
         assert w.cluster.ready("uid-web") and len(w.network.addresses) == 1
 
 
-async def test_a_node_tells_its_part_and_what_its_probes_found(autojump_clock: MockClock) -> None:
+async def test_node_reports_overlay_status_and_path_mtu_probes(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "True")
         said = w.cluster.node_status.overlay
@@ -79,7 +79,7 @@ async def test_a_node_tells_its_part_and_what_its_probes_found(autojump_clock: M
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "True")
 
 
-async def test_with_all_masters_down_ways_keys_and_encryption_come_from_the_disk(autojump_clock: MockClock) -> None:
+async def test_routes_keys_and_encryption_are_restored_without_masters(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.network.problem = ""
         w.cluster.put(other())
@@ -97,7 +97,7 @@ async def test_with_all_masters_down_ways_keys_and_encryption_come_from_the_disk
         assert w.network.overlay.mode == "wireguard"
 
 
-async def test_a_node_tells_what_of_its_host_hinders_pods(autojump_clock: MockClock) -> None:
+async def test_node_reports_host_problems(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: w.cluster.condition("HostFitsPods") == "True")
         w.network.findings = (HostProblem("FirewallClosesPort", "mend this"), HostProblem("LowLimit", "and this"))
@@ -110,7 +110,7 @@ async def test_a_node_tells_what_of_its_host_hinders_pods(autojump_clock: MockCl
         )
 
 
-async def test_a_node_whose_address_changes_says_so(autojump_clock: MockClock) -> None:
+async def test_node_reports_an_address_change(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: w.cluster.node_status.addresses != ())
         w.network.moved_to = ("10.0.0.77", "fd00::77")
@@ -120,7 +120,7 @@ async def test_a_node_whose_address_changes_says_so(autojump_clock: MockClock) -
         assert w.network.node_ips == ("10.0.0.77", "fd00::77")
 
 
-async def test_in_a_cluster_of_both_families_a_pod_and_its_host_have_an_address_of_each(
+async def test_dual_stack_pod_and_host_have_an_address_of_each_family(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -141,7 +141,7 @@ async def test_in_a_cluster_of_both_families_a_pod_and_its_host_have_an_address_
         assert [each.ip for each in w.cluster.statuses["uid-web"].pod_ips] == ["10.70.1.1", "fd00:70:0:1::1"]
 
 
-async def test_a_node_tells_whether_the_host_of_another_one_answers(autojump_clock: MockClock) -> None:
+async def test_host_ping_reports_whether_another_node_is_reachable(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.host.reaches = {"10.0.0.10": True, "10.0.0.11": False}.__getitem__
         for number in (10, 11):

@@ -18,14 +18,14 @@ def rows(report: OverlayReport | None, failed: str = "", paths: tuple[ProbedPath
     return {kind: f"{value} {reason} {message}".strip() for kind, value, reason, message in conditions}
 
 
-def test_nothing_is_said_before_anything_is_known() -> None:
+def test_conditions_before_the_first_overlay_report() -> None:
     assert rows(None) == {}
     assert rows(None, "no link has the address") == {
         "NetworkUnavailable": "True NetworkNotPrepared no link has the address"
     }
 
 
-def test_an_encrypted_node_says_so_and_which_keys_it_has() -> None:
+def test_encrypted_node_reports_encryption_and_its_keys() -> None:
     assert rows(ENCRYPTED, paths=()) == {
         "NetworkUnavailable": "False RoutesSet",
         "TrafficEncrypted": "True WireGuard",
@@ -36,7 +36,7 @@ def test_an_encrypted_node_says_so_and_which_keys_it_has() -> None:
     assert [key.generation for key in overlay.keys] == [2]
 
 
-def test_a_node_in_the_clear_says_why() -> None:
+def test_unencrypted_node_reports_the_reason() -> None:
     decided = NetworkStatus(
         mode="vxlan", encrypted=False, reason="OverlayChosen", message="spec.network.overlay is vxlan"
     )
@@ -51,7 +51,7 @@ def test_a_node_in_the_clear_says_why() -> None:
     )
 
 
-def test_a_node_that_must_not_send_in_the_clear_is_unavailable_and_says_what_to_do() -> None:
+def test_impossible_encryption_sets_network_unavailable_with_a_fix() -> None:
     said = rows(OverlayReport(mode="wireguard", problem="no module", refused="no WireGuard: no module"))
     assert said["NetworkUnavailable"].startswith(
         "True EncryptionImpossible no WireGuard: no module; this node will not start pods"
@@ -59,7 +59,7 @@ def test_a_node_that_must_not_send_in_the_clear_is_unavailable_and_says_what_to_
     assert "spec.network.encrypt: none" in said["NetworkUnavailable"]
 
 
-def test_lost_large_packets_are_told_with_node_size_and_remedy() -> None:
+def test_lost_large_packets_are_reported_with_node_size_and_fix() -> None:
     said = rows(ENCRYPTED, paths=(ProbedPath(node="w2", packet_bytes=1420, passing_bytes=1372),))
     assert said["PathMTUVerified"] == (
         "False LargePacketsLost on the path to w2: packets of 1420 bytes are lost, 1372 pass. Next: orchestr8 patch"
@@ -67,7 +67,7 @@ def test_lost_large_packets_are_told_with_node_size_and_remedy() -> None:
     )
 
 
-def test_where_encryption_is_required_a_node_waits_for_no_decision() -> None:
+def test_required_encryption_selects_wireguard_without_waiting() -> None:
     spec = ClusterSettingsSpec(network=NetworkSettings(encrypt="required"))
     wish = overlay_spec(ClusterSettings(spec=spec))
     assert (wish.mode, wish.required) == ("wireguard", True)

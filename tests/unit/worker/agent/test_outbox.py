@@ -52,7 +52,7 @@ async def test_only_the_newest_status_of_a_pod_is_sent(autojump_clock: MockClock
     assert master.statuses() == [b"3"], "nothing was new"
 
 
-async def test_what_was_not_accepted_is_sent_in_the_next_session(autojump_clock: MockClock) -> None:
+async def test_failed_updates_are_resent_in_the_next_session(autojump_clock: MockClock) -> None:
     outbox, master = Outbox(), Master(failures=1)
     outbox.pod_status(WEB, b"1")
     outbox.finished(PodName("default", "old", "uid-old"))
@@ -73,7 +73,7 @@ async def test_a_change_during_a_call_is_sent_after_it(autojump_clock: MockClock
     assert master.statuses() == [b"1", b"2"]
 
 
-async def test_a_contradiction_that_comes_during_a_call_is_answered_after_it(autojump_clock: MockClock) -> None:
+async def test_resend_requested_during_a_call_is_sent_after_it(autojump_clock: MockClock) -> None:
     outbox, master = Outbox(), Master()
     outbox.pod_status(WEB, b"1")
     outbox.node_status(b"ready")
@@ -88,7 +88,7 @@ async def test_a_contradiction_that_comes_during_a_call_is_answered_after_it(aut
     assert outbox.is_empty
 
 
-async def test_batches_are_bounded_and_paced_but_a_phase_change_does_not_wait(autojump_clock: MockClock) -> None:
+async def test_batches_are_bounded_and_paced_except_for_urgent_updates(autojump_clock: MockClock) -> None:
     outbox, master = Outbox(), Master()
     for index in range(limits.STATUS_BATCH_PODS + 1):
         outbox.pod_status(PodName("default", f"p{index}", f"u{index}"), b"x")
@@ -104,7 +104,7 @@ async def test_batches_are_bounded_and_paced_but_a_phase_change_does_not_wait(au
     assert master.calls[1][0] - master.calls[0][0] >= limits.STATUS_BATCH_SECONDS * 0.9
 
 
-async def test_a_new_session_hears_every_status_and_a_contradiction_is_answered(autojump_clock: MockClock) -> None:
+async def test_statuses_are_resent_for_a_new_session_and_on_request(autojump_clock: MockClock) -> None:
     outbox, master = Outbox(), Master()
     outbox.pod_status(WEB, b"1")
     await sending(outbox, master, 1)
@@ -116,7 +116,7 @@ async def test_a_new_session_hears_every_status_and_a_contradiction_is_answered(
     assert master.statuses() == [b"1"] * 3
 
 
-async def test_events_are_bounded_while_no_master_listens(autojump_clock: MockClock) -> None:
+async def test_events_are_bounded_while_no_master_is_connected(autojump_clock: MockClock) -> None:
     outbox, master = Outbox(), Master()
     for index in range(EVENTS_KEPT + 50):
         outbox.event({"kind": "Pod"}, "Normal", "Started", str(index))

@@ -30,7 +30,7 @@ def isolated(policies: PodPolicies) -> set[str]:
     return {each.pod_uid for each in policies.pods if each.ingress is not None}
 
 
-async def test_no_pod_gets_its_network_before_its_policy_is_in_force(autojump_clock: MockClock) -> None:
+async def test_pod_gets_no_network_until_its_policy_is_enforced(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.network.refuses_policies = True
         w.cluster.put(denies(app="web"))
@@ -45,7 +45,7 @@ async def test_no_pod_gets_its_network_before_its_policy_is_in_force(autojump_cl
         assert isolated(w.network.policies) == {"uid-web"}
 
 
-async def test_a_policy_reaches_pods_that_run_already_and_leaves_them_again(autojump_clock: MockClock) -> None:
+async def test_policy_is_applied_to_and_removed_from_running_pods(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(labelled("web", app="web"))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
@@ -57,7 +57,7 @@ async def test_a_policy_reaches_pods_that_run_already_and_leaves_them_again(auto
         assert w.network.policies == PodPolicies()
 
 
-async def test_a_pod_deleted_by_force_keeps_its_policy_until_its_end(
+async def test_force_deleted_pod_keeps_its_policy_until_it_stops(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -74,7 +74,7 @@ async def test_a_pod_deleted_by_force_keeps_its_policy_until_its_end(
         assert w.network.policies == PodPolicies()
 
 
-async def test_after_a_reboot_without_masters_policies_are_in_force_from_the_disk(autojump_clock: MockClock) -> None:
+async def test_policies_are_restored_from_disk_without_masters(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(denies(app="web"))
         w.cluster.put(labelled("web", app="web"))
@@ -89,7 +89,7 @@ async def test_after_a_reboot_without_masters_policies_are_in_force_from_the_dis
         assert isolated(w.network.policies) == {"uid-web"}
 
 
-async def test_a_worker_that_knows_nothing_leaves_the_rules_of_the_one_before(autojump_clock: MockClock) -> None:
+async def test_worker_without_assignments_keeps_existing_rules(autojump_clock: MockClock) -> None:
     async with world(agent=False, masters=()) as w:
         before = w.network.policies = PodPolicies((PodPolicy("uid-web", ingress=()),))
         await w.start_agent()
@@ -97,7 +97,7 @@ async def test_a_worker_that_knows_nothing_leaves_the_rules_of_the_one_before(au
         assert w.network.policies is before
 
 
-async def test_names_are_answered_by_what_the_node_knows(autojump_clock: MockClock) -> None:
+async def test_dns_server_receives_the_nodes_assignments(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(Service(metadata=ObjectMeta(name="web", namespace="default")))
         dns = DnsSettings(upstreams=("10.0.0.2",))

@@ -76,7 +76,7 @@ async def test_an_exec_probe_does_not_fail_because_of_the_runtime(how: str, auto
         assert any("errored" in message for reason, message in w.cluster.events if reason == "Unhealthy")
 
 
-async def test_a_command_that_exceeds_its_timeout_fails_the_probe_on_a_slow_runtime(autojump_clock: MockClock) -> None:
+async def test_exec_probe_timeout_still_applies_on_a_slow_runtime(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.delay_seconds = lambda verb: 30 if verb == "exec" else 0
         await run_pod(w, "sleep", "2")

@@ -19,7 +19,9 @@ STRICT = PodSecurityContext(supplemental_groups_policy="Strict")
         (pod("odd", security_context=STRICT), "spec.securityContext.supplementalGroupsPolicy"),
     ],
 )
-async def test_its_containers_wait_and_name_the_field(autojump_clock: MockClock, asking: Pod, field: str) -> None:
+async def test_containers_wait_and_name_the_unsupported_field(
+    autojump_clock: MockClock, asking: Pod, field: str
+) -> None:
     async with world() as w:
 
         def messages() -> str:

@@ -136,7 +136,7 @@ def texts(message: dns.message.Message) -> list[str]:
     return [line for rrset in message.answer for line in rrset.to_text().splitlines()]
 
 
-async def test_a_service_is_found_by_its_name_whatever_the_case() -> None:
+async def test_service_lookup_is_case_insensitive() -> None:
     answer = await Asker().ask("API.default.SVC.cluster.local")
     assert texts(answer) == ["API.default.SVC.cluster.local. 5 IN A 10.96.0.5"]
     assert answer.flags & dns.flags.AA
@@ -153,7 +153,7 @@ async def test_a_service_is_found_by_its_name_whatever_the_case() -> None:
         ("5.0.96.10.in-addr.arpa", "A", dns.rcode.NOERROR),
     ],
 )
-async def test_a_no_is_told_with_how_long_it_holds(name: str, type_: str, rcode: dns.rcode.Rcode) -> None:
+async def test_negative_response_has_an_soa_with_its_ttl(name: str, type_: str, rcode: dns.rcode.Rcode) -> None:
     answer = await Asker().ask(name, type_)
     assert answer.rcode() == rcode
     assert not answer.answer
@@ -163,19 +163,19 @@ async def test_a_no_is_told_with_how_long_it_holds(name: str, type_: str, rcode:
     assert dns.name.from_text(name).is_subdomain(soa.name)
 
 
-async def test_the_zone_tells_its_soa_name_servers_and_version() -> None:
+async def test_zone_serves_soa_ns_and_version_records() -> None:
     asker = Asker()
     assert "hostmaster.cluster.local." in texts(await asker.ask("cluster.local", "SOA"))[0]
     assert texts(await asker.ask("cluster.local", "NS")) == ["cluster.local. 5 IN NS ns.dns.cluster.local."]
     assert texts(await asker.ask("dns-version.cluster.local", "TXT")) == ['dns-version.cluster.local. 5 IN TXT "1.1.0"']
 
 
-async def test_an_address_leads_back_to_its_name() -> None:
+async def test_ptr_query_returns_the_service_name() -> None:
     answer = await Asker().ask("5.0.96.10.in-addr.arpa", "PTR")
     assert texts(answer) == ["5.0.96.10.in-addr.arpa. 5 IN PTR api.default.svc.cluster.local."]
 
 
-async def test_an_external_name_is_followed_into_the_world(world: World) -> None:
+async def test_external_name_is_resolved_upstream(world: World) -> None:
     world.records["www.example.com"] = ["www.example.com 60 IN A 192.0.2.7"]
     answer = await Asker(world).ask("outside.default.svc.cluster.local")
     assert texts(answer) == [
@@ -184,20 +184,20 @@ async def test_an_external_name_is_followed_into_the_world(world: World) -> None
     ]
 
 
-async def test_an_external_name_inside_the_cluster_is_followed_and_a_circle_ends() -> None:
+async def test_in_cluster_external_name_is_followed_and_loops_terminate() -> None:
     answer = await Asker().ask("inside.default.svc.cluster.local")
     assert texts(answer)[-1] == "api.default.svc.cluster.local. 5 IN A 10.96.0.5"
     assert (await Asker().ask("circle.default.svc.cluster.local")).rcode() == dns.rcode.NOERROR
 
 
-async def test_what_does_not_fit_a_datagram_is_told_in_full_over_tcp() -> None:
+async def test_truncated_udp_response_is_complete_over_tcp() -> None:
     asker = Asker()
     short = await asker.ask("web.default.svc.cluster.local")
     assert short.flags & dns.flags.TC
     assert len(texts(await asker.ask("web.default.svc.cluster.local", tcp=True))) == 100
 
 
-async def test_edns_is_spoken_with_who_speaks_it_and_its_size_counts() -> None:
+async def test_edns_is_used_only_if_the_client_uses_it() -> None:
     asker = Asker()
     assert (await asker.ask("api.default.svc.cluster.local")).edns == -1
     answer = await asker.ask("api.default.svc.cluster.local", use_edns=0, payload=4096)
@@ -206,13 +206,13 @@ async def test_edns_is_spoken_with_who_speaks_it_and_its_size_counts() -> None:
     assert new.rcode() == dns.rcode.BADVERS
 
 
-async def test_several_addresses_come_in_changing_order() -> None:
+async def test_multiple_addresses_are_shuffled() -> None:
     asker = Asker()
     first = {texts(await asker.ask("web.default.svc.cluster.local", tcp=True))[0] for _ in range(10)}
     assert len(first) > 1
 
 
-async def test_the_world_is_asked_once_while_its_answer_holds(world: World) -> None:
+async def test_upstream_response_is_cached_for_its_ttl(world: World) -> None:
     world.records["a.example.com"] = ["a.example.com 60 IN A 192.0.2.1"]
     asker = Asker(world)
     await asker.ask("a.example.com")
@@ -224,7 +224,7 @@ async def test_the_world_is_asked_once_while_its_answer_holds(world: World) -> N
     assert len(world.asked) == 2
 
 
-async def test_a_no_of_the_world_is_remembered_as_long_as_its_soa_says(world: World) -> None:
+async def test_negative_response_is_cached_for_the_soa_minimum(world: World) -> None:
     world.records["b.example.com"] = ["example.com 900 IN SOA ns.example.com. root.example.com. 1 2 3 4 30"]
     world.rcode = dns.rcode.NXDOMAIN
     asker = Asker(world)
@@ -246,14 +246,14 @@ async def test_the_cache_is_bounded(world: World) -> None:
     assert len(world.asked) == 31, "the newest is remembered, the oldest is not"
 
 
-async def test_a_cut_answer_is_asked_for_again_over_tcp(world: World) -> None:
+async def test_truncated_upstream_response_is_retried_over_tcp(world: World) -> None:
     world.records["big.example.com"] = [f"big.example.com 60 IN A 192.0.2.{n}" for n in range(200)]
     answer = await Asker(world).ask("big.example.com", tcp=True)
     assert len(texts(answer)) == 200
     assert world.over_tcp == 1
 
 
-async def test_a_silent_server_is_passed_over_and_rests(world: World, nursery: trio.Nursery) -> None:
+async def test_unresponsive_upstream_is_skipped_for_a_while(world: World, nursery: trio.Nursery) -> None:
     mute = World()
     mute.silent = True
     await nursery.start(mute.run)
@@ -264,7 +264,7 @@ async def test_a_silent_server_is_passed_over_and_rests(world: World, nursery: t
     assert (len(mute.asked), len(world.asked)) == (1, 2)
 
 
-async def test_a_server_that_refuses_is_not_the_last_word(world: World, nursery: trio.Nursery) -> None:
+async def test_refused_query_is_retried_on_the_next_upstream(world: World, nursery: trio.Nursery) -> None:
     other = World()
     other.rcode = dns.rcode.REFUSED
     await nursery.start(other.run)
@@ -273,11 +273,11 @@ async def test_a_server_that_refuses_is_not_the_last_word(world: World, nursery:
     assert (await Asker(other).ask("d.example.com")).rcode() == dns.rcode.REFUSED
 
 
-async def test_without_any_server_the_client_is_told_that_it_failed() -> None:
+async def test_servfail_without_upstreams() -> None:
     assert (await Asker().ask("example.com")).rcode() == dns.rcode.SERVFAIL
 
 
-async def test_a_domain_may_have_servers_of_its_own(world: World, nursery: trio.Nursery) -> None:
+async def test_domain_can_have_its_own_upstreams(world: World, nursery: trio.Nursery) -> None:
     corp, lab = World(), World()
     for each in (corp, lab):
         await nursery.start(each.run)
@@ -289,7 +289,7 @@ async def test_a_domain_may_have_servers_of_its_own(world: World, nursery: trio.
     )  # fmt: skip
 
 
-async def test_many_who_ask_the_same_at_once_cost_one_question(world: World, nursery: trio.Nursery) -> None:
+async def test_concurrent_identical_queries_share_one_upstream_query(world: World, nursery: trio.Nursery) -> None:
     world.records["e.example.com"] = ["e.example.com 0 IN A 192.0.2.1"]
     asker = Asker(world)
     async with trio.open_nursery() as many:
@@ -298,9 +298,7 @@ async def test_many_who_ask_the_same_at_once_cost_one_question(world: World, nur
     assert world.asked == ["e.example.com"]
 
 
-async def test_an_answer_of_a_server_that_is_not_to_be_asked_any_more_is_not_remembered(
-    world: World, nursery: trio.Nursery
-) -> None:
+async def test_response_from_a_removed_upstream_is_not_cached(world: World, nursery: trio.Nursery) -> None:
     other = World()
     await nursery.start(other.run)
     world.records["m.example.com"] = ["m.example.com 300 IN A 192.0.2.1"]
@@ -327,7 +325,7 @@ async def test_an_answer_of_a_server_that_is_not_to_be_asked_any_more_is_not_rem
         (b"\x12\x34\x20\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01", dns.rcode.NOTIMP),
     ],
 )
-async def test_what_cannot_be_answered_is_refused_in_words_of_the_protocol(wire: bytes, rcode: dns.rcode.Rcode) -> None:
+async def test_unsupported_or_malformed_query_gets_an_error_rcode(wire: bytes, rcode: dns.rcode.Rcode) -> None:
     answer = Asker().resolver.answer_now(wire, tcp=False)
     assert isinstance(answer, bytes)
     assert dns.message.from_wire(answer).rcode() == rcode
@@ -335,7 +333,7 @@ async def test_what_cannot_be_answered_is_refused_in_words_of_the_protocol(wire:
 
 
 @given(st.binary(max_size=80))
-def test_no_bytes_make_it_fail(noise: bytes) -> None:
+def test_arbitrary_bytes_do_not_crash_the_resolver(noise: bytes) -> None:
     resolver = Resolver(Zone(), Random(1), Clock())
     query = dns.message.make_query("api.default.svc.cluster.local", "A", use_edns=0).to_wire()
     for wire in (noise, query[:12] + noise, query[:-4] + noise):
@@ -343,7 +341,7 @@ def test_no_bytes_make_it_fail(noise: bytes) -> None:
 
 
 @pytest.mark.parametrize("host", [f"{'x' * 64}.example.com", "a..b", "x." * 130])
-async def test_what_users_wrote_wrong_spoils_its_own_answer_alone(host: str) -> None:
+async def test_invalid_record_fails_only_its_own_query(host: str) -> None:
     asker = Asker()
     zone = asker.resolver._zone
     zone.update(
@@ -356,12 +354,12 @@ async def test_what_users_wrote_wrong_spoils_its_own_answer_alone(host: str) -> 
     assert len(texts(await asker.ask("api.default.svc.cluster.local"))) == 1
 
 
-async def test_an_answer_is_never_answered() -> None:
+async def test_responses_are_ignored() -> None:
     query = dns.message.make_query("api.default.svc.cluster.local", "A")
     assert Asker().resolver.answer_now(dns.message.make_response(query).to_wire(), tcp=False) is None
 
 
-def test_settings_come_before_the_nodes_own_file_and_this_server_is_never_its_own_upstream() -> None:
+def test_settings_override_resolv_conf_and_own_address_is_excluded() -> None:
     own_address = (("169.254.1.1", 53),)
     file = "# x\nnameserver 169.254.1.1\nnameserver 10.0.0.2\nsearch a.b\nnameserver fd00::2\nnameserver nonsense\n"
     assert upstreams(DnsSettings(), file, own_address) == Upstreams((("10.0.0.2", 53), ("fd00::2", 53)))
@@ -378,7 +376,7 @@ def test_settings_come_before_the_nodes_own_file_and_this_server_is_never_its_ow
 
 
 @pytest.mark.parametrize("text", ["", "x", "10.0.0.1:", "10.0.0.1:0", "10.0.0.1:70000", "[fd00::1", "1.2.3.4:5:6"])
-def test_what_is_no_server_is_none(text: str) -> None:
+def test_invalid_server_address_parses_to_none(text: str) -> None:
     assert parse_server(text) is None
 
 
@@ -403,7 +401,7 @@ async def served(nursery: trio.Nursery, world: World) -> AsyncIterator[tuple[str
         serving.cancel_scope.cancel()
 
 
-async def test_udp_and_tcp_answer_the_cluster_and_the_world(served: tuple[str, int], world: World) -> None:
+async def test_udp_and_tcp_serve_cluster_and_upstream_names(served: tuple[str, int], world: World) -> None:
     world.records["f.example.com"] = ["f.example.com 60 IN A 192.0.2.1"]
     await trio.testing.wait_all_tasks_blocked()
     with trio.fail_after(10):
@@ -422,7 +420,7 @@ async def test_udp_and_tcp_answer_the_cluster_and_the_world(served: tuple[str, i
                 assert len(texts(dns.message.from_wire(answer))) == count
 
 
-async def test_questions_wait_in_a_socket_that_is_kept_until_the_next_worker_answers(nursery: trio.Nursery) -> None:
+async def test_queries_queue_in_the_kept_socket_across_a_worker_restart(nursery: trio.Nursery) -> None:
     """The test keeps the socket open, as systemd does across a restart of the unit."""
     sockets = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     sockets.bind(("127.0.0.1", free_port()))
@@ -444,7 +442,7 @@ async def test_questions_wait_in_a_socket_that_is_kept_until_the_next_worker_ans
     assert texts(answer) == ["api.default.svc.cluster.local. 5 IN A 10.96.0.5"]
 
 
-def test_only_this_host_and_its_own_pods_may_ask() -> None:
+def test_only_this_host_and_its_pods_may_query() -> None:
     service = DnsServer(Random(1))
     clients = ("10.0.0.9", "10.70.1.0/24", "fd00:1::/64")
     service.update(DnsData(objects={}, settings=DnsSettings(), clients=clients, ranges=()))
@@ -453,7 +451,7 @@ def test_only_this_host_and_its_own_pods_may_ask() -> None:
     assert [service.is_allowed(address) for address in (*may, *may_not)] == [True] * len(may) + [False] * len(may_not)
 
 
-async def test_a_server_that_asks_us_back_costs_one_question_and_an_answer_that_says_so(
+async def test_forwarding_loop_costs_one_query_and_returns_servfail(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "DNS_SERVER_SECONDS", 0.3)
@@ -479,7 +477,7 @@ async def test_a_server_that_asks_us_back_costs_one_question_and_an_answer_that_
     assert len(questions) == 1
 
 
-async def test_questions_that_wait_for_the_world_never_keep_out_the_clusters_own(
+async def test_pending_upstream_queries_do_not_block_cluster_queries(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "DNS_IN_FLIGHT", 2)

@@ -89,7 +89,7 @@ def test_srv_of_a_headless_service_names_each_ready_endpoint_and_its_own_port(zo
     }
 
 
-def test_addresses_lead_back_to_services_and_endpoints(zone: Zone) -> None:
+def test_ptr_records_name_services_and_endpoints(zone: Zone) -> None:
     assert zone.ptr_names("10.96.0.5") == ("api.default.svc.cluster.local",)
     assert zone.ptr_names("fd00::5") == ("api.default.svc.cluster.local",)
     assert zone.ptr_names("10.70.1.5") == ("web-0.web.default.svc.cluster.local",)
@@ -97,7 +97,7 @@ def test_addresses_lead_back_to_services_and_endpoints(zone: Zone) -> None:
     assert zone.ptr_names("10.70.9.9") == ()
 
 
-def test_what_is_gone_or_has_changed_is_forgotten() -> None:
+def test_removed_and_changed_records_are_dropped() -> None:
     zone = Zone()
     before = known(service("api", "10.96.0.5"), service("web"), slice_of("web", endpoint("10.70.1.5", "web-0")))
     zone.update(before)
@@ -115,7 +115,7 @@ def test_what_is_gone_or_has_changed_is_forgotten() -> None:
     assert zone.ptr_names("10.96.0.5") == ()
 
 
-def test_an_endpoint_that_leads_back_to_two_services_has_two_names() -> None:
+def test_endpoint_of_two_services_has_two_ptr_names() -> None:
     zone = Zone()
     zone.update(
         known(*(part for name in ("a", "b") for part in (service(name), slice_of(name, endpoint("10.70.1.5")))))
@@ -126,7 +126,7 @@ def test_an_endpoint_that_leads_back_to_two_services_has_two_names() -> None:
     }
 
 
-def test_a_slice_that_moves_to_another_service_takes_its_endpoints_along() -> None:
+def test_endpoints_follow_a_slice_to_another_service() -> None:
     zone = Zone()
     first = slice_of("a", endpoint("10.70.1.5"), name="s")
     zone.update(known(service("a"), service("b"), first))
@@ -143,7 +143,7 @@ def with_aliases(plain: Service, aliases: str) -> Service:
     return msgspec.structs.replace(plain, metadata=metadata)
 
 
-def test_aliases_name_services_in_their_own_namespace_until_they_are_taken_away() -> None:
+def test_aliases_resolve_in_their_namespace_until_removed() -> None:
     database = with_aliases(service("my-db"), "My_DB, db.internal,shared,idle")
     others = (slice_of("my-db", endpoint("10.70.1.5")), with_aliases(service("api", "10.96.0.5"), "shared"))
     zone = Zone()
@@ -159,7 +159,7 @@ def test_aliases_name_services_in_their_own_namespace_until_they_are_taken_away(
 
 
 @pytest.mark.parametrize("number", [-1, 0, 70_000])
-def test_a_number_that_is_no_port_has_no_srv_record(number: int) -> None:
+def test_invalid_port_has_no_srv_record(number: int) -> None:
     zone, port = Zone(), msgspec.structs.replace(WEB_PORT, port=number)
     zone.update(known(service("web", ports=(HTTP,)), slice_of("web", endpoint("10.70.1.5"), ports=(port,))))
     assert not zone.records("_http._tcp.web.default.svc.cluster.local")

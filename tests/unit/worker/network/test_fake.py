@@ -9,14 +9,14 @@ from orchestr8.worker.network.kernel import KernelNetwork
 from tests.fakes.network import FakeNetwork
 
 
-def test_fake_and_real_serve_the_same_verbs() -> None:
+def test_fake_and_real_implement_the_same_methods() -> None:
     networks: list[PodNetwork] = [FakeNetwork()]
     assert networks
     verbs = {name for name in vars(PodNetwork) if not name.startswith("_")}
     assert all(callable(getattr(KernelNetwork, verb)) and callable(getattr(FakeNetwork, verb)) for verb in verbs)
 
 
-async def test_links_are_found_by_uid_go_with_their_sandbox_and_never_share_an_address() -> None:
+async def test_links_are_keyed_by_uid_removed_with_sandbox_and_unique() -> None:
     network = FakeNetwork()
     await network.open(("10.77.0.11",), ("10.70.1.0/24",), ("10.96.0.0/16",))
     await network.attach("a", 7, ("10.70.1.5",))

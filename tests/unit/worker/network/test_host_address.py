@@ -29,18 +29,18 @@ def link(name: str, *addresses: str, **fields: Any) -> dict[str, Any]:
         ("127.0.0.1", [link("lo", "127.0.0.1")], "", ""),
     ],
 )
-def test_the_address_stays_while_it_can_and_comes_back_to_its_link(
+def test_node_ip_is_sticky_and_prefers_its_original_link(
     before: str, links: list[dict[str, Any]], way_out: str, now: str
 ) -> None:
     assert choose_node_ip(before, "eth0", links, way_out) == now
 
 
-def test_a_master_known_by_name_or_on_this_host_tells_nothing_of_the_way_to_others() -> None:
+def test_hostname_or_loopback_master_is_not_a_route_target() -> None:
     assert route_target("10.0.0.1") == "10.0.0.1"
     assert route_target("m1.example.com") == route_target("127.0.0.1") == route_target("::1") == TEST_NET_IP
 
 
-def test_only_addresses_that_others_could_use_are_news() -> None:
+def test_only_global_addresses_count_as_changes() -> None:
     def netlink_message(kind: int, scope: int) -> bytes:
         return struct.pack("=IHHII", 24, kind, 0, 0, 0) + struct.pack("=BBBBI", 2, 24, 0, scope, 1)
 

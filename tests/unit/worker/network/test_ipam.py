@@ -15,13 +15,13 @@ CIDR = "10.70.1.0/28"
 USABLE = 14
 
 
-def test_a_replaced_pod_gets_another_address_although_its_own_is_free_again() -> None:
+def test_released_address_is_not_reused_immediately() -> None:
     first, pool = ipam.allocate(ipam.pool(CIDR), ())
     second, _ = ipam.allocate(ipam.release(pool, first), ())
     assert (first, second) == ("10.70.1.1", "10.70.1.2")
 
 
-def test_an_address_comes_again_only_when_all_others_were_used_since_it_was_released() -> None:
+def test_released_address_is_reused_last() -> None:
     pool = ipam.release(ipam.pool(CIDR), "10.70.1.7")
     given_out: list[str] = []
     for _ in range(USABLE):
@@ -30,19 +30,19 @@ def test_an_address_comes_again_only_when_all_others_were_used_since_it_was_rele
     assert given_out[-1] == "10.70.1.7"
 
 
-def test_a_restarted_node_goes_on_after_the_highest_address_in_use() -> None:
+def test_restarted_node_continues_after_the_highest_used_address() -> None:
     assert ipam.allocate(ipam.pool(CIDR, ["10.70.1.3", "10.70.1.9", "192.0.2.1"]), ["10.70.1.9"])[0] == "10.70.1.10"
     assert ipam.allocate(ipam.pool(CIDR, ["10.70.1.14"]), ["10.70.1.14"])[0] == "10.70.1.1"
 
 
-def test_a_full_range_says_so_with_its_size() -> None:
+def test_exhausted_range_error_includes_its_size() -> None:
     pool = ipam.pool(CIDR)
     with pytest.raises(LimitExceeded, match=r"10\.70\.1\.0/28: all 14 are in use"):
         ipam.allocate(pool, pool.order)
 
 
 @given(st.lists(st.one_of(st.none(), st.integers(0, USABLE - 1)), max_size=60))
-def test_whatever_comes_and_goes_no_address_is_given_twice_or_outside_the_range(steps: list[int | None]) -> None:
+def test_addresses_are_always_unique_and_in_range(steps: list[int | None]) -> None:
     """Run random steps: None allocates an address, and n releases the n-th address in use."""
     pool, in_use = ipam.pool(CIDR), list[str]()
     for step in steps:

@@ -68,7 +68,7 @@ def _rules(count: int) -> None:
 
 
 @pytest.mark.parametrize(("make", "count"), [(_ports, 1_500), (_ranges, 5_000), (_rules, 2_500)])
-def test_cost_grows_with_length_not_with_its_square(make: Callable[[int], None], count: int) -> None:
+def test_cost_is_linear_not_quadratic(make: Callable[[int], None], count: int) -> None:
     def cost(length: int) -> float:
         began = time.process_time()
         make(length)

@@ -63,7 +63,7 @@ async def ended(runtime: Runtime, container_id: str) -> AsyncIterator[None]:
                     return
 
 
-async def test_a_sandbox_lives_carries_its_labels_and_is_listed(
+async def test_sandbox_runs_and_is_listed_with_its_labels(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -74,7 +74,7 @@ async def test_a_sandbox_lives_carries_its_labels_and_is_listed(
         assert listed.labels[LABEL_POD_IP] == "10.0.0.7" and listed.labels[LABEL_POD_NAME] == "web"
 
 
-async def test_a_second_sandbox_for_one_pod_is_refused(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
+async def test_second_sandbox_for_one_pod_is_rejected(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         await sandbox(runtime)
         with pytest.raises(RuntimeFailed):
@@ -121,7 +121,7 @@ async def test_a_command_that_does_not_exist_fails_to_start(
             await runtime.start_container(container_id)
 
 
-async def test_a_container_of_a_missing_image_is_refused(
+async def test_container_with_a_missing_image_is_rejected(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -131,7 +131,7 @@ async def test_a_container_of_a_missing_image_is_refused(
         assert await runtime.images.find("localhost/not-here:1") is None
 
 
-async def test_sigterm_that_is_heard_ends_the_process_with_its_own_code(
+async def test_process_that_handles_sigterm_exits_with_its_own_code(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -143,7 +143,7 @@ async def test_sigterm_that_is_heard_ends_the_process_with_its_own_code(
         assert (await runtime.inspect_container(container_id)).exit_code == 5
 
 
-async def test_sigterm_that_is_ignored_becomes_sigkill_after_the_grace(
+async def test_ignored_sigterm_becomes_sigkill_after_the_grace_period(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -155,7 +155,7 @@ async def test_sigterm_that_is_ignored_becomes_sigkill_after_the_grace(
         assert (await runtime.inspect_container(container_id)).exit_code == 137
 
 
-async def test_what_a_running_container_may_use_is_changed_and_its_process_lives_on(
+async def test_limits_are_updated_without_restarting_the_process(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -171,9 +171,7 @@ async def test_what_a_running_container_may_use_is_changed_and_its_process_lives
             await runtime.update_container("0" * 64, ResourceLimits())
 
 
-async def test_stopping_and_removing_what_is_not_there_is_success(
-    open_runtime: OpenRuntime, virtual_clock: VirtualClock
-) -> None:
+async def test_stop_and_remove_are_idempotent(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         container_id = await started(runtime, "exit 0")
         await runtime.stop_container(container_id, grace_seconds=5)
@@ -187,7 +185,7 @@ async def test_stopping_and_removing_what_is_not_there_is_success(
             await runtime.inspect_container(container_id)
 
 
-async def test_removing_a_sandbox_takes_running_containers_along(
+async def test_removing_a_sandbox_removes_its_running_containers(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -224,7 +222,7 @@ async def test_following_logs_ends_with_the_container(open_runtime: OpenRuntime,
         assert await read(runtime, container_id, LogOptions(follow=True)) == b"one\ntwo\n"
 
 
-async def test_exec_gives_input_takes_both_outputs_and_the_exit_code(
+async def test_exec_passes_stdin_and_returns_output_and_exit_code(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -242,7 +240,7 @@ async def test_exec_gives_input_takes_both_outputs_and_the_exit_code(
         assert output == {"stdout": b"typed text\n", "stderr": b"complaint\n"}
 
 
-async def test_exec_of_a_missing_command_tells_127(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
+async def test_exec_of_a_missing_command_exits_with_127(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         container_id = await started(runtime, "while true; do sleep 1; done")
         with trio.fail_after(ANSWER_SECONDS):
@@ -254,7 +252,7 @@ async def test_exec_of_a_missing_command_tells_127(open_runtime: OpenRuntime, vi
         assert b"not found" in output
 
 
-async def test_exec_in_a_container_that_has_ended_fails(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
+async def test_exec_in_an_exited_container_fails(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         container_id = await started(runtime, "sleep 600")
         await runtime.stop_container(container_id, 0)
@@ -275,9 +273,7 @@ async def attached_output(runtime: Runtime, container_id: str, said: bytes, spec
     return output
 
 
-async def test_input_that_is_open_once_ends_with_the_first_client(
-    open_runtime: OpenRuntime, virtual_clock: VirtualClock
-) -> None:
+async def test_stdin_once_closes_after_the_first_client(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         spec = msgspec.structs.replace(shell("cat; echo over"), stdin=True)
         container_id = await runtime.create_container(await sandbox(runtime), spec)
@@ -286,7 +282,7 @@ async def test_input_that_is_open_once_ends_with_the_first_client(
         assert output == b"typed\nover\n"
 
 
-async def test_input_stays_open_for_the_next_client(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
+async def test_stdin_stays_open_for_the_next_client(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         spec = msgspec.structs.replace(shell("cat; echo over"), stdin=True)
         container_id = await runtime.create_container(await sandbox(runtime), spec)
@@ -298,7 +294,7 @@ async def test_input_stays_open_for_the_next_client(open_runtime: OpenRuntime, v
         assert await read(runtime, container_id, LogOptions()) == b"one\ntwo\nthree\nover\n"
 
 
-async def test_attaching_to_what_has_ended_fails(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
+async def test_attach_to_an_exited_container_fails(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         container_id = await started(runtime, "sleep 600")
         await runtime.stop_container(container_id, 0)
@@ -307,7 +303,9 @@ async def test_attaching_to_what_has_ended_fails(open_runtime: OpenRuntime, virt
                 pass
 
 
-async def test_a_pull_from_nowhere_fails_with_a_reason(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
+async def test_pull_from_an_unreachable_registry_fails_with_a_reason(
+    open_runtime: OpenRuntime, virtual_clock: VirtualClock
+) -> None:
     async with open_runtime() as runtime:
         with pytest.raises(ImagePullFailed, match="not-there"):
             await runtime.images.pull("127.0.0.1:1/not-there:1")
@@ -320,7 +318,9 @@ async def test_images_are_listed_by_name(open_runtime: OpenRuntime, virtual_cloc
         assert any(IMAGE in image.names and image.id == listed.id for image in await runtime.images.list())
 
 
-async def test_what_running_containers_use_is_told(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
+async def test_stats_report_the_usage_of_running_containers(
+    open_runtime: OpenRuntime, virtual_clock: VirtualClock
+) -> None:
     async with open_runtime() as runtime:
         assert await runtime.stats.containers() == []
         container_id = await started(runtime, "while true; do sleep 0.1; done")

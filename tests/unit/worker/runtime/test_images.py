@@ -19,7 +19,7 @@ LINES = (
 
 
 @pytest.mark.parametrize("piece_bytes", [1, 7, 10_000])
-def test_layers_and_bytes_are_read_however_the_answer_is_cut(piece_bytes: int) -> None:
+def test_progress_is_parsed_with_any_chunk_size(piece_bytes: int) -> None:
     report = PullReport()
     for start in range(0, len(LINES), piece_bytes):
         report.feed(LINES[start : start + piece_bytes])
@@ -35,7 +35,7 @@ def test_a_layer_that_is_complete_counts_with_all_its_bytes() -> None:
     )
 
 
-def test_the_same_line_again_is_no_news() -> None:
+def test_repeated_line_is_not_progress() -> None:
     report = PullReport()
     assert report.feed(LINES)
     assert not report.feed(LINES[-79:])
@@ -49,14 +49,14 @@ def test_the_same_line_again_is_no_news() -> None:
         (b"<html>", "unexpected response from podman: b'<html>'"),
     ],
 )
-def test_what_went_wrong_is_told_in_podmans_words(answer: bytes, error: str) -> None:
+def test_error_uses_podmans_message(answer: bytes, error: str) -> None:
     report = PullReport()
     report.feed(answer)
     report.finish()
     assert report.error == error
 
 
-def test_trust_is_written_found_back_by_name_and_removed(tmp_path: Path) -> None:
+def test_trust_files_are_written_rediscovered_and_removed(tmp_path: Path) -> None:
     trust = RegistryTrust(authorities={"r.lab:5000": "PEM\n"}, insecure=("plain.lab:5000",))
     assert RegistryFiles(tmp_path).set(trust)
     assert (tmp_path / "certs.d/r.lab:5000/orchestr8.crt").read_text() == "PEM\n"
@@ -67,7 +67,7 @@ def test_trust_is_written_found_back_by_name_and_removed(tmp_path: Path) -> None
     assert [path for path in tmp_path.rglob("*") if path.is_file()] == []
 
 
-def test_an_operators_own_certificate_stays(tmp_path: Path) -> None:
+def test_operators_own_certificate_is_kept(tmp_path: Path) -> None:
     certificate = tmp_path / "certs.d/r.lab/own.crt"
     certificate.parent.mkdir(parents=True)
     certificate.write_text("theirs")

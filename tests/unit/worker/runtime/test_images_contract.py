@@ -14,9 +14,7 @@ OTHER, LOADED = "registry.invalid:5000/team/busybox:2", "by.hand/loaded:1"
 VirtualClock = trio.abc.Clock | None
 
 
-async def test_a_second_name_comes_and_goes_and_the_image_stays(
-    open_runtime: OpenRuntime, virtual_clock: VirtualClock
-) -> None:
+async def test_removing_a_second_tag_keeps_the_image(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
         await runtime.images.tag(IMAGE, *OTHER.rsplit(":", 1))
         first, second = await runtime.images.find(IMAGE), await runtime.images.find(OTHER)
@@ -27,7 +25,7 @@ async def test_a_second_name_comes_and_goes_and_the_image_stays(
         assert await runtime.images.remove(OTHER), "what is not there is no failure"
 
 
-async def test_an_image_from_an_archive_is_here_and_an_image_of_a_container_stays(
+async def test_loaded_image_cannot_be_removed_while_in_use(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -45,7 +43,7 @@ async def test_an_image_from_an_archive_is_here_and_an_image_of_a_container_stay
         assert await runtime.images.find(LOADED) is None
 
 
-async def test_a_pull_that_fails_says_so_and_an_unreachable_registry_is_no_bug(
+async def test_unreachable_registry_raises_image_pull_failed(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     reports: list[PullProgress] = []
@@ -54,7 +52,7 @@ async def test_a_pull_that_fails_says_so_and_an_unreachable_registry_is_no_bug(
             await runtime.images.pull("127.0.0.1:1/not-there:1", on_progress=reports.append)
 
 
-async def test_the_disk_is_known_and_trust_can_be_set_and_taken_back(
+async def test_disk_usage_is_reported_and_trust_can_be_set_and_cleared(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
@@ -65,7 +63,7 @@ async def test_the_disk_is_known_and_trust_can_be_set_and_taken_back(
         await runtime.ping()
 
 
-async def test_the_files_of_an_image_are_there_as_long_as_the_sandbox_and_so_is_the_image(
+async def test_mounted_image_is_kept_until_its_sandbox_is_removed(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:

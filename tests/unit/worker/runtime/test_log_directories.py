@@ -22,7 +22,7 @@ def files(root: Path) -> list[str]:
     return sorted(str(file.relative_to(root)) for file in root.rglob("*.log*"))
 
 
-def test_a_removed_container_takes_its_files_and_no_others(tmp_path: Path) -> None:
+def test_removing_a_container_deletes_only_its_logs(tmp_path: Path) -> None:
     logs = LogDirectories(tmp_path)
     written(logs, "web", "u1", "aa", attempt=1).with_name("1.log.1").touch()
     written(logs, "web", "u1", "bb", attempt=10)
@@ -30,7 +30,7 @@ def test_a_removed_container_takes_its_files_and_no_others(tmp_path: Path) -> No
     assert files(tmp_path) == ["containers/web_shop_main-bb.log", "pods/shop_web_u1/main/10.log"]
 
 
-def test_a_removed_pod_takes_its_folder_and_links_and_those_of_a_kubelet_stay(tmp_path: Path) -> None:
+def test_removing_a_pod_deletes_its_logs_but_not_a_kubelets(tmp_path: Path) -> None:
     logs = LogDirectories(tmp_path)
     written(logs, "web", "u1", "aa")
     written(logs, "db", "u2", "bb")
@@ -41,7 +41,7 @@ def test_a_removed_pod_takes_its_folder_and_links_and_those_of_a_kubelet_stay(tm
     assert sorted(folder.name for folder in (tmp_path / "pods").iterdir()) == ["other_pod_u3", "shop_db_u2"]
 
 
-def test_the_longest_name_of_a_pod_is_cut_to_fit(tmp_path: Path) -> None:
+def test_longest_pod_name_is_truncated_to_fit(tmp_path: Path) -> None:
     logs = LogDirectories(tmp_path)
     written(logs, "n" * 253, "u1", "a" * 64)
     assert logs.pod_uids() == {"u1"}

@@ -31,9 +31,7 @@ def entry(stream: bytes, mark: bytes, text: bytes, stamp: bytes = STAMP) -> byte
 
 
 @given(TEXTS, st.lists(st.integers(0, 400), max_size=6))
-def test_the_output_does_not_depend_on_how_the_file_was_cut(
-    lines: list[tuple[bytes, bytes, bytes]], cuts: list[int]
-) -> None:
+def test_output_does_not_depend_on_chunk_boundaries(lines: list[tuple[bytes, bytes, bytes]], cuts: list[int]) -> None:
     data = b"".join(entry(*line) for line in lines)
     edges = [0, *sorted(cut for cut in cuts if cut < len(data)), len(data)]
     formatter = Formatter(LogOptions())
@@ -41,7 +39,7 @@ def test_the_output_does_not_depend_on_how_the_file_was_cut(
     assert b"".join(pieces) == b"".join(text + (b"\n" if mark == b"F" else b"") for _, mark, text in lines)
 
 
-def test_a_time_stands_once_before_a_line_that_came_in_parts() -> None:
+def test_partial_lines_get_a_single_timestamp() -> None:
     formatter = Formatter(LogOptions(timestamps=True))
     data = entry(b"stdout", b"P", b"one ") + entry(b"stdout", b"F", b"two") + entry(b"stdout", b"F", b"three")
     assert formatter.feed(data) == STAMP + b" one two\n" + STAMP + b" three\n"
@@ -54,7 +52,7 @@ def test_lines_before_since_are_left_out() -> None:
     assert Formatter(LogOptions(since=since)).feed(data) == b"late\n"
 
 
-def test_what_is_no_entry_is_passed_over() -> None:
+def test_malformed_entries_are_skipped() -> None:
     assert Formatter(LogOptions()).feed(b"garbage\n\n" + entry(b"stdout", b"F", b"good")) == b"good\n"
 
 
@@ -67,7 +65,7 @@ async def collect(path: Path, options: LogOptions) -> bytes:
 
 
 @pytest.mark.parametrize("wanted", [0, 1, 2, 3, 4, 1000, 4999, 5000, 5001, 9000])
-async def test_the_tail_is_the_last_lines_however_long_the_file(wanted: int, tmp_path: Path) -> None:
+async def test_tail_returns_the_last_lines_of_a_long_file(wanted: int, tmp_path: Path) -> None:
     lines = [b"line %d " % number + b"x" * (number % 50) for number in range(5000)]
     log = tmp_path / "ctr.log"
     log.write_bytes(b"".join(entry(b"stdout", b"P", b"a ") + entry(b"stdout", b"F", line) for line in lines))
@@ -76,7 +74,7 @@ async def test_the_tail_is_the_last_lines_however_long_the_file(wanted: int, tmp
     assert await collect(log, LogOptions(tail_lines=wanted)) == b"".join(expected)
 
 
-async def test_following_goes_on_in_the_fresh_file_after_the_size_limit(tmp_path: Path) -> None:
+async def test_follow_continues_in_the_new_file_after_the_size_limit(tmp_path: Path) -> None:
     log, ended = tmp_path / "ctr.log", trio.Event()
     log.write_bytes(entry(b"stdout", b"F", b"old"))
     received = b""
@@ -92,7 +90,7 @@ async def test_following_goes_on_in_the_fresh_file_after_the_size_limit(tmp_path
     assert received == b"old\nnew\n"
 
 
-async def test_a_file_that_is_not_there_yet_is_empty(tmp_path: Path) -> None:
+async def test_missing_file_reads_as_empty(tmp_path: Path) -> None:
     assert await collect(tmp_path / "none.log", LogOptions()) == b""
 
 
@@ -112,7 +110,7 @@ def numbers(*wanted: int) -> bytes:
     return b"".join(b"line %d\n" % number for number in wanted)
 
 
-async def test_files_that_were_put_aside_are_read_in_order_and_the_oldest_go(tmp_path: Path) -> None:
+async def test_rotated_files_are_read_in_order_and_the_oldest_are_deleted(tmp_path: Path) -> None:
     log = tmp_path / "ctr.log"
     for number in range(8):
         put(tmp_path, number)
@@ -129,7 +127,7 @@ async def test_files_that_were_put_aside_are_read_in_order_and_the_oldest_go(tmp
     assert (tmp_path / "ctr.log.held").samefile(log), "what is held takes no room of its own"
 
 
-async def test_a_file_that_was_let_go_but_not_put_aside_yet_is_read_too(tmp_path: Path) -> None:
+async def test_replaced_file_is_read_before_it_is_rotated(tmp_path: Path) -> None:
     for number in range(3):
         put(tmp_path, number)
         rotate_log(tmp_path / "ctr.log", 10)
@@ -138,7 +136,7 @@ async def test_a_file_that_was_let_go_but_not_put_aside_yet_is_read_too(tmp_path
 
 
 @pytest.mark.parametrize("wanted", [0, 1, 2, 3, 5, 9])
-async def test_the_tail_reaches_into_files_that_were_put_aside(tmp_path: Path, wanted: int) -> None:
+async def test_tail_reaches_into_rotated_files(tmp_path: Path, wanted: int) -> None:
     for number in range(5):
         put(tmp_path, number)
         rotate_log(tmp_path / "ctr.log", 10)
@@ -157,7 +155,7 @@ async def test_files_older_than_since_are_not_opened(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("looks", [1, 2, 3])
-async def test_a_follower_misses_nothing_over_rotations(tmp_path: Path, looks: int) -> None:
+async def test_follower_misses_nothing_across_rotations(tmp_path: Path, looks: int) -> None:
     """conmon fills ``looks`` files between two reads of the follower, and each file is rotated in time."""
     log, ended = tmp_path / "ctr.log", trio.Event()
     put(tmp_path, 0)
@@ -177,7 +175,7 @@ async def test_a_follower_misses_nothing_over_rotations(tmp_path: Path, looks: i
     assert received == numbers(*range(number + 1))
 
 
-async def test_a_follower_whose_file_was_never_put_aside_repeats_nothing(tmp_path: Path) -> None:
+async def test_follower_repeats_nothing_if_its_file_was_never_rotated(tmp_path: Path) -> None:
     """conmon replaces the follower's file before the worker has linked it."""
     log, ended = tmp_path / "ctr.log", trio.Event()
     put(tmp_path, 0, at=1)
@@ -196,7 +194,7 @@ async def test_a_follower_whose_file_was_never_put_aside_repeats_nothing(tmp_pat
     assert received == numbers(0, 1, 2, 3)
 
 
-async def test_a_follower_whose_file_was_thrown_away_goes_on_with_the_oldest_there_is(tmp_path: Path) -> None:
+async def test_follower_resumes_at_the_oldest_file_if_its_own_was_deleted(tmp_path: Path) -> None:
     log, ended = tmp_path / "ctr.log", trio.Event()
     put(tmp_path, 0)
     rotate_log(log, 3)
@@ -213,7 +211,7 @@ async def test_a_follower_whose_file_was_thrown_away_goes_on_with_the_oldest_the
     assert received == numbers(0, 6, 7, 8)
 
 
-async def test_what_comes_after_the_start_is_not_waited_for(tmp_path: Path) -> None:
+async def test_read_without_follow_ignores_later_output(tmp_path: Path) -> None:
     log = tmp_path / "ctr.log"
     put(tmp_path, 0)
     received = b""
@@ -225,7 +223,7 @@ async def test_what_comes_after_the_start_is_not_waited_for(tmp_path: Path) -> N
     assert received == numbers(0)
 
 
-async def test_of_many_logs_only_those_are_put_aside_that_conmon_has_replaced(tmp_path: Path) -> None:
+async def test_only_logs_that_conmon_replaced_are_rotated(tmp_path: Path) -> None:
     full, quiet, missing = (tmp_path / name for name in ("full", "quiet", "missing"))
     logs = [str(full), str(quiet), str(missing)]
     full.write_text("old")

@@ -13,7 +13,7 @@ from orchestr8.worker.runtime.client import PodmanClient
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
 
 
-async def test_a_container_that_is_removed_while_it_is_inspected_has_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_container_removed_during_inspection_counts_as_exited(monkeypatch: pytest.MonkeyPatch) -> None:
     async def call(*arguments: object) -> NoReturn:
         raise RuntimeFailed("container c1 does not exist in database: no such container")
 
@@ -25,9 +25,7 @@ async def test_a_container_that_is_removed_while_it_is_inspected_has_ended(monke
             await containers.inspect("c1")
 
 
-async def test_an_exit_code_that_podman_learns_late_is_waited_for(
-    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
-) -> None:
+async def test_inspect_waits_for_a_late_exit_code(monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock) -> None:
     known_at = trio.current_time() + 40
 
     async def report(self: PodmanContainers, container_id: str) -> dict[str, object]:

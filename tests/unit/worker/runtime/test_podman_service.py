@@ -29,7 +29,7 @@ while True:
 """
 
 
-async def test_a_foreign_socket_that_does_not_answer_is_left_where_it_is_and_holds_nobody_up(
+async def test_unresponsive_foreign_socket_is_kept_and_does_not_block_startup(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     socket_path = tmp_path / "podman.sock"
@@ -40,7 +40,7 @@ async def test_a_foreign_socket_that_does_not_answer_is_left_where_it_is_and_hol
 
 
 @pytest.mark.parametrize("program", ["false", "no-such-program"])
-async def test_a_podman_that_cannot_run_leaves_a_runtime_whose_calls_fail(
+async def test_runtime_is_unavailable_if_podman_cannot_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str
 ) -> None:
     monkeypatch.setattr(podman_service, "service_command", lambda _path, *, systemd: [program])
@@ -49,7 +49,7 @@ async def test_a_podman_that_cannot_run_leaves_a_runtime_whose_calls_fail(
             await runtime.ping()
 
 
-async def test_the_service_of_a_killed_worker_is_used_and_replaced_when_it_ends(
+async def test_killed_workers_service_is_reused_and_replaced_on_exit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     socket_path = str(tmp_path / "podman.sock")

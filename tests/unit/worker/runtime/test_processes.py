@@ -24,7 +24,7 @@ def process(monkeypatch: pytest.MonkeyPatch) -> Iterator[subprocess.Popen[bytes]
         started.kill()
 
 
-async def test_an_end_is_told_once(process: subprocess.Popen[bytes]) -> None:
+async def test_exit_is_reported_once(process: subprocess.Popen[bytes]) -> None:
     ends: list[tuple[str, str]] = []
     async with trio.open_nursery() as nursery:
         watched = ProcessWatcher(nursery, lambda *end: ends.append(end))
@@ -35,7 +35,7 @@ async def test_an_end_is_told_once(process: subprocess.Popen[bytes]) -> None:
     assert ends == [("c", "exited")] and not watched.process_alive("c")
 
 
-async def test_a_container_may_be_forgotten_before_its_watch_has_begun(process: subprocess.Popen[bytes]) -> None:
+async def test_container_can_be_forgotten_before_its_watch_starts(process: subprocess.Popen[bytes]) -> None:
     ends: list[tuple[str, str]] = []
     async with trio.open_nursery() as nursery:
         watched = ProcessWatcher(nursery, lambda *end: ends.append(end))
@@ -44,7 +44,7 @@ async def test_a_container_may_be_forgotten_before_its_watch_has_begun(process: 
     assert not ends
 
 
-def test_a_monitor_that_misses_the_first_signal_is_ended_all_the_same(monkeypatch) -> None:
+def test_monitor_that_misses_the_first_signal_is_still_terminated(monkeypatch) -> None:
     monkeypatch.setattr(processes, "_MONITOR_SECONDS", 60)
     script = """
 import os, signal

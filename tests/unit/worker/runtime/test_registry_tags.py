@@ -71,7 +71,7 @@ def _digest(registry, tag="1", login=LOGIN, insecure=True):
 
 
 @pytest.mark.parametrize("login", [LOGIN, PullCredentials(identity_token="kept")])
-def test_a_login_is_changed_for_a_token(registry, login):
+def test_credentials_are_exchanged_for_a_token(registry, login):
     assert _digest(registry, login=login) == DIGEST
 
 
@@ -84,12 +84,12 @@ def test_a_login_is_changed_for_a_token(registry, login):
         ({"insecure": False}, "cannot query"),
     ],
 )
-def test_what_goes_wrong_is_named(registry, how, words):
+def test_error_names_the_cause(registry, how, words):
     with pytest.raises(ImagePullFailed, match=words):
         _digest(registry, **how)
 
 
-def test_a_token_comes_from_the_web_only(registry, tmp_path):
+def test_file_url_is_rejected_as_token_realm(registry, tmp_path):
     registry.realm = (tmp_path / "token").as_uri()
     with pytest.raises(ImagePullFailed, match="without TLS"):
         _digest(registry)

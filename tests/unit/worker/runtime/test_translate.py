@@ -53,7 +53,7 @@ def inspected(status: str, *, started: str = START, finished: str = NEVER, code:
         ("monitor killed, process alive", inspected("running"), True, False, ContainerPhase.RUNNING, None),
     ],
 )
-def test_the_phase_is_what_really_is(
+def test_phase_reflects_the_actual_process_state(
     what: str, inspection: Any, alive: bool, keeper: bool, phase: ContainerPhase, code: int | None
 ) -> None:
     state = translate.container_state(inspection, alive=alive, monitor_alive=keeper, oom_kills=0)
@@ -70,9 +70,7 @@ def test_the_phase_is_what_really_is(
         (3, True, 1, False),  # a child ran out of memory, and the main process kept running
     ],
 )
-def test_out_of_memory_is_the_verdict_only_when_the_main_process_died_of_it(
-    code: int, flag: bool, kills: int, verdict: bool
-) -> None:
+def test_oom_killed_only_if_the_main_process_was_killed(code: int, flag: bool, kills: int, verdict: bool) -> None:
     inspection = inspected("exited", finished=END, code=code, oom=flag)
     state = translate.container_state(inspection, alive=False, monitor_alive=False, oom_kills=kills)
     assert state.oom_killed is verdict
@@ -87,7 +85,7 @@ def test_out_of_memory_is_the_verdict_only_when_the_main_process_died_of_it(
         (1, 16 << 20, False, False),
     ],
 )
-def test_a_kill_that_nobody_sent_is_the_kernels_where_its_counter_could_not_be_read(
+def test_unexplained_kill_counts_as_oom_if_the_counter_is_unreadable(
     code: int, limit_bytes: int, killed: bool, verdict: bool
 ) -> None:
     inspection = {**inspected("exited", finished=END, code=code), "HostConfig": {"Memory": limit_bytes}}
@@ -95,7 +93,7 @@ def test_a_kill_that_nobody_sent_is_the_kernels_where_its_counter_could_not_be_r
     assert state.oom_killed is verdict
 
 
-def test_a_lost_monitor_is_told_while_the_process_lives_and_after() -> None:
+def test_lost_monitor_is_reported_before_and_after_exit() -> None:
     living = translate.container_state(inspected("running"), alive=True, monitor_alive=False, oom_kills=0)
     dead = translate.container_state(inspected("running"), alive=False, monitor_alive=False, oom_kills=0)
     assert living.monitor_lost and dead.monitor_lost and dead.exit_code == EXIT_CODE_UNKNOWN
@@ -115,11 +113,11 @@ def test_a_lost_monitor_is_told_while_the_process_lives_and_after() -> None:
         ("", None),
     ],
 )
-def test_gos_times_are_read(text: str, moment: dt.datetime | None) -> None:
+def test_go_timestamps_are_parsed(text: str, moment: dt.datetime | None) -> None:
     assert translate.parse_time(text) == moment
 
 
-def test_a_container_is_asked_for_with_its_limits() -> None:
+def test_container_request_includes_its_limits() -> None:
     sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
     spec = ContainerSpec(
         name="main",
@@ -168,7 +166,7 @@ def test_variables_of_podman_are_unset_but_not_those_of_the_image(fields, unset)
         pytest.param(("c",), ("a",), marks=pytest.mark.conformance("Containers, with command and arguments")),
     ],
 )
-def test_command_and_arguments_take_the_place_of_the_images(command: tuple[str, ...], args: tuple[str, ...]) -> None:
+def test_command_and_arguments_override_those_of_the_image(command: tuple[str, ...], args: tuple[str, ...]) -> None:
     """Podman takes unset values from the image, but drops the image's arguments if the command is set."""
     sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
     spec = ContainerSpec(name="main", attempt=0, image="i", command=command, args=args)
@@ -176,7 +174,7 @@ def test_command_and_arguments_take_the_place_of_the_images(command: tuple[str, 
     assert (body.get("entrypoint", []), body.get("command", [])) == (list(command), list(args))
 
 
-def test_only_the_first_process_of_a_sandbox_goes_without_a_filter_and_only_on_podman_4() -> None:
+def test_only_the_infra_process_on_podman_4_runs_without_seccomp() -> None:
     spec = SandboxSpec(pod_uid="u", namespace="n", name="p", hostname="h")
     assert "security_opt" in translate.sandbox_body(spec, "infra", "4.3.1")
     assert "security_opt" not in translate.sandbox_body(spec, "infra", "5.4.2")
@@ -184,7 +182,7 @@ def test_only_the_first_process_of_a_sandbox_goes_without_a_filter_and_only_on_p
     assert "security_opt" not in translate.container_body(sandbox, ContainerSpec(name="c", attempt=0, image="i"), FREE)
 
 
-def test_a_sandbox_with_users_of_its_own_names_them_and_its_volumes_are_mapped() -> None:
+def test_user_namespace_sets_id_mappings_and_idmapped_mounts() -> None:
     spec = SandboxSpec(pod_uid="u", namespace="n", name="p", hostname="h", first_user_id=1 << 30)
     ids = [{"container_id": 0, "host_id": 1 << 30, "size": 65_536}]
     body = translate.sandbox_body(spec, "infra", "5.4.2")
@@ -195,7 +193,7 @@ def test_a_sandbox_with_users_of_its_own_names_them_and_its_volumes_are_mapped()
     assert ["idmap" in mount["options"] for mount in made["mounts"]] == [True, False]
 
 
-def test_labels_make_a_container_ours() -> None:
+def test_our_containers_are_recognised_by_label() -> None:
     assert translate.is_ours({"Labels": {LABEL_POD_UID: "u"}})
     assert not translate.is_ours({"Labels": None}) and not translate.is_ours({"Labels": {"app": "web"}})
 
@@ -204,7 +202,7 @@ def test_labels_make_a_container_ours() -> None:
     st.lists(st.tuples(st.sampled_from([1, 2]), st.binary(max_size=30)), max_size=10),
     st.lists(st.integers(0, 300), max_size=6),
 )
-def test_frames_are_taken_apart_however_they_arrive(frames: list[tuple[int, bytes]], cuts: list[int]) -> None:
+def test_frames_are_demultiplexed_across_any_chunk_boundaries(frames: list[tuple[int, bytes]], cuts: list[int]) -> None:
     data = b"".join(bytes([channel, 0, 0, 0]) + len(text).to_bytes(4, "big") + text for channel, text in frames)
     edges = [0, *sorted(cut for cut in cuts if cut < len(data)), len(data)]
     reader, output = OutputFrames(), {"stdout": b"", "stderr": b""}

@@ -41,7 +41,7 @@ def stored(api: Api) -> ClusterSettings:
     return cluster_settings
 
 
-async def test_every_field_is_shown_with_the_value_that_holds(there: Api) -> None:
+async def test_every_field_shows_its_effective_value(there: Api) -> None:
     shown = (await there.made("GET", ONE))["spec"]
     assert shown == defaults() == (await there.made("GET", SETTINGS))["items"][0]["spec"]
     nodes = shown["nodes"]
@@ -61,7 +61,7 @@ async def test_kubectl_edits_a_default(there: Api, tmp_path: Path) -> None:
     assert stored(there).spec.security.defaults == "hardened"
 
 
-async def test_unknown_defaults_and_capabilities_are_refused_with_the_known_ones(there: Api) -> None:
+async def test_unknown_defaults_and_capabilities_are_rejected_with_valid_values(there: Api) -> None:
     change = {"spec": {"security": {"defaults": "strict", "droppedCapabilities": ["KILL", "SYS_ADMIN"]}}}
     answer = await there.call("PATCH", ONE, change, content_type=MERGE)
     fields = [cause["field"] for cause in answer.value["details"]["causes"]]
@@ -69,7 +69,7 @@ async def test_unknown_defaults_and_capabilities_are_refused_with_the_known_ones
     assert "hardened" in answer.value["message"] and "NET_RAW" in answer.value["message"]
 
 
-async def test_stored_is_only_what_somebody_changed(there: Api) -> None:
+async def test_only_non_default_values_are_stored(there: Api) -> None:
     change = {"spec": {"nodes": {"containerLogMaxFiles": 99, "evictionHard": {"pid.available": "7"}}}}
     shown = await there.made("PATCH", ONE, change, content_type=MERGE)
     assert shown["spec"]["nodes"]["evictionHard"]["memory.available"] == "100Mi"
@@ -81,14 +81,14 @@ async def test_stored_is_only_what_somebody_changed(there: Api) -> None:
     assert (await there.made("GET", ONE))["status"]["network"]["mode"] == "direct"
 
 
-async def test_a_period_that_is_shorter_for_disks_unless_set_is_kept_when_it_is_set(there: Api) -> None:
+async def test_explicit_pressure_transition_period_is_stored(there: Api) -> None:
     assert "evictionPressureTransitionPeriod" not in (await there.made("GET", ONE))["spec"]["nodes"]
     change = {"spec": {"nodes": {"evictionPressureTransitionPeriod": "5m"}}}
     await there.made("PATCH", ONE, change, content_type=MERGE)
     assert stored(there).spec.nodes.eviction_pressure_transition_period == "5m"
 
 
-async def test_a_field_is_changed_by_its_place_and_a_wrong_value_is_named(there: Api) -> None:
+async def test_json_patch_sets_a_field_and_invalid_values_are_reported(there: Api) -> None:
     change: Any = [{"op": "add", "path": "/spec/network/mtu", "value": 1400}]
     assert (await there.made("PATCH", ONE, change, content_type="application/json-patch+json"))["spec"]["network"][
         "mtu"
@@ -98,7 +98,7 @@ async def test_a_field_is_changed_by_its_place_and_a_wrong_value_is_named(there:
     assert answer.status == 422 and "spec.network.mtu" in answer.value["message"]
 
 
-async def test_who_deletes_the_settings_has_the_defaults_but_for_what_is_for_good(there: Api) -> None:
+async def test_delete_resets_settings_except_immutable_fields(there: Api) -> None:
     ranges = {"podCIDRv6": "fd00:70::/48", "serviceCIDRv6": "fd00:96::/112"}
     wanted = {"network": {**ranges, "mtu": 1400}, "nodes": {"podPidsLimit": 99}}
     before = await there.made("PATCH", ONE, {"spec": wanted}, content_type=MERGE)
@@ -110,7 +110,7 @@ async def test_who_deletes_the_settings_has_the_defaults_but_for_what_is_for_goo
     assert after["status"]["network"]["mode"] == "direct"
 
 
-async def test_settings_are_made_where_nobody_has_set_any(there: Api) -> None:
+async def test_create_succeeds_only_while_settings_are_unmodified(there: Api) -> None:
     body = {"metadata": {"name": "cluster"}, "spec": {"nodes": {"podPidsLimit": 99}}}
     assert (await there.call("POST", SETTINGS, body)).status == 201
     assert stored(there).spec.nodes.pod_pids_limit == 99
@@ -118,7 +118,7 @@ async def test_settings_are_made_where_nobody_has_set_any(there: Api) -> None:
     assert (await there.call("POST", SETTINGS, {"metadata": {"name": "mine"}})).status == 422
 
 
-async def test_an_applied_default_is_meant(there: Api) -> None:
+async def test_server_side_apply_can_restore_a_default(there: Api) -> None:
     await there.made("PATCH", ONE, {"spec": {"nodes": {"containerLogMaxFiles": 99}}}, content_type=MERGE)
     config = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
     config["spec"] = {"nodes": {"containerLogMaxFiles": 10}}  # type: ignore[assignment]
@@ -127,7 +127,7 @@ async def test_an_applied_default_is_meant(there: Api) -> None:
     assert applied["spec"]["nodes"]["containerLogMaxFiles"] == 10
 
 
-def test_nothing_is_lost_on_the_way_to_clients_and_back() -> None:
+def test_adding_and_removing_defaults_round_trips() -> None:
     spec = {
         "registries": [{"prefix": "a"}],
         "ingress": {"acme": {"email": "a@b.c"}},

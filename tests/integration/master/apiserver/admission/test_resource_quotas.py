@@ -34,7 +34,7 @@ def used(api: Api) -> dict[str, str]:
     return stored_quota.status.used
 
 
-async def test_a_write_takes_its_share_with_it_and_one_too_many_is_refused(api: Api) -> None:
+async def test_create_charges_the_quota_atomically_and_excess_is_rejected(api: Api) -> None:
     await api.made("POST", QUOTAS, quota(pods="1"))
     proposals = api.store.proposals
     await api.made("POST", PODS, pod("a"))
@@ -48,7 +48,7 @@ async def test_a_write_takes_its_share_with_it_and_one_too_many_is_refused(api: 
     assert (await api.call("POST", PODS.replace("default", "other"), pod("b"))).status == 201
 
 
-async def test_a_change_that_takes_more_is_refused_as_well(api: Api) -> None:
+async def test_update_that_exceeds_the_quota_is_rejected(api: Api) -> None:
     await api.made("POST", QUOTAS, quota(services_nodeports="0"))
     await api.made("POST", SERVICES, service())
     how = {"content_type": "application/merge-patch+json"}
@@ -73,9 +73,7 @@ async def test_a_change_that_takes_more_is_refused_as_well(api: Api) -> None:
         param("services", "Service", marks=conformance("ResourceQuota, object count quota, service")),
     ],
 )
-async def test_use_is_told_from_the_beginning_and_follows_what_comes_and_goes(
-    api: Api, counted: str, kind: str
-) -> None:
+async def test_usage_starts_at_zero_and_tracks_creation_and_deletion(api: Api, counted: str, kind: str) -> None:
     await api.made("POST", QUOTAS, quota(**{counted: "5"}))
     control(api, resource_quotas)
     (name,) = used(api)
@@ -88,7 +86,7 @@ async def test_use_is_told_from_the_beginning_and_follows_what_comes_and_goes(
 
 
 @pytest.mark.conformance("ResourceQuota, object count quota, pod", "ResourceQuota, object count quota, resourcequotas")
-async def test_what_pods_request_is_taken_and_given_back(api: Api) -> None:
+async def test_pod_requests_are_charged_and_released(api: Api) -> None:
     hard = {"cpu": "1", "memory": "500Mi", "ephemeral-storage": "50Gi", "requests.example.com/dongle": "3"}
     body = quota()
     body["spec"]["hard"] = hard | {"resourcequotas": "2", "pods": "5"}
@@ -113,7 +111,7 @@ async def test_what_pods_request_is_taken_and_given_back(api: Api) -> None:
     assert used(api) == nothing
 
 
-async def test_writes_at_several_masters_at_once_take_exactly_what_there_is(api: Api) -> None:
+async def test_concurrent_writes_on_several_masters_fill_the_quota_exactly(api: Api) -> None:
     await api.made("POST", QUOTAS, quota(count__configmaps="7"))
     masters = [ApiHandler(api.deps) for _ in range(3)]
     codes: list[int] = []
@@ -133,7 +131,7 @@ async def test_writes_at_several_masters_at_once_take_exactly_what_there_is(api:
     assert used(api) == {"count/configmaps": "7"}
 
 
-async def test_kubectl_shows_what_is_bounded(api: Api, tmp_path: Path) -> None:
+async def test_kubectl_shows_quotas_and_limit_ranges(api: Api, tmp_path: Path) -> None:
     await api.made("POST", QUOTAS, quota(pods="5", limits_cpu="2", count__configmaps="3"))
     await api.made("POST", CONFIG_MAPS, config_map())
     bounds = """{apiVersion: v1, kind: LimitRange, metadata: {name: bounds}, spec: {limits: [
@@ -154,7 +152,7 @@ async def test_kubectl_shows_what_is_bounded(api: Api, tmp_path: Path) -> None:
         assert "Container cpu 100m 1 1 1 4" in output
 
 
-async def test_objects_of_custom_kinds_are_counted_by_their_definitions_name(api: Api) -> None:
+async def test_custom_resources_are_counted_by_crd_name(api: Api) -> None:
     await crontabs.define(api)
     await api.made("POST", crontabs.CRONTABS, crontabs.crontab("a"))
     await api.made("POST", QUOTAS, quota(count__crontabs_stable_example_com="2"))

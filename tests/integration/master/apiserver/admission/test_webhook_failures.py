@@ -146,7 +146,7 @@ def webhooks(kubernetes_server: Server) -> Iterator[Webhooks]:
 
 
 @pytest.mark.parametrize("name", CASES)
-async def test_a_webhook_is_asked_and_its_failure_is_told_as_by_kubernetes(
+async def test_webhook_requests_and_errors_match_kubernetes(
     api: Api, kubernetes_server: Server, webhooks: Webhooks, name: str
 ) -> None:
     theirs, asked = _their_refusal(kubernetes_server, name), webhooks.asked.pop(name, None)

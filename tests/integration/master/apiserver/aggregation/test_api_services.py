@@ -22,7 +22,7 @@ async def names(api: Api) -> set[str]:
     return {item["metadata"]["name"] for item in (await api.made("GET", SERVICES))["items"]}
 
 
-async def test_what_the_cluster_serves_is_listed_while_it_is_served(api: Api) -> None:
+async def test_local_api_services_track_the_served_groups(api: Api) -> None:
     await define(api)
     listed = await names(api)
     assert {"v1.", "v1.apps", f"v1.{GROUP}"} <= listed and "v1beta1.metrics.k8s.io" not in listed
@@ -33,14 +33,14 @@ async def test_what_the_cluster_serves_is_listed_while_it_is_served(api: Api) ->
     assert await names(api) == listed - {f"v1.{GROUP}"}
 
 
-async def test_a_built_in_group_cannot_be_given_away(api: Api) -> None:
+async def test_built_in_group_cannot_be_delegated(api: Api) -> None:
     await api.made("POST", SERVICES, api_service("apps"))
     assert (await api.made("GET", "/apis/apps/v1/deployments"))["kind"] == "DeploymentList"
     await names(api)
     assert "service" not in (await api.made("GET", f"{SERVICES}/v1.apps"))["spec"]
 
 
-async def test_an_api_service_has_a_status_of_its_own(api: Api) -> None:
+async def test_api_service_has_a_status_subresource(api: Api) -> None:
     made, path = await api.made("POST", SERVICES, api_service()), f"{SERVICES}/v1.a.example"
     status = {"conditions": [{"type": "Available", "status": "False", "reason": "Resting"}]}
     assert (await api.made("PUT", path, {**made, "status": status}))["status"] == {}
@@ -64,7 +64,7 @@ async def test_an_api_service_has_a_status_of_its_own(api: Api) -> None:
         api_service(service=None, insecureSkipTLSVerify=True, caBundle="YQ=="),
     ],
 )
-async def test_it_is_accepted_or_refused_as_by_kubernetes(api: Api, kubernetes_server: Server, body: Any) -> None:
+async def test_validation_matches_kubernetes(api: Api, kubernetes_server: Server, body: Any) -> None:
     ours = (await api.call("POST", f"{SERVICES}?dryRun=All", body)).value
     try:
         theirs = kubernetes_server.api().request("POST", f"{SERVICES}?dryRun=All", body, timeout_seconds=30)

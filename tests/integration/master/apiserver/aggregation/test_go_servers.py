@@ -101,7 +101,7 @@ def extension(tmp_path: Path) -> Iterator[Server]:
 
 @pytest.mark.conformance("aggregator-supports-the-sample-apiserver")
 @pytest.mark.program("kube-apiserver", "ran its main job", "as an aggregated API server behind our API, without nodes")
-async def test_kubectl_uses_the_kinds_of_another_server(api: Api, extension: Server, tmp_path: Path) -> None:
+async def test_kubectl_uses_resources_of_an_aggregated_server(api: Api, extension: Server, tmp_path: Path) -> None:
     behind_service(api, int(extension.url.rpartition(":")[2]))
     bundle = base64.b64encode(AUTHORITY.certificate_pem).decode()
     async with leading(api), kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:
@@ -122,7 +122,7 @@ async def test_kubectl_uses_the_kinds_of_another_server(api: Api, extension: Ser
         await ExtensionClient(api.deps).get(f"v1.{GROUP}", f"/apis/{GROUP}/v1/crontabs", who)
 
 
-async def test_a_server_that_delegates_learns_the_front_proxy_and_the_rights_from_us(api: Api, tmp_path: Path) -> None:
+async def test_delegating_server_uses_our_front_proxy_ca_and_authorization(api: Api, tmp_path: Path) -> None:
     published(api)
     port = free_port()
     behind_service(api, port)
@@ -155,7 +155,7 @@ async def test_a_server_that_delegates_learns_the_front_proxy_and_the_rights_fro
         nursery.cancel_scope.cancel()
 
 
-def test_every_master_derives_the_same_front_proxy_and_it_is_not_the_clusters_ca() -> None:
+def test_front_proxy_ca_is_deterministic_and_differs_from_the_cluster_ca() -> None:
     identity = front_proxy.identity(AUTHORITY)
     assert identity == front_proxy.identity(ca.load(AUTHORITY.certificate_pem, AUTHORITY.key_pem))
     other = front_proxy.identity(ca.create(dt.datetime.now(dt.UTC)))

@@ -126,7 +126,7 @@ async def _ready(client: Client) -> None:
             await trio.sleep(0.05)
 
 
-async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhile(master: Path) -> None:
+async def test_flooding_client_gets_429_while_others_are_served(master: Path) -> None:
     alice, mallory = Client(master, "alice"), Client(master, "mallory")
     await _ready(alice)
     status_counts: Counter[int] = Counter()

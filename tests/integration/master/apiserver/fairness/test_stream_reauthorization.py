@@ -71,7 +71,7 @@ async def opened(api: Api, nursery: trio.Nursery, what: tuple[str, str, dict[str
 
 
 @pytest.mark.parametrize("what", [WATCH, EXEC, FORWARD, LOG], ids=["watch", "exec", "port-forward", "log"])
-async def test_it_ends_within_30_seconds_of_the_loss_of_the_right(
+async def test_stream_closes_within_30_seconds_of_losing_permission(
     api: Api, what: tuple[str, str, dict[str, str]], autojump_clock: MockClock
 ) -> None:
     async with trio.open_nursery() as nursery:
@@ -90,7 +90,7 @@ async def test_it_ends_within_30_seconds_of_the_loss_of_the_right(
         nursery.cancel_scope.cancel()
 
 
-async def test_it_ends_with_the_account_but_not_with_the_hour_of_its_token(api: Api, autojump_clock: MockClock) -> None:
+async def test_stream_survives_token_expiry_but_not_account_deletion(api: Api, autojump_clock: MockClock) -> None:
     account = ServiceAccount(metadata=ObjectMeta(name="web", namespace="default", uid="a"))
     api.store.put(account)
     whose = bearer_tokens.ServiceAccountToken("default", bearer_tokens.TokenObject("web", "a"))
@@ -119,7 +119,7 @@ async def test_it_ends_with_the_account_but_not_with_the_hour_of_its_token(api: 
         nursery.cancel_scope.cancel()
 
 
-async def test_kubectl_tells_why_a_command_was_cut_off(
+async def test_kubectl_shows_why_an_exec_was_terminated(
     api: Api, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Node(FakeWorker):

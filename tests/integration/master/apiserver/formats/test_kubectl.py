@@ -83,7 +83,7 @@ async def kubectl(recorder: Recorder, folder: Path) -> AsyncIterator[Callable[[s
         nursery.cancel_scope.cancel()
 
 
-async def test_create(tmp_path: Path) -> None:
+async def test_kubectl_create_protobuf_matches_its_json_output(tmp_path: Path) -> None:
     recorder = Recorder()
     async with kubectl(recorder, tmp_path) as run:
         for command in CREATED:
@@ -93,7 +93,7 @@ async def test_create(tmp_path: Path) -> None:
             assert recorder.sent.pop() == protobuf.decode(packed(printed)), command
 
 
-async def test_a_token_is_asked_for(tmp_path: Path) -> None:
+async def test_kubectl_create_token_request_is_decoded(tmp_path: Path) -> None:
     recorder = Recorder()
     async with kubectl(recorder, tmp_path) as run:
         bound = "--bound-object-kind=Pod --bound-object-name=p --bound-object-uid=u"

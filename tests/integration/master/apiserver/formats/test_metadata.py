@@ -99,7 +99,7 @@ def read_events(media_type: str, body: bytes) -> list[dict]:
         (f"{MAPS}?{CHOSEN}", "PartialObjectMetadataList", "v1"),
     ],
 )
-async def test_gets_and_lists_answer_as_kubernetes(same: Api, theirs, media_type, path, kind, version) -> None:
+async def test_get_and_list_responses_match_kubernetes(same: Api, theirs, media_type, path, kind, version) -> None:
     status, content_type, body = theirs(path, accept(media_type, kind, version))
     ours = await same.call("GET", path, accept=accept(media_type, kind, version))
     read = json.loads if media_type == JSON else read_protobuf
@@ -109,7 +109,7 @@ async def test_gets_and_lists_answer_as_kubernetes(same: Api, theirs, media_type
 
 
 @pytest.mark.parametrize("media_type", [JSON, PROTOBUF])
-async def test_a_watch_answers_as_kubernetes(same: Api, theirs, media_type) -> None:
+async def test_watch_response_matches_kubernetes(same: Api, theirs, media_type) -> None:
     _, content_type, body = theirs(WATCH, accept(media_type))
     ours = await same.call("GET", WATCH, accept=accept(media_type))
     events = read_events(media_type, ours.body)
@@ -121,13 +121,13 @@ async def test_a_watch_answers_as_kubernetes(same: Api, theirs, media_type) -> N
 @pytest.mark.parametrize(
     ("path", "kind"), [(f"{MAPS}/metadata-alone", "PartialObjectMetadataList"), (MAPS, "PartialObjectMetadata")]
 )
-async def test_a_list_and_an_object_are_not_given_for_each_other(same: Api, theirs, path, kind) -> None:
+async def test_mismatched_list_or_object_form_gets_406(same: Api, theirs, path, kind) -> None:
     assert (
         (await same.call("GET", path, accept=accept(JSON, kind))).status == theirs(path, accept(JSON, kind))[0] == 406
     )
 
 
-async def test_who_accepts_both_gets_json_also_for_a_write(api: Api) -> None:
+async def test_json_is_preferred_when_both_formats_are_accepted(api: Api) -> None:
     both = f"{accept(PROTOBUF)},{accept(JSON)},{JSON}"
     created = await api.call("POST", MAPS, {"metadata": {"name": "a"}, "data": {"k": "v"}}, accept=both)
     assert (created.status, created.content_type) == (201, JSON)
@@ -135,7 +135,7 @@ async def test_who_accepts_both_gets_json_also_for_a_write(api: Api) -> None:
     assert (await api.call("DELETE", f"{MAPS}/a", accept=both)).value["kind"] == "Status"
 
 
-async def test_watches_of_the_same_objects_each_get_their_own_form(api: Api, autojump_clock) -> None:
+async def test_concurrent_watches_each_get_their_requested_format(api: Api, autojump_clock) -> None:
     bodies = {}
 
     async def watch(accepted: str) -> None:
@@ -155,7 +155,7 @@ async def test_watches_of_the_same_objects_each_get_their_own_form(api: Api, aut
         assert [(event["type"], event["object"]["kind"]) for event in events] == [("ADDED", kind), ("DELETED", kind)]
 
 
-async def test_a_watch_in_protobuf_is_told_that_its_revision_is_gone(api: Api) -> None:
+async def test_protobuf_watch_reports_an_expired_revision(api: Api) -> None:
     body = (await api.call("GET", f"{MAPS}?watch=true&resourceVersion=999", accept=accept(PROTOBUF))).body
     ((type_, status),) = [(event["type"], event["object"]) for event in read_events(PROTOBUF, body)]
     assert (type_, status["kind"], status["code"], status["reason"]) == ("ERROR", "Status", 410, "Expired")

@@ -60,7 +60,7 @@ async def kubectl_of(api: Api, home: Path) -> AsyncIterator[Kubectl]:
         stopping.set()
 
 
-async def test_a_kind_from_its_definition_to_its_end(api: Api, tmp_path: Path) -> None:
+async def test_custom_resource_lifecycle_with_kubectl(api: Api, tmp_path: Path) -> None:
     columns = [{"name": "Replicas", "type": "integer", "jsonPath": ".spec.replicas"}]
     async with kubectl_of(api, tmp_path) as kubectl:
         body = definition(version(additionalPrinterColumns=columns, subresources={"status": {}}))

@@ -68,7 +68,7 @@ async def test_every_group_is_published(api: Api) -> None:
 @pytest.mark.conformance(
     "Custom Resource OpenAPI Publish, stop serving version", "Custom Resource OpenAPI Publish, version rename"
 )
-async def test_a_version_that_is_no_longer_served_or_renamed_leaves_the_documents(api: Api) -> None:
+async def test_unserved_or_renamed_version_is_unpublished(api: Api) -> None:
     await define(api, definition(version(), version("v2", storage=False)))
     where = f"{DEFINITIONS}/crontabs.{GROUP}"
     await api.made("PUT", where, definition(version(), version("v2", storage=False, served=False)))
@@ -100,7 +100,7 @@ async def test_a_version_that_is_no_longer_served_or_renamed_leaves_the_document
     ],
     ids=["root", "embedded"],
 )
-async def test_kubectl_takes_unknown_fields_where_they_are_kept(
+async def test_kubectl_accepts_unknown_fields_where_they_are_preserved(
     api: Api, tmp_path: Path, schema: Any, explained: tuple[str, str]
 ) -> None:
     await define(api, definition(version(schema={"openAPIV3Schema": schema})))
@@ -113,7 +113,7 @@ async def test_kubectl_takes_unknown_fields_where_they_are_kept(
 
 
 @pytest.mark.conformance("Custom Resource OpenAPI Publish, with validation schema")
-async def test_kubectl_is_held_to_the_schema_and_explains_it(api: Api, tmp_path: Path) -> None:
+async def test_kubectl_enforces_and_explains_the_schema(api: Api, tmp_path: Path) -> None:
     await define(api, definition(version(spec={**SPEC, "required": ["cronSpec"]})))
     async with kubectl_for(api, tmp_path) as kubectl:
         for wrong, complaint in ({"cronSpec": "* * * * *", "x": 1}, "spec.x"), ({"replicas": 1}, "spec.cronSpec"):

@@ -73,7 +73,7 @@ async def _no_addresses(host: str) -> list[str]:
     ],
     ids=["right key", "wrong key", "no key", "no secret", "no binding"],
 )
-async def test_only_the_right_key_of_an_external_account_gets_a_certificate(
+async def test_certificate_requires_the_correct_external_account_key(
     pebble: dict[str, str], nursery: trio.Nursery, secret_name: str, key: str, reason: str, said: str
 ) -> None:
     binding = {"externalAccountBinding": {"keyId": "customer", "secretName": secret_name}} if secret_name else {}

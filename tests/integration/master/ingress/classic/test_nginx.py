@@ -52,7 +52,7 @@ def own_backend(proxy, echoes):
     return start
 
 
-def test_expressions_and_rewrites_are_tried_by_length_with_the_hosts_other_paths(asking):
+def test_regex_and_rewrite_paths_are_matched_by_length(asking):
     ask = asking(
         web({"rewrite-target": "/$2"}, "/app(/|$)(.*)"),
         web({"rewrite-target": "$1"}, "/cut(/.*)", name="cut"),
@@ -86,13 +86,13 @@ def test_expressions_and_rewrites_are_tried_by_length_with_the_hosts_other_paths
         ({"force-ssl-redirect": "true"}, {}, 308),
     ],
 )
-def test_http_is_sent_on_to_https_as_nginx_does(asking, annotations, spec, status):
+def test_https_redirect_matches_nginx(asking, annotations, spec, status):
     solver = web(annotations, "/.well-known/acme-challenge/x", name="solver", **spec)
     ask = asking(web(annotations, **spec), solver)
     assert (ask().status, ask("/.well-known/acme-challenge/x").status) == (status, 200)
 
 
-def test_sizes_times_rates_and_addresses_are_bounded(asking):
+def test_size_timeout_rate_and_source_limits_are_enforced(asking):
     ask = asking(
         web({"proxy-body-size": "1K", "proxy-buffer-size": "16k", "proxy-request-buffering": "off"}),
         web({"proxy-body-size": "0", "upstream-vhost": "inner.com"}, "/any", name="any"),
@@ -107,7 +107,7 @@ def test_sizes_times_rates_and_addresses_are_bounded(asking):
     assert {ask("/rate").status for _ in range(30)} == {200, 503}
 
 
-def test_backends_are_spoken_to_as_the_annotation_says(asking, own_backend):
+def test_backend_protocol_annotation_is_honoured(asking, own_backend):
     pair = certificate("inner")
     ways = {"HTTPS": {"tls": pair}, "GRPC": {"http2": True}, "grpcs": {"tls": pair, "http2": True}}
     objects = []
@@ -119,14 +119,14 @@ def test_backends_are_spoken_to_as_the_annotation_says(asking, own_backend):
     assert [ask(f"/{name}").backend for name in ("https", "grpc", "grpcs")] == ["https", "grpc", "grpcs"]
 
 
-def test_tls_is_passed_through_beside_hosts_whose_tls_ends_here(asking, own_backend, proxy):
+def test_tls_passthrough_coexists_with_tls_termination(asking, own_backend, proxy):
     inner = own_backend("inner", 9443, tls=certificate("inner"))
     passed = web({"ssl-passthrough": "true"}, name="passed", host="p.com", target="inner:9443")
     assert asking(web({}, **TLS), passed, inner)(tls=True).status == 200
     assert (shown(proxy, "p.com"), shown(proxy, "h.com")) == ("inner", "system:master:have")
 
 
-def test_a_cookie_keeps_a_client_with_its_pod(asking):
+def test_cookie_affinity_pins_a_client_to_a_pod(asking):
     pods = {"kind": "EndpointSlice", "addressType": "IPv4", "ports": [{"name": "http", "port": 8080}]}
     pods["metadata"] = {"name": "a-1", "namespace": "shop", "labels": {"kubernetes.io/service-name": "a"}}
     pods["endpoints"] = [{"addresses": [f"10.70.1.{number}"], "conditions": {"ready": True}} for number in (2, 3)]
@@ -139,7 +139,7 @@ def test_a_cookie_keeps_a_client_with_its_pod(asking):
     assert {ask().backend for _ in range(4)} == {"10.70.1.2:8080", "10.70.1.3:8080"}
 
 
-def test_cors_gives_credentials_only_to_origins_that_are_named(asking):
+def test_cors_allows_credentials_only_for_listed_origins(asking):
     named = {"enable-cors": "true", "cors-allow-origin": "https://a.com, https://b.com"}
     ask = asking(web({"enable-cors": "true"}), web(named, "/named", name="named"))
     preflight = {"method": "OPTIONS", "headers": {"Origin": "https://b.com", "Access-Control-Request-Method": "PUT"}}
@@ -152,7 +152,7 @@ def test_cors_gives_credentials_only_to_origins_that_are_named(asking):
         assert headers.get("access-control-allow-credentials") == credentials
 
 
-def test_passwords_and_certificates_of_clients_are_asked_for(asking, proxy):
+def test_basic_auth_and_client_certificates_are_required(asking, proxy):
     users = secret("users", {"auth": f"\ufeffann:{SECRET_HASH}\r\n# nobody\r\n"})
     ask = asking(web({"auth-type": "basic", "auth-secret": "shop/users", "auth-realm": "Shop"}), users)
     login = {"Authorization": f"Basic {base64.b64encode(b'ann:secret').decode()}"}
@@ -175,14 +175,14 @@ def test_passwords_and_certificates_of_clients_are_asked_for(asking, proxy):
         ({"rewrite-target": "/$host"}, "rewrite-target"),
     ],
 )
-def test_an_ingress_whose_guard_cannot_be_obeyed_is_closed_and_says_why(serve, annotations, named):
+def test_unenforceable_access_control_returns_503_and_is_reported(serve, annotations, named):
     users = secret("users", {"auth": f"ann:{SECRET_HASH}"})
     view = view_of(web(annotations), users, of("other", users), secret("apr1", {"auth": f"ann:{APR1}"}), A)
     (problem,) = routing.ingress_routes(view).problems["shop/web"]
     assert named in problem and serve(view).ask(HTTP, "h.com").status == 503
 
 
-def test_annotations_without_effect_are_named_and_the_rest_is_served(serve):
+def test_unsupported_annotations_are_reported_and_the_rest_is_served(serve):
     idle = {
         "configuration-snippet": "more_set_headers x;",
         "server-snippet": "return 404;",
@@ -203,19 +203,19 @@ def test_annotations_without_effect_are_named_and_the_rest_is_served(serve):
     "annotations",
     [{"use-regex": "true"}, {"rewrite-target": "/$1"}, {"ssl-passthrough": "true"}, {"auth-tls-secret": "ca"}],
 )
-def test_annotations_of_another_namespace_take_nothing_from_the_owner_of_a_host(serve, annotations):
+def test_annotations_in_another_namespace_do_not_affect_the_host_owner(serve, annotations):
     theirs = [web(annotations, "/(.*)", name="more", minute=1, target="b:80"), B, secret("ca", {"ca.crt": TRUST})]
     view = view_of(web({}, **TLS), tls("have"), A, *(of("thief", each) for each in theirs))
     assert serve(view).ask(HTTPS, "h.com", "/any", tls=True).backend == "10.96.0.1:80"
     assert all(rule.redirect is None for rule in plain_host(view, "h.com").rules)
 
 
-def test_middlewares_of_traefik_are_named():
+def test_traefik_middlewares_are_reported_as_unsupported():
     marked = ingress(annotations={"traefik.ingress.kubernetes.io/router.middlewares": "shop-auth@kubernetescrd"})
     assert "router.middlewares has no effect" in routing.ingress_routes(view_of(marked)).ignored["shop/web"][0]
 
 
-def test_hostile_text_in_annotations_paths_and_names_costs_no_neighbour(serve):
+def test_hostile_text_does_not_affect_other_ingresses(serve):
     rng = random.Random(0)
     valid = {"enable-cors": "true", "affinity": "cookie", "auth-type": "basic", "auth-secret": "users"}
     names = [*valid, "rewrite-target", "use-regex", "proxy-body-size", "proxy-read-timeout", "limit-rps", "auth-realm"]

@@ -94,7 +94,7 @@ def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
             proxy.terminate()
 
 
-def test_a_host_shows_certificates_of_its_own_namespace_alone(served) -> None:
+def test_host_serves_only_certificates_from_its_own_namespace(served) -> None:
     view = view_of(
         site("shop", "shop.example.com", "z-shop"),
         site("shop", "plain.example.com", minute=1),
@@ -122,7 +122,7 @@ KEYS = {
 }
 
 
-def test_the_proxy_reads_every_key_that_we_let_through(served) -> None:
+def test_proxy_loads_every_accepted_key_type(served) -> None:
     sites = [site("shop", f"{number}.com", f"key-{number}", minute=number) for number in range(len(KEYS))]
     secrets = [pair("shop", f"key-{number}", f"{number}.com", key=make()) for number, make in enumerate(KEYS.values())]
     view = view_of(*sites, *secrets)
@@ -133,7 +133,7 @@ def test_the_proxy_reads_every_key_that_we_let_through(served) -> None:
 
 
 @pytest.mark.parametrize("curve", [ec.SECP256K1, ec.BrainpoolP256R1, ec.SECP224R1])
-def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(served, curve: Any) -> None:
+def test_unsupported_key_affects_only_its_own_site(served, curve: Any) -> None:
     view = view_of(
         settings(),
         service("a", "10.96.0.1"),
@@ -149,7 +149,7 @@ def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(served, curve:
         assert (shown("shop.com"), shown("bad.com")) == ("system:master:good", "")
 
 
-def test_nobody_orders_a_certificate_for_a_host_of_another_namespace() -> None:
+def test_no_certificate_is_ordered_for_a_host_of_another_namespace() -> None:
     thief = site("thief", "x.com", "theirs", minute=1, tls_host="shop.com")
     view = view_of(settings(), site("shop", "shop.com", "mine"), thief)
     orders = certificate_orders.due_orders(view, AcmeSettings(directory="https://acme.example.com/dir"), NOW)
@@ -185,7 +185,7 @@ def test_a_foreign_ingress_sets_neither_redirect_nor_default_of_a_host() -> None
         ("10.0.0.9", ["10.0.0.9"], ()),
     ],
 )
-def test_a_name_outside_is_a_backend_only_where_the_cluster_allows_it(
+def test_external_name_backend_must_be_on_the_allowlist(
     name: str, allowed: list[str], dialled: tuple[str, ...]
 ) -> None:
     outside = service("a", "", type="ExternalName", externalName=name)
@@ -203,7 +203,7 @@ def test_a_name_outside_is_a_backend_only_where_the_cluster_allows_it(
     assert bool(routing.ingress_routes(view).problems) == (not dialled)
 
 
-def test_no_name_may_come_to_lead_to_a_host_of_the_cluster_or_to_what_only_a_host_reaches() -> None:
+def test_cluster_host_and_link_local_addresses_are_forbidden_backends() -> None:
     masters = {"kind": "EndpointSlice", "metadata": {"namespace": "default", "name": "kubernetes"}}
     masters |= {"addressType": "IPv4", "endpoints": [{"addresses": ["10.0.0.9"]}]}
     view = view_of(node("w1", "10.0.0.1"), masters, of("default", service("kubernetes", "10.96.0.1")))
@@ -213,7 +213,7 @@ def test_no_name_may_come_to_lead_to_a_host_of_the_cluster_or_to_what_only_a_hos
     assert [each for each in asked if any(ipaddress.ip_address(each) in network for network in networks)] == refused
 
 
-def test_a_certificate_too_weak_for_openssl_costs_only_its_own_site(serve) -> None:
+def test_weak_certificate_affects_only_its_own_site(serve) -> None:
     weak = pair("bad", "odd", "bad.com", key=rsa.generate_private_key(65537, 1024))
     sites = site("bad", "bad.com", "odd"), site("shop", "shop.com", "good", minute=1)
     view = view_of(*sites, weak, pair("shop", "good", "shop.com"))
@@ -221,7 +221,7 @@ def test_a_certificate_too_weak_for_openssl_costs_only_its_own_site(serve) -> No
     assert [routes.shown(serve(view), host) for host in ("shop.com", "bad.com")] == ["system:master:good", ""]
 
 
-def test_nothing_that_users_write_is_a_placeholder_of_the_proxy() -> None:
+def test_user_input_cannot_inject_caddy_placeholders() -> None:
     view = view_of(ingress("web", ("h.com", "Prefix", "/{env.HOME}", "a:{env.HOME}"), defaultBackend=backend("x:{y}")))
     config = json.dumps(caddy.config(view, beside_haproxy=False))
     assert "{env.HOME}" not in config and "{y}" not in config

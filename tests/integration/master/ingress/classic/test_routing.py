@@ -78,7 +78,9 @@ TRUTH = [
 
 
 @pytest.mark.parametrize(("kind", "path", "asked", "matches"), TRUTH)
-def test_the_truth_table_of_paths(dialled, kind: str, path: str, asked: str, matches: bool) -> None:
+def test_path_matching_follows_the_kubernetes_examples(
+    dialled, kind: str, path: str, asked: str, matches: bool
+) -> None:
     view = view_of(ingress("web", ("h.example.com", kind, path, "a:80")), A)
     assert dialled(view, "h.example.com", asked) == ("10.96.0.1:80" if matches else "404")
 
@@ -93,7 +95,7 @@ def test_the_truth_table_of_paths(dialled, kind: str, path: str, asked: str, mat
         ("", "anything", True),
     ],
 )
-def test_the_truth_table_of_hosts(dialled, rule: str, asked: str, matches: bool) -> None:
+def test_host_matching_supports_wildcards_and_catch_all(dialled, rule: str, asked: str, matches: bool) -> None:
     view = view_of(ingress("web", (rule, "Prefix", "/", "a:80")), A)
     assert dialled(view, asked, "/") == ("10.96.0.1:80" if matches else "404")
 
@@ -113,14 +115,14 @@ def test_the_most_specific_host_and_path_win_and_exact_before_prefix(dialled) ->
     assert dialled(view, "w.x.com", "/nothing") == "404"
 
 
-def test_the_default_backend_gets_what_no_rule_matches(dialled) -> None:
+def test_default_backend_receives_unmatched_requests(dialled) -> None:
     default = {"service": {"name": "b", "port": {"name": "admin"}}}
     view = view_of(ingress("web", ("h.com", "Exact", "/a", "a:80")), ingress("rest", defaultBackend=default), A, B)
     assert dialled(view, "h.com", "/b") == "10.96.0.2:9000"
     assert dialled(view, "other.com", "/") == "10.96.0.2:9000"
 
 
-def test_of_two_that_claim_the_same_the_older_one_has_it_and_the_other_is_told(dialled) -> None:
+def test_older_ingress_wins_a_conflict_and_the_newer_is_reported(dialled) -> None:
     view = view_of(
         ingress("old", ("h.com", "Prefix", "/", "a:80")),
         ingress("new", ("h.com", "Prefix", "/", "b:web"), minute=1),
@@ -146,14 +148,14 @@ def test_an_ingress_of_another_class_is_not_served() -> None:
     assert [each.metadata.name for each in routing.served_ingresses(view)] == ["ours"]
 
 
-def test_a_service_that_is_missing_answers_503_and_says_why(dialled) -> None:
+def test_missing_service_returns_503_and_is_reported(dialled) -> None:
     view = view_of(ingress("web", ("h.com", "Prefix", "/", "none:80"), ("h.com", "Prefix", "/b", "b:none")), B)
     assert dialled(view, "h.com", "/") == "503" == dialled(view, "h.com", "/b")
     problems = routing.ingress_routes(view).problems["shop/web"]
     assert problems == ("service shop/none does not exist", "service shop/b has no port none")
 
 
-def test_a_service_without_an_address_is_its_ready_endpoints(dialled) -> None:
+def test_headless_service_routes_to_its_ready_endpoints(dialled) -> None:
     slice_ = {
         "kind": "EndpointSlice",
         "metadata": {"name": "a-1", "namespace": "shop", "labels": {"kubernetes.io/service-name": "a"}},
@@ -168,7 +170,7 @@ def test_a_service_without_an_address_is_its_ready_endpoints(dialled) -> None:
     assert dialled(view, "h.com", "/") == "10.70.1.2:8080"
 
 
-def test_what_a_port_speaks_is_told_to_the_proxy() -> None:
+def test_app_protocol_selects_the_backend_transport() -> None:
     def transport(**more: Any) -> Any:
         spoken = service("a", "10.96.0.1", ports=[{"port": 80, **more}])
         view = view_of(ingress("web", ("h.com", "Prefix", "/", "a:80")), spoken)
@@ -180,7 +182,7 @@ def test_what_a_port_speaks_is_told_to_the_proxy() -> None:
     assert transport(appProtocol="kubernetes.io/h2c")["versions"] == ["h2c", "2"]
 
 
-def test_certificates_come_from_secrets_and_missing_ones_are_told() -> None:
+def test_certificates_are_loaded_from_secrets_and_missing_ones_are_reported() -> None:
     view = view_of(
         ingress("web", ("h.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["h.com"], "secretName": "have"}]),
         ingress("other", ("i.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["i.com"], "secretName": "lack"}]),
@@ -205,7 +207,7 @@ def test_a_certificate_may_have_any_bytes_between_its_blocks() -> None:
     assert "BEGIN CERTIFICATE" in certificate.chain
 
 
-def test_challenges_come_before_everything_and_a_redirect_before_the_rules(serve) -> None:
+def test_acme_challenges_precede_redirects_and_redirects_precede_rules(serve) -> None:
     challenges = {"namespace": "kube-system", "name": "orchestr8-ingress-challenges"}
     view = view_of(
         ingress(
@@ -232,7 +234,7 @@ def test_challenges_come_before_everything_and_a_redirect_before_the_rules(serve
     assert serve(view).ask(HTTPS, "h.com", tls=True).backend == "10.96.0.1:80"
 
 
-def test_a_host_that_is_named_only_for_its_certificate_is_served_by_the_rules_that_cover_it(dialled) -> None:
+def test_host_listed_only_under_tls_uses_wildcard_and_catch_all_rules(dialled) -> None:
     named = [{"hosts": ["h.com", "a.w.com"], "secretName": "have"}]
     rules = ("", "Prefix", "/", "a:80"), ("*.w.com", "Prefix", "/", "b:web")
     view = view_of(ingress("web", *rules, tls=named), tls("have"), A, B)
@@ -253,7 +255,7 @@ def with_long_chain(secret: dict[str, Any]) -> dict[str, Any]:
         ({**tls("t"), "data": {"tls.crt": "eA==", "tls.key": "eA=="}}, "holds no certificate that can be read"),
     ],
 )
-def test_a_certificate_that_cannot_be_served_harms_no_other(secret: dict[str, Any], wrong: str) -> None:
+def test_invalid_certificate_does_not_affect_others(secret: dict[str, Any], wrong: str) -> None:
     view = view_of(
         ingress("good", ("h.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["h.com"], "secretName": "good"}]),
         ingress("bad", ("i.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["i.com"], "secretName": "t"}]),

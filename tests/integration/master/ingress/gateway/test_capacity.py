@@ -43,7 +43,7 @@ def told(lab):
 
 
 @pytest.mark.parametrize("pools", [POOL, {}], ids=["own address", "on the nodes"])
-def test_a_namespace_that_fills_the_configuration_loses_its_newest_routes_and_others_go_on_changing(lab, pools):
+def test_namespace_that_fills_the_configuration_loses_only_its_newest_routes(lab, pools):
     port = 80 if pools else 8088
     lab.configure(gateway={"enabled": True}, loadBalancer=pools, ingress={"httpPort": 8088})
     lab.apply(gateway(listener(port=port, allowedRoutes=ALL)), *map(heavy_route, range(8)))
@@ -57,7 +57,7 @@ def test_a_namespace_that_fills_the_configuration_loses_its_newest_routes_and_ot
     assert lab.reaches(f"big-{kept}.test", port=port) == "far"
 
 
-def test_so_it_is_with_ingresses_and_paths_on_the_host_of_another_cost_that_one_nothing(lab):
+def test_oversized_ingresses_on_a_shared_host_do_not_affect_its_owner(lab):
     lab.configure(ingress={"enabled": True, "httpPort": 8088, "httpsPort": 8444})
     lab.apply(ingress("shop", "shop.test", "v1"), *(heavy_ingress(number, "shop.test") for number in range(8)))
     lab.apply(ingress("late", "late.test", "v2"))

@@ -49,7 +49,7 @@ def test_a_missing_secret_is_ordered_for_the_hosts_of_its_listeners(lab):
 
 
 @pytest.mark.parametrize("has_redirect", [False, True])
-def test_the_challenge_is_answered_on_port_80_while_the_certificate_is_missing(lab, has_redirect):
+def test_challenge_is_served_on_port_80_while_the_certificate_is_missing(lab, has_redirect):
     lab.apply(gateway(https(hostname="a.test", secret="new"), *([listener()] if has_redirect else [])))
     lab.apply(route(rule([], filters=[filter_of("RequestRedirect", scheme="https")])))
     lab.apply(core("ConfigMap", f"kube-system/{names.CHALLENGES}", data={"token": "token.key"}))
@@ -57,7 +57,7 @@ def test_the_challenge_is_answered_on_port_80_while_the_certificate_is_missing(l
     assert lab.reaches("a.test") == ("302" if has_redirect else "404")
 
 
-def test_nobody_orders_for_a_host_that_another_namespace_named_first(lab):
+def test_no_certificate_is_ordered_for_a_host_of_another_namespace(lab):
     lab.apply(
         ingress("a", "a.test"), gateway(listener(hostname="*.b.test"), listener("any")), route(hostnames=["c.test"])
     )
@@ -67,7 +67,7 @@ def test_nobody_orders_for_a_host_that_another_namespace_named_first(lab):
     assert orders(lab) == {"other/s3": ("free.test",)}
 
 
-def test_what_names_an_issuer_is_left_to_cert_manager_once_that_is_installed(lab):
+def test_issuer_annotation_defers_to_cert_manager_once_it_is_installed(lab):
     asking = [gateway(https(hostname="a.test", secret="a")), ingress("b", "b.test", secret="b")]
     for each in asking:
         each["metadata"]["annotations"] = {"cert-manager.io/cluster-issuer": "letsencrypt"}

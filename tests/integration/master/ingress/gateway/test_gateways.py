@@ -50,7 +50,7 @@ def test_a_class_of_our_controller_is_accepted_in_each_generation(lab):
 
 
 @conformance("GatewayInvalidParametersRef")
-def test_parameters_are_refused_of_a_gateway_and_of_its_class(lab):
+def test_parameters_ref_is_rejected_on_gateway_and_class(lab):
     tuned = custom("GatewayClass", "tuned", controllerName="orchestr8.io/gateway", parametersRef=PARAMETERS)
     lab.apply(gateway(infrastructure={"parametersRef": PARAMETERS}), tuned, gateway(name="b", gatewayClassName="tuned"))
     assert lab.says("GatewayClass", "tuned")["Accepted"] == "not InvalidParameters"
@@ -60,7 +60,7 @@ def test_parameters_are_refused_of_a_gateway_and_of_its_class(lab):
 
 
 @conformance("GatewayObservedGenerationBump", "GatewayModifyListeners")
-def test_listeners_come_and_go_and_their_routes_are_told(lab):
+def test_listener_changes_update_routes_and_status(lab):
     lab.apply(gateway(https()), route(), route(rule("v2", "/plain"), name="plain", parents=["main#http"]))
     assert lab.parents("plain")[0]["Accepted"] == "not NoMatchingParent"
     lab.apply(gateway(https(), listener()))
@@ -75,7 +75,7 @@ def test_listeners_come_and_go_and_their_routes_are_told(lab):
 
 
 @conformance("GatewayInvalidRouteKind")
-def test_unknown_kinds_of_routes_are_named_and_known_ones_stay(lab):
+def test_unknown_route_kinds_are_reported_and_known_ones_are_kept(lab):
     unknown, both = [{"kind": "FtpRoute"}], [{"kind": "FtpRoute"}, {"kind": "HTTPRoute"}]
     lab.apply(
         gateway(listener("a", allowedRoutes={"kinds": unknown}), listener("b", port=81, allowedRoutes={"kinds": both}))
@@ -85,7 +85,7 @@ def test_unknown_kinds_of_routes_are_named_and_known_ones_stay(lab):
 
 
 @conformance("GatewayListenerUnsupportedProtocol")
-def test_an_unknown_protocol_costs_only_its_listener(lab):
+def test_unknown_protocol_affects_only_its_listener(lab):
     odd = listener("odd", port=1111, protocol="GOPHER")
     lab.apply(gateway(odd, name="alone"), gateway(listener(), odd, listener("tcp", protocol="TCP")), route())
     assert lab.says("Gateway", "alone")["Accepted"] == "not ListenersNotValid"
@@ -95,7 +95,7 @@ def test_an_unknown_protocol_costs_only_its_listener(lab):
     assert lab.reaches() == "v1"
 
 
-def test_listeners_that_cannot_be_told_apart_are_all_refused(lab):
+def test_conflicting_listeners_are_all_rejected(lab):
     same = (https("ends", "a.example.com"), passthrough("passes", "a.example.com"))
     lab.apply(gateway(listener(), listener("plain", port=81), https("secure", port=81), *same), route())
     assert {name: each["Conflicted"] for name, each in lab.listeners().items()} == {
@@ -107,7 +107,7 @@ def test_listeners_that_cannot_be_told_apart_are_all_refused(lab):
 
 
 @conformance("GatewayInvalidTLSConfiguration")
-def test_a_certificate_that_cannot_be_had_costs_only_its_listener(lab):
+def test_invalid_certificate_ref_affects_only_its_listener(lab):
     wrong = ["missing", "broken", ref("site", group="example.com"), ref("site", kind="Vault")]
     listeners = [https(f"l{index}", f"l{index}.example.com", secret=each) for index, each in enumerate(wrong)]
     broken = tls_secret("broken", msgspec.structs.replace(SITE, chain="no PEM"))
@@ -123,7 +123,7 @@ def test_a_certificate_that_cannot_be_had_costs_only_its_listener(lab):
 
 
 @conformance("GatewaySecretMissingReferenceGrant", "GatewaySecretInvalidReferenceGrant")
-def test_a_certificate_of_another_namespace_needs_a_grant_that_fits(lab):
+def test_cross_namespace_certificate_needs_a_matching_grant(lab):
     lab.apply(gateway(https(secret="other/site")))
     assert lab.listeners()["https"]["ResolvedRefs"] == "not RefNotPermitted"
     lab.apply(*near_grants("Gateway", "Secret", "site"))
@@ -133,7 +133,7 @@ def test_a_certificate_of_another_namespace_needs_a_grant_that_fits(lab):
 
 @conformance("GatewaySecretReferenceGrantSpecific", "GatewaySecretReferenceGrantAllInNamespace")
 @pytest.mark.parametrize("to", [{}, {"name": "site"}])
-def test_a_granted_certificate_is_served_until_the_grant_goes(lab, to):
+def test_granted_certificate_is_served_until_the_grant_is_deleted(lab, to):
     lab.apply(gateway(https(secret="other/site")), grant("other/sites", "Gateway", "Secret", **to))
     assert lab.listeners() == {"https": GOOD_LISTENER}
     assert shown(lab.proxy, "a.example.com", lab.port(443)) == "site"
@@ -143,7 +143,7 @@ def test_a_granted_certificate_is_served_until_the_grant_goes(lab, to):
 
 
 @conformance("GatewayWithAttachedRoutes", "GatewayWithAttachedRoutesWithPort8080")
-def test_accepted_routes_are_counted_even_where_references_are_broken(lab):
+def test_attached_routes_are_counted_despite_broken_references(lab):
     chosen = {"from": "Selector", "selector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}}}
     lab.apply(
         gateway(
@@ -164,7 +164,7 @@ def test_accepted_routes_are_counted_even_where_references_are_broken(lab):
     assert lab.reaches(port=8080) == "v1"
 
 
-def test_the_labels_of_a_namespace_decide_when_they_change(lab):
+def test_namespace_label_change_updates_the_allowed_routes(lab):
     chosen = {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"web": "yes"}}}}
     odd = {"namespaces": {"from": "Selector", "selector": {"matchExpressions": [{"key": "a", "operator": "Near"}]}}}
     listeners = listener(allowedRoutes=chosen), listener("odd", port=81, allowedRoutes=odd)
@@ -176,7 +176,7 @@ def test_the_labels_of_a_namespace_decide_when_they_change(lab):
 
 @conformance("GatewayHTTPListenerIsolation")
 @pytest.mark.parametrize("routes_name_hosts", [False, True])
-def test_a_request_has_only_the_routes_of_its_most_specific_listener(lab, routes_name_hosts):
+def test_request_matches_only_routes_of_the_most_specific_listener(lab, routes_name_hosts):
     hosts = ["", "*.example.com", "*.deep.example.com", "one.deep.example.com"]
     named = ["b.org", *hosts[1:]] if routes_name_hosts else ()
     lab.apply(
@@ -209,7 +209,7 @@ def test_a_gateway_gets_a_service_with_its_labels_and_an_address(lab):
 
 
 @conformance("GatewayStaticAddresses")
-def test_a_gateway_gets_the_address_that_it_names_if_a_pool_has_it(lab):
+def test_static_address_is_assigned_if_it_is_in_a_pool(lab):
     wished = [{"type": "Hostname", "value": "a.example.com"}, {"value": "198.51.100.1"}, {"value": "192.0.2.33"}]
     lab.apply(gateway(addresses=wished))
     assert lab.says("Gateway", "main")["Accepted"] == "not UnsupportedAddress"
@@ -220,7 +220,7 @@ def test_a_gateway_gets_the_address_that_it_names_if_a_pool_has_it(lab):
     assert [each["value"] for each in lab.get("Gateway", "main")["status"]["addresses"]] == ["192.0.2.33"]
 
 
-def test_a_gateway_without_its_service_says_why_and_holds_up_no_other(lab):
+def test_failed_service_creation_is_reported_and_blocks_no_other_gateway(lab):
     quota = core("ResourceQuota", "other/none", spec={"hard": {"services.loadbalancers": "0"}})
     taken = core("Service", "taken-orchestr8", spec={"ports": [{"port": 1}]})
     lab.apply(quota, taken, gateway(name="other/poor"), gateway(name="taken"), gateway(name=f"7.{'long' * 40}"))
@@ -233,14 +233,14 @@ def test_a_gateway_without_its_service_says_why_and_holds_up_no_other(lab):
     assert lab.says("Gateway", "other/poor") == lab.says("Gateway", "taken") == WELL
 
 
-def test_without_a_chosen_node_nothing_is_programmed(lab):
+def test_nothing_is_programmed_when_no_node_matches_the_selector(lab):
     lab.apply(gateway())
     lab.patch("ClusterSettings", "cluster", {"spec": {"gateway": {"nodeSelector": {"edge": "yes"}}}})
     assert lab.says("Gateway", "main")["Programmed"] == "not NoResources"
     assert lab.listeners()["http"]["Programmed"] == "not Pending"
 
 
-def test_a_certificate_may_come_later_as_cert_manager_brings_it(lab):
+def test_cert_manager_can_supply_the_certificate_later(lab):
     """cert-manager's solver is a route for the token's exact path, which takes precedence over a catch-all redirect."""
     redirect = rule([], filters=[filter_of("RequestRedirect", scheme="https")])
     token = "/.well-known/acme-challenge/Zm9v-_"
@@ -262,7 +262,7 @@ def problems(lab):
     return {(each.reason, each.hurts) for each in state_problems(lab.view, lab.now.wall)}
 
 
-def test_status_tells_of_a_node_without_haproxy_and_of_a_certificate_that_ends(lab):
+def test_status_reports_missing_haproxy_and_an_expiring_certificate(lab):
     lab.apply(gateway(https()))
     ending = ("IngressCertificateEnds", "secret default/site")
     later = dt.datetime.now(dt.UTC) + dt.timedelta(days=20 * 365)
@@ -274,7 +274,7 @@ def test_status_tells_of_a_node_without_haproxy_and_of_a_certificate_that_ends(l
 
 
 @pytest.mark.parametrize("pools", [POOL, None])
-def test_a_configuration_that_is_too_large_leaves_the_last_one_and_says_so(lab, monkeypatch, pools):
+def test_oversized_configuration_keeps_the_previous_one_and_is_reported(lab, monkeypatch, pools):
     lab.patch("ClusterSettings", "cluster", {"spec": {"loadBalancer": pools, "ingress": {"httpPort": 8080}}})
     lab.apply(gateway(listener(port=8080)), route())
     monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", 100)
@@ -285,7 +285,7 @@ def test_a_configuration_that_is_too_large_leaves_the_last_one_and_says_so(lab, 
     assert (lab.says("Gateway", "main")["Programmed"], lab.reaches(port=8080)) == ("Programmed", "v3")
 
 
-def test_a_cluster_of_both_families_gives_a_gateway_an_address_and_a_slice_of_each(lab):
+def test_dual_stack_gateway_gets_an_address_and_a_slice_per_family(lab):
     network = {"podCIDRv6": "fd00:70::/48", "serviceCIDRv6": "fd00:96::/112"}
     pools = [{"name": "lab", "addresses": ["192.0.2.10", "2001:db8::10"]}]
     lab.patch("ClusterSettings", "cluster", {"spec": {"network": network, "loadBalancer": {"pools": pools}}})

@@ -55,7 +55,7 @@ def method(**named):
 
 @conformance("GRPCExactMethodMatching", "GRPCRouteNamedRule")
 @pytest.mark.program("gRPC", "ran its main job", "called gRPC servers through a Gateway, in cleartext and over TLS")
-def test_a_call_finds_its_backend_by_service_and_method(lab, call):
+def test_call_is_routed_by_service_and_method(lab, call):
     add, drop = (method(service="shop.Cart", method=name) for name in ("Add", "Drop"))
     lab.apply(gateway(listener(), https()), grpc_route(rule("g1", add, name="add"), rule("g2", drop)))
     assert lab.parents(kind="GRPCRoute") == [{"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"}]
@@ -63,7 +63,7 @@ def test_a_call_finds_its_backend_by_service_and_method(lab, call):
     assert call(host="a.example.com", port=443, trust=TRUST) == "g1"
 
 
-def test_a_service_a_method_or_an_expression_alone_matches_too(lab, call):
+def test_service_method_or_regex_alone_can_match(lab, call):
     expression = method(type="RegularExpression", service="bank[.]v[0-9]", method="^Get.*")
     rules = rule("g1", method(service="shop.Cart")), rule("g2", method(method="Check")), rule("g3", expression)
     lab.apply(gateway(), grpc_route(*rules, rule("missing", method(service="shop.Gone"))))
@@ -80,7 +80,7 @@ def test_a_service_a_method_or_an_expression_alone_matches_too(lab, call):
 
 
 @conformance("GRPCRouteHeaderMatching")
-def test_all_metadata_must_match_and_more_wins(lab, call):
+def test_all_metadata_must_match_and_more_matches_win(lab, call):
     either = {"headers": values(hue="blue")}, {"headers": values(hue="green")}
     both = {"headers": values(size="big", hue="red")}
     lab.apply(gateway(), grpc_route(rule("g1", {"headers": values(size="big")}), rule("g2", both), rule("g3", *either)))
@@ -89,7 +89,7 @@ def test_all_metadata_must_match_and_more_wins(lab, call):
 
 
 @conformance("GRPCRouteListenerHostnameMatching")
-def test_the_authority_of_a_call_chooses_its_listener(lab, call):
+def test_authority_selects_the_listener(lab, call):
     hosts = {"g1": "x.test", "g2": "b.x.test", "g3": "*.x.test"}
     lab.apply(gateway(*(listener(name, host) for name, host in hosts.items())))
     lab.apply(*(grpc_route(rule(name), name=name, parents=[f"main#{name}"]) for name in hosts))
@@ -98,7 +98,7 @@ def test_the_authority_of_a_call_chooses_its_listener(lab, call):
 
 
 @conformance("GRPCRouteWeight")
-def test_calls_are_shared_by_weight(lab, call):
+def test_calls_are_split_by_weight(lab, call):
     lab.apply(
         gateway(), grpc_route(rule([backend("g1", weight=70), backend("g2", weight=30), backend("g3", weight=0)]))
     )

@@ -73,7 +73,7 @@ def test_headers_of_a_response_are_set_added_and_removed(lab):
     assert (of(answer.headers), answer.seen["headers"]["asked"]) == (CHANGED, "so")
 
 
-def test_text_stays_text(lab):
+def test_header_values_are_not_interpreted_by_haproxy(lab):
     texts = ["%[env(HOME)] %%", "' if TRUE #", '"${ADDRESS}" \\n', "a,b) }"]
     changes = [{"name": f"h{index}", "value": text} for index, text in enumerate(texts)]
     broken = filter_of("RequestHeaderModifier", set=values(a="b\n  http-request return status 418"))
@@ -93,7 +93,7 @@ def test_a_redirect_has_its_host_and_status(lab):
 
 
 @conformance("HTTPRouteRedirectPath")
-def test_a_redirect_replaces_the_path_or_its_start(lab):
+def test_redirect_replaces_the_full_path_or_the_prefix(lab):
     rules = redirect("/old", path=start("/new")), redirect("/all", path=full("/one"), hostname="b.test", statusCode=301)
     lab.apply(gateway(), route(*rules))
     assert [sent_to(lab, f"a.test{path}") for path in ("/old", "/old/x", "/all/x")] == [
@@ -102,7 +102,7 @@ def test_a_redirect_replaces_the_path_or_its_start(lab):
 
 
 @conformance("HTTPRouteRedirectScheme", "HTTPRouteRedirectPort", "HTTPRouteRedirectPortAndScheme")
-def test_a_redirect_names_the_port_of_its_scheme_or_else_of_its_listener(lab):
+def test_redirect_port_defaults_to_the_scheme_or_the_listener(lab):
     asked = [
         {},
         {"port": 80},
@@ -144,7 +144,7 @@ def test_a_backend_that_is_too_slow_gives_504(lab, field):
     assert lab.reaches("/long", "/none", headers={"x-echo-delay": "0.1"}) == "v1 v1"
 
 
-def test_an_exchange_that_is_never_silent_ends_at_its_timeout_too_but_a_websocket_does_not(lab):
+def test_request_timeout_applies_to_active_streams_but_not_to_websockets(lab):
     lab.apply(gateway(), route(rule("v1", timeouts={"request": "300ms"})))
     port = lab.port()
     with closing(websocket.create_connection("ws://any.test/", socket=lab.proxy.connect(port))) as opened:
@@ -160,7 +160,7 @@ def test_an_exchange_that_is_never_silent_ends_at_its_timeout_too_but_a_websocke
 
 
 @conformance("HTTPRouteCORS")
-def test_preflights_are_answered_and_answers_marked_for_allowed_origins(lab):
+def test_cors_headers_are_sent_only_for_allowed_origins(lab):
     named = {"allowOrigins": ["https://a.test", "https://*.b.test"], "allowMethods": ["GET", "PUT"], "maxAge": 60}
     named |= {"allowHeaders": ["x-one", "x-two"], "exposeHeaders": ["x-out"], "allowCredentials": True}
     every = {"allowOrigins": ["*"], "allowMethods": ["*"], "allowHeaders": ["*"]}
@@ -205,7 +205,7 @@ def test_preflights_are_answered_and_answers_marked_for_allowed_origins(lab):
 
 
 @conformance("HTTPRouteBackendProtocolH2C")
-def test_a_backend_is_spoken_to_in_cleartext_http2_if_its_port_says_so(lab):
+def test_h2c_app_protocol_uses_cleartext_http2(lab):
     lab.apply(gateway(), route(rule([backend("v1", 8081)])))
     assert (lab.reaches(http2=True), lab.reaches()) == ("v1", "v1")
 

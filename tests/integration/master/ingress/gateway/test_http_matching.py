@@ -22,7 +22,7 @@ conformance = pytest.mark.conformance
 
 
 @conformance("HTTPRouteSimpleSameNamespace", "HTTPRouteNamedRule", "HTTPRouteObservedGenerationBump")
-def test_a_route_leads_to_its_service_in_each_generation(lab):
+def test_route_follows_its_backend_in_each_generation(lab):
     for name in ("v1", "v2"):
         lab.apply(gateway(), route(rule(name, "/named", name="first"), rule("v3", "/unnamed")))
         assert lab.reaches("/named", "/unnamed", "/") == f"{name} v3 404"
@@ -30,7 +30,7 @@ def test_a_route_leads_to_its_service_in_each_generation(lab):
 
 
 @conformance("HTTPRouteExactPathMatching")
-def test_an_exact_path_is_that_path_alone(lab):
+def test_exact_path_matches_only_that_path(lab):
     lab.apply(gateway(), route(rule("v1", exact("/tea")), rule("v2", exact("/milk"))))
     assert lab.reaches("/tea", "/milk", "/", "/tea/hot", "/milk/", "/Milk") == "v1 v2 404 404 404 404"
 
@@ -55,7 +55,7 @@ def test_exact_paths_come_first_and_then_the_longest_prefix(lab):
     assert lab.reaches("/a", "/a/b", "/a/b/c/d", "/a/b/x", "/a/x") == "v1 v3 v2 v1 v3"
 
 
-def test_an_expression_comes_between_exact_paths_and_prefixes(lab):
+def test_regex_ranks_between_exact_and_prefix_matches(lab):
     expression = {"path": {"type": "RegularExpression", "value": "/item/[0-9]+"}}
     lab.apply(gateway(), route(rule("v1", "/"), rule("v2", expression), rule("v3", exact("/item/1"))))
     assert lab.reaches("/item/1", "/item/22", "/item/22/x", "/x/item/22") == "v3 v2 v1 v1"
@@ -77,7 +77,7 @@ def test_all_headers_must_match_and_more_headers_win(lab):
 
 
 @conformance("HTTPRouteMethodMatching")
-def test_a_method_counts_after_the_path_and_before_headers(lab):
+def test_method_ranks_after_path_and_before_headers(lab):
     marked = values(mark="yes")
     rules = rule("v3", {"headers": marked}), rule("v2", {"method": "PATCH"}), rule("v1", "/long")
     lab.apply(gateway(), route(*rules, rule("v1", prefix("/both", method="PUT", headers=marked))))
@@ -87,7 +87,7 @@ def test_a_method_counts_after_the_path_and_before_headers(lab):
 
 
 @conformance("HTTPRouteQueryParamMatching")
-def test_query_parameters_match_by_case_and_count_last(lab):
+def test_query_parameters_are_case_sensitive_and_rank_last(lab):
     lab.apply(
         gateway(),
         route(
@@ -102,7 +102,7 @@ def test_query_parameters_match_by_case_and_count_last(lab):
 
 
 @conformance("HTTPRouteMatchingAcrossRoutes")
-def test_rules_of_all_routes_compete_and_at_a_tie_the_older_route_wins(lab):
+def test_rules_are_ranked_across_routes_and_the_older_route_wins_ties(lab):
     lab.apply(
         gateway(),
         route(rule("v1", "/"), name="z-older", hostnames=["a.test", "b.test"]),
@@ -115,7 +115,7 @@ def test_rules_of_all_routes_compete_and_at_a_tie_the_older_route_wins(lab):
 
 
 @conformance("HTTPRouteListenerHostnameMatching")
-def test_the_most_specific_listener_has_a_host_and_a_star_covers_many_labels(lab):
+def test_most_specific_listener_wins_and_wildcards_cover_many_labels(lab):
     listeners = listener("a", "x.test"), listener("b", "b.x.test"), listener("c", "*.x.test"), listener("d", "*.y.test")
     lab.apply(
         gateway(*listeners),
@@ -128,7 +128,7 @@ def test_the_most_specific_listener_has_a_host_and_a_star_covers_many_labels(lab
 
 
 @conformance("HTTPRouteHostnameIntersection")
-def test_a_route_has_the_hosts_that_it_shares_with_a_listener(lab):
+def test_route_hostnames_are_intersected_with_the_listener(lab):
     lab.apply(
         gateway(listener("one", "one.x.test"), listener("many", "*.y.test")),
         route(rule("v1", "/1"), name="same", hostnames=["z.test", "*.z.test", "one.x.test"]),
@@ -166,7 +166,7 @@ def test_a_route_may_choose_listeners_by_port(lab):
 
 
 @conformance("HTTPRouteMultipleGateways")
-def test_each_gateway_has_an_address_and_traffic_of_its_own_on_the_same_port(lab):
+def test_gateways_on_the_same_port_have_separate_addresses_and_routes(lab):
     lab.apply(
         gateway(),
         gateway(name="second"),
@@ -192,7 +192,7 @@ def test_the_server_name_chooses_listener_and_certificate(lab):
 
 
 @conformance("HTTPRouteHTTPSListenerDetectMisdirectedRequests")
-def test_a_request_on_the_connection_of_another_listener_gets_421(lab):
+def test_misdirected_request_gets_421(lab):
     listeners = https("any"), https("one", "one.test"), https("star", "*.x.test"), https("in", "in.x.test")
     lab.apply(gateway(*listeners), route(hostnames=["a.test", "one.test", "*.x.test"]))
     assert {each["OverlappingTLSConfig"] for each in lab.listeners().values()} == {"OverlappingHostnames"}

@@ -40,7 +40,7 @@ def test_a_route_of_another_namespace_is_attached_only_if_the_listener_allows(la
 
 
 @conformance("HTTPRouteDisallowedKind")
-def test_a_listener_for_tls_takes_no_http_route(lab):
+def test_tls_listener_rejects_http_routes(lab):
     lab.apply(gateway(passthrough()), route())
     assert lab.parents() == [{**WELL, "Accepted": "not NotAllowedByListeners"}]
     assert lab.listeners()["tls"]["routes"] == 0
@@ -51,7 +51,7 @@ def test_a_listener_for_tls_takes_no_http_route(lab):
     "HTTPRouteInvalidParentRefNotMatchingListenerPort",
     "HTTPRouteInvalidParentRefSectionNameNotMatchingPort",
 )
-def test_a_parent_must_have_the_listener_that_is_named(lab):
+def test_parent_ref_must_match_a_listener(lab):
     wrong = {"a": {"sectionName": "web", "port": 80}, "b": {"port": 81}, "c": {"sectionName": "http", "port": 81}}
     lab.apply(gateway(), *(route(name=name, parents=[ref("main", **each)]) for name, each in wrong.items()))
     assert [lab.parents(name) for name in wrong] == 3 * [[{**WELL, "Accepted": "not NoMatchingParent"}]]
@@ -59,7 +59,7 @@ def test_a_parent_must_have_the_listener_that_is_named(lab):
 
 
 @conformance("HTTPRouteNoBackendRefs")
-def test_a_rule_without_backends_answers_500(lab):
+def test_rule_without_backends_returns_500(lab):
     lab.apply(gateway(), route({"matches": [exact("/omitted")]}, rule([], "/empty"), rule("v1")))
     assert (lab.reaches("/omitted", "/empty", "/"), lab.parents()) == ("500 500 v1", [WELL])
 
@@ -75,7 +75,7 @@ def test_a_rule_without_backends_answers_500(lab):
         (backend("outside"), "RefNotPermitted"),
     ],
 )
-def test_a_backend_that_cannot_be_had_answers_500(lab, to, reason):
+def test_invalid_backend_returns_500(lab, to, reason):
     udp = core("Service", "udp", spec={"ports": [{"port": 53, "protocol": "UDP"}]})
     outside = core("Service", "outside", spec={"type": "ExternalName", "externalName": "localhost"})
     lab.apply(udp, outside, gateway(), route(rule([to])))
@@ -83,7 +83,7 @@ def test_a_backend_that_cannot_be_had_answers_500(lab, to, reason):
 
 
 @conformance("HTTPRouteInvalidCrossNamespaceBackendRef", "HTTPRouteInvalidReferenceGrant", "HTTPRouteReferenceGrant")
-def test_a_backend_of_another_namespace_is_served_while_a_grant_fits(lab):
+def test_cross_namespace_backend_needs_a_matching_grant(lab):
     refused = ([{**WELL, "ResolvedRefs": "not RefNotPermitted"}], "500")
     lab.apply(gateway(), route(rule("other/far")))
     assert (lab.parents(), lab.reaches()) == refused
@@ -96,7 +96,7 @@ def test_a_backend_of_another_namespace_is_served_while_a_grant_fits(lab):
 
 
 @conformance("HTTPRoutePartiallyInvalidViaInvalidReferenceGrant")
-def test_only_the_rule_without_a_grant_answers_500(lab):
+def test_only_the_rule_without_a_grant_returns_500(lab):
     granted = grant("other/fits", "HTTPRoute", "Service", name="far")
     lab.apply(granted, gateway(), route(rule("other/secret", "/secret"), rule("other/far")))
     assert lab.parents() == [{**WELL, "ResolvedRefs": "not RefNotPermitted"}]
@@ -104,18 +104,18 @@ def test_only_the_rule_without_a_grant_answers_500(lab):
 
 
 @conformance("HTTPRouteWeight")
-def test_requests_are_shared_by_weight(lab):
+def test_requests_are_split_by_weight(lab):
     lab.apply(gateway(), route(rule([backend("v1", weight=70), backend("v2", weight=30), backend("v3", weight=0)])))
     counts = Counter(lab.reaches(*100 * ["/"]).split())
     assert counts.keys() == {"v1", "v2"} and 65 <= counts["v1"] <= 75
 
 
-def test_a_missing_backend_costs_only_its_share(lab):
+def test_missing_backend_fails_only_its_share_of_requests(lab):
     lab.apply(gateway(), route(rule([backend("v1"), backend("missing")])))
     assert set(lab.reaches(*50 * ["/"]).split()) == {"v1", "500"}
 
 
-def test_a_rule_that_cannot_be_served_costs_no_other(lab):
+def test_invalid_rule_does_not_affect_other_rules(lab):
     unreadable = {"path": {"type": "RegularExpression", "value": "/(open"}}
     guarded = rule("v2", "/guarded", filters=[filter_of("ExtensionRef", group="example.com", kind="Login", name="sso")])
     lab.apply(
@@ -130,7 +130,7 @@ def test_a_rule_that_cannot_be_served_costs_no_other(lab):
     assert lab.reaches("/mirrored", "/guarded", "/open", "/") == "500 500 v1 v1"
 
 
-def test_only_the_endpoints_of_a_service_without_an_address_reach_the_proxy(lab):
+def test_proxy_configuration_lists_endpoints_only_for_headless_services(lab):
     """This test only reads the configuration, because endpoints cannot have loopback addresses."""
 
     def endpoints(service, address):
@@ -148,7 +148,7 @@ def test_only_the_endpoints_of_a_service_without_an_address_reach_the_proxy(lab)
     assert "10.70.0.21:3000" in lab.configuration()["haproxy.cfg"]
 
 
-def test_what_belongs_to_another_controller_is_left_alone(lab):
+def test_objects_of_another_controller_are_left_alone(lab):
     theirs = custom("GatewayClass", "theirs", controllerName="example.com/gateway")
     lab.apply(theirs, gateway(name="theirs", gatewayClassName="theirs"), route(name="only", parents=["theirs"]))
     lab.apply(route(parents=["theirs", "main", ref("main", group="", kind="Service")]))
@@ -170,7 +170,7 @@ def test_what_belongs_to_another_controller_is_left_alone(lab):
     assert not lab.exists("Service", "theirs-theirs")
 
 
-def test_the_route_that_would_give_a_gateway_too_many_matches_is_refused_alone(monkeypatch, lab):
+def test_only_the_route_that_exceeds_the_match_limit_is_rejected(monkeypatch, lab):
     monkeypatch.setattr(limits, "GATEWAY_MATCHES", 100)
     many = [rule("v2", *(f"/{number}/{each}" for each in range(8))) for number in range(2)]
     hosts = [f"h{number}.test" for number in range(4)]

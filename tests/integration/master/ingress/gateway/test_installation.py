@@ -35,7 +35,7 @@ def version_of(lab, name):
     return lab.view.get(CustomResourceDefinition, "", name).metadata.annotations[BUNDLE]
 
 
-def test_nothing_is_installed_or_read_until_it_is_switched_on_and_what_is_there_stays(monkeypatch):
+def test_crds_are_installed_only_when_enabled_and_existing_ones_are_kept(monkeypatch):
     with running_lab() as lab:
         lab.apply(shipped(GRANTS, "v1.9.0"))
         theirs = lab.view.stored(KIND, "", GRANTS)
@@ -54,7 +54,7 @@ def test_nothing_is_installed_or_read_until_it_is_switched_on_and_what_is_there_
         assert lab.has_missed_nothing()
 
 
-def test_what_ships_is_of_the_stated_release_and_passes_the_api_unchanged(lab):
+def test_bundled_crds_have_the_stated_version_and_round_trip_unchanged(lab):
     for name in installation.NAMES:
         sent, stored = shipped(name), lab.get(KIND, name)
         assert stored["metadata"]["annotations"][BUNDLE] == installation.VERSION
@@ -62,7 +62,7 @@ def test_what_ships_is_of_the_stated_release_and_passes_the_api_unchanged(lab):
         assert lab.run(lab.api.made, "PUT", f"{path(KIND, name)}?dryRun=All", sent)["spec"] == stored["spec"]
 
 
-def test_only_what_an_earlier_release_of_ours_installed_is_brought_up_to_date(lab):
+def test_only_crds_that_we_installed_are_upgraded(lab):
     lab.patch(KIND, GRANTS, {"metadata": {"annotations": {BUNDLE: "v1.5.0"}}})
     assert version_of(lab, GRANTS) == "v1.5.0"
     lab.patch(KIND, GRANTS, {"metadata": {"annotations": {"orchestr8.io/installed-bundle": "v1.5.0"}}})
@@ -78,7 +78,7 @@ def test_a_newer_release_can_be_applied_over_ours_without_force(lab):
     assert (version_of(lab, GRANTS), lab.reaches()) == ("v1.7.0", "v1")
 
 
-def test_switching_off_deletes_what_was_made_for_gateways_and_nobody_s_objects(lab):
+def test_disabling_deletes_generated_objects_and_keeps_user_objects(lab):
     lab.apply(gateway(allowedListeners=ALL), listener_set("more", listener(port=81)), route())
     before = set(lab.stored())
     lab.patch("ClusterSettings", "cluster", {"spec": {"gateway": {"enabled": False}}})
@@ -92,7 +92,7 @@ def test_switching_off_deletes_what_was_made_for_gateways_and_nobody_s_objects(l
     assert lab.reaches() == "v1"
 
 
-def test_who_may_edit_a_namespace_writes_routes_and_its_administrator_gateways(lab):
+def test_edit_role_writes_routes_and_admin_role_writes_gateways(lab):
     def may(role, obj):
         binding = {"metadata": {"generateName": "b"}, "subjects": [{"kind": "User", "name": role}]}
         binding["roleRef"] = {"kind": "ClusterRole", "name": role}
@@ -105,7 +105,7 @@ def test_who_may_edit_a_namespace_writes_routes_and_its_administrator_gateways(l
     assert allowed == {"view": (False, False), "edit": (True, False), "admin": (True, True)}
 
 
-def test_the_example_of_the_manual_is_served(lab):
+def test_example_from_the_guide_is_served(lab):
     page = (ROOT / "docs" / "guide" / "ingress.md").read_text()
     address = own_address()
     lab.apply(tls_secret("shop-tls", SITE), service("web", address, {"port": 80}))

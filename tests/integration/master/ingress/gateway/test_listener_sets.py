@@ -54,7 +54,7 @@ def only(namespace):
         (only("other"), "other"),
     ],
 )
-def test_a_gateway_takes_the_sets_of_the_namespaces_that_it_names(lab, allowed, taken):
+def test_gateway_accepts_sets_only_from_allowed_namespaces(lab, allowed, taken):
     lab.apply(gateway(OWN, **({"allowedListeners": allowed} if allowed else {})))
     for namespace, to in (("default", "v1"), ("other", "far")):
         name = f"{namespace}/more"
@@ -68,7 +68,7 @@ def test_a_gateway_takes_the_sets_of_the_namespaces_that_it_names(lab, allowed, 
 
 
 @conformance("ListenerSetAllowedRoutesNamespaces", "ListenerSetAllowedRoutesSupportedKinds")
-def test_the_listeners_of_a_set_choose_routes_from_where_the_set_is(lab):
+def test_allowed_routes_are_relative_to_the_namespace_of_the_set(lab):
     allowed = {"all": ALL, "same": {}, "chosen": only("default")}
     listeners = [listener(name, f"{name}.test", allowedRoutes=each) for name, each in allowed.items()]
     odd = passthrough(allowedRoutes={"kinds": [{"kind": "HTTPRoute"}]})
@@ -87,7 +87,7 @@ def test_the_listeners_of_a_set_choose_routes_from_where_the_set_is(lab):
     "ListenerSetGatewayParentSectionNameNotFound",
     "ListenerSetRouteStatusScopedToParentRef",
 )
-def test_a_route_is_on_the_listeners_of_the_parents_that_it_names_and_no_others(lab):
+def test_route_attaches_only_to_listeners_of_its_parents(lab):
     lab.apply(
         gateway(OWN, allowedListeners=ALL),
         listener_set("more", listener("a", "a.test"), listener("b", "b.test")),

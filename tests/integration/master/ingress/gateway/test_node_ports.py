@@ -36,7 +36,7 @@ def unserved(lab):
     return {each.hurts: each.cause for each in state_problems(lab.view, lab.now.wall) if each.reason == "NotServed"}
 
 
-def test_the_oldest_gateway_has_the_nodes_and_the_next_follows_it(lab):
+def test_oldest_gateway_gets_the_node_ports_and_the_next_takes_over(lab):
     lab.apply(gateway(PLAIN, listener("high", port=9000)), gateway(PLAIN, name="next"))
     lab.apply(route(), route(rule("v2"), name="b", parents=["next"]))
     assert lab.get("Gateway", "main")["status"]["addresses"] == [{"type": "IPAddress", "value": NODE_ADDRESS}]
@@ -66,7 +66,7 @@ def test_a_host_moves_to_the_gateway_when_its_ingress_is_deleted(lab):
     assert unserved(lab) == {}
 
 
-def test_a_younger_ingress_takes_neither_host_nor_certificate_from_the_gateway(lab):
+def test_newer_ingress_cannot_take_a_host_or_certificate_from_the_gateway(lab):
     lab.apply(gateway(PLAIN, https(port=8443)), route(hostnames=["a.example.com"]))
     lab.apply(tls_secret("other/mine", certificate("mine", "a.example.com", "*.example.com")))
     lab.apply(ingress("other/a", "a.example.com", "far", "mine"), ingress("other/star", "*.example.com", "far", "mine"))
@@ -81,19 +81,19 @@ def test_a_younger_ingress_takes_neither_host_nor_certificate_from_the_gateway(l
     assert unserved(lab) == {"ingress other/a": why}
 
 
-def test_a_route_for_any_host_gets_what_no_ingress_names(lab):
+def test_catch_all_route_serves_hosts_that_no_ingress_claims(lab):
     lab.apply(gateway(PLAIN), route(), ingress("a", "a.test"), ingress("any", "", "v2"))
     assert lab.reaches("a.test", "b.test", port=8080) == "v3 v1"
 
 
-def test_connections_are_passed_through_beside_those_that_end_for_an_ingress(lab):
+def test_tls_passthrough_coexists_with_ingress_tls_termination(lab):
     lab.apply(ingress("a", "a.example.com", secret="site"), gateway(passthrough(port=8443)))
     lab.apply(tls_route("v1", "*.example.com"))
     assert lab.reaches("a.example.com", "b.example.com", port=8443, trust=TRUST) == "v3 v1"
     assert [shown(lab.proxy, f"{name}.example.com") for name in "ab"] == ["site", "backend"]
 
 
-def test_the_nodes_serve_a_gateway_without_ingress_until_there_is_a_pool(lab):
+def test_gateway_uses_node_ports_without_ingress_until_a_pool_exists(lab):
     lab.patch("ClusterSettings", "cluster", {"spec": {"ingress": {"enabled": False}}})
     lab.apply(ingress("a", "a.test"))
     assert not lab.exists("Pod", "kube-system/ingress-n1")

@@ -75,7 +75,7 @@ def test_a_connection_is_passed_through_by_its_server_name(lab):
     ("host", "reached"),
     [("a.example.com", "v1 closed closed"), ("*.example.com", "v1 v2 closed"), ("*.com", "v1 v2 v2"), ("", "v1 v2 v2")],
 )
-def test_a_tls_route_has_the_names_that_it_shares_with_its_listener(lab, host, reached):
+def test_tls_route_hostnames_are_intersected_with_the_listener(lab, host, reached):
     lab.apply(
         gateway(passthrough(hostname=host)), tls_route("v1", "a.example.com"), tls_route("v2", "*.com", name="wide")
     )
@@ -85,7 +85,7 @@ def test_a_tls_route_has_the_names_that_it_shares_with_its_listener(lab, host, r
 @conformance(
     "TLSRouteInvalidBackendRefNonexistent", "TLSRouteInvalidBackendRefUnknownKind", "TLSRouteInvalidReferenceGrant"
 )
-def test_a_connection_for_a_backend_that_cannot_be_had_is_closed(lab):
+def test_connection_to_an_invalid_backend_is_closed(lab):
     wrong = {
         "BackendNotFound": backend("missing", 8443),
         "InvalidKind": backend("v1", 8443, group="example.com", kind="Bucket"),
@@ -99,7 +99,7 @@ def test_a_connection_for_a_backend_that_cannot_be_had_is_closed(lab):
 
 
 @conformance("TLSRouteInvalidNoMatchingListener", "TLSRouteInvalidNoMatchingListenerHostname")
-def test_a_tls_route_needs_a_listener_for_tls_and_for_its_name(lab):
+def test_tls_route_needs_a_tls_listener_with_a_matching_hostname(lab):
     reasons = {"http": "NotAllowedByListeners", "https": "NotAllowedByListeners", "none": "NoMatchingParent"}
     reasons |= dict.fromkeys(("one", "many"), "NoMatchingListenerHostname")
     listeners = listener(), https(port=8443), passthrough("one", "a.x.test"), passthrough("many", "*.x.test")
@@ -109,7 +109,7 @@ def test_a_tls_route_needs_a_listener_for_tls_and_for_its_name(lab):
 
 
 @conformance("TLSRouteListenerPassthroughSupportedKinds", "TLSRouteListenerTerminateSupportedKinds")
-def test_a_listener_for_tls_takes_tls_routes_alone(lab):
+def test_tls_listener_accepts_only_tls_routes(lab):
     kinds = {"kinds": [{"kind": "TCPRoute"}, {"kind": "TLSRoute"}]}
     lab.apply(gateway(passthrough(allowedRoutes=kinds), https("ends", port=8443, protocol="TLS")))
     assert [(each["Accepted"], each["ResolvedRefs"], each["kinds"]) for each in lab.listeners().values()] == [
@@ -119,7 +119,7 @@ def test_a_listener_for_tls_takes_tls_routes_alone(lab):
 
 
 @conformance("TLSRouteTerminateSimpleSameNamespace", "TLSRouteMixedTerminationSameNamespace")
-def test_one_port_ends_some_connections_and_passes_others_through(lab):
+def test_one_port_mixes_tls_termination_and_passthrough(lab):
     ending = [https(name, f"{name}.example.com", protocol="TLS") for name in ("ends", "again")]
     lab.apply(
         gateway(*ending, passthrough(hostname="passes.example.com"), https(hostname="web.example.com")),
@@ -136,7 +136,7 @@ def test_one_port_ends_some_connections_and_passes_others_through(lab):
 
 @conformance("GatewayFrontendClientCertificateValidation", "GatewayFrontendClientCertificateValidationInsecureFallback")
 @pytest.mark.parametrize(("mode", "without"), [("AllowValidOnly", "closed"), ("AllowInsecureFallback", "v1")])
-def test_each_port_trusts_its_own_clients(lab, mode, without):
+def test_each_port_has_its_own_client_ca(lab, mode, without):
     per_port = [{"port": 8443, "tls": {"validation": trusting("strangers", mode=mode)}}]
     tls = {"frontend": {"default": {"validation": trusting("ca", mode=mode)}, "perPort": per_port}}
     lab.apply(authorities("strangers", STRANGE_TRUST), gateway(https(), https("high", port=8443), tls=tls), route())
@@ -153,7 +153,7 @@ def test_each_port_trusts_its_own_clients(lab, mode, without):
 @conformance(
     "GatewayInvalidFrontendClientCertificateValidation", "GatewayFrontendInvalidDefaultClientCertificateValidation"
 )
-def test_a_listener_without_a_readable_authority_for_clients_serves_nobody(lab):
+def test_listener_with_an_invalid_client_ca_is_not_served(lab):
     validations = {1: trusting("ca"), 2: trusting("v1", kind="Service"), 3: trusting("other/ca")}
     per_port = [{"port": port, "tls": {"validation": each}} for port, each in validations.items()]
     tls = {"frontend": {"default": {"validation": trusting("missing")}, "perPort": per_port}}
@@ -172,7 +172,7 @@ def test_a_listener_without_a_readable_authority_for_clients_serves_nobody(lab):
 
 
 @conformance("BackendTLSPolicy", "BackendTLSPolicyObservedGenerationBump")
-def test_a_backend_is_verified_by_name_and_authority(lab):
+def test_backend_is_verified_by_hostname_and_ca(lab):
     lab.apply(gateway(listener(), https()), over_tls("v1", "v2", "v3"), authorities("own", STRANGE_TRUST))
     lab.apply(policy("good", "v1#tls"), policy("name", "v2", "wrong.test"), policy("own", "v3", **trusting("own")))
     assert [told(lab, name) for name in ("good", "name", "own")] == [WELL, WELL, WELL]
@@ -185,7 +185,7 @@ def test_a_backend_is_verified_by_name_and_authority(lab):
 
 
 @conformance("BackendTLSPolicyInvalidCACertificateRef", "BackendTLSPolicyInvalidKind")
-def test_nothing_is_sent_in_the_clear_under_a_policy_that_cannot_be_followed(lab):
+def test_invalid_backend_tls_policy_never_falls_back_to_cleartext(lab):
     wrong = {"v1": trusting("missing"), "v2": trusting("empty"), "v3": trusting("ca", kind="Vault")}
     lab.apply(core("ConfigMap", "empty"), gateway(), route(*(rule(name, f"/{name}") for name in wrong)))
     lab.apply(*(policy(name, name, **each) for name, each in wrong.items()))
@@ -197,7 +197,7 @@ def test_nothing_is_sent_in_the_clear_under_a_policy_that_cannot_be_followed(lab
 
 
 @conformance("BackendTLSPolicyConflictResolution")
-def test_the_policy_for_a_port_wins_over_that_for_all_and_the_older_over_the_newer(lab):
+def test_port_specific_policy_wins_and_then_the_older_policy(lab):
     targets = {"f": "v1", "e": "v1", "d": "v2", "c": "v2#tls", "b": "v2#tls", "a": "v2#none"}
     lab.apply(
         gateway(), over_tls("v1", "v2"), *(policy(name, to, f"{name}.example.com") for name, to in targets.items())
@@ -208,7 +208,7 @@ def test_the_policy_for_a_port_wins_over_that_for_all_and_the_older_over_the_new
     assert [lab.ask(path).seen["server_name"] for path in ("/v1", "/v2")] == ["f.example.com", "c.example.com"]
 
 
-def test_only_the_hostname_of_a_policy_is_verified_and_the_system_trusts_no_stranger(lab):
+def test_sans_must_include_the_hostname_and_system_cas_reject_a_private_ca(lab):
     def named(*hosts):
         return [{"type": "Hostname", "hostname": host} for host in hosts]
 
@@ -224,7 +224,7 @@ def test_only_the_hostname_of_a_policy_is_verified_and_the_system_trusts_no_stra
 
 
 @conformance("GatewayTLSBackendClientCertificate")
-def test_a_gateway_shows_its_certificate_to_a_backend_that_asks(lab, echoes):
+def test_gateway_presents_its_client_certificate_to_the_backend(lab, echoes):
     address = own_address()
     echoes.start("strict", address=(address, 8443), tls=BACKEND, clients=STRANGE_TRUST)
     lab.apply(service("strict", address, {"port": 8443}), policy("strict", "strict"), gateway(), over_tls("strict"))
@@ -234,7 +234,7 @@ def test_a_gateway_shows_its_certificate_to_a_backend_that_asks(lab, echoes):
 
 
 @conformance("GatewayInvalidTLSBackendConfiguration")
-def test_a_gateway_says_that_its_own_certificate_cannot_be_had(lab):
+def test_invalid_client_certificate_ref_is_reported(lab):
     lab.apply(core("Secret", "empty"))
     wrong = [
         ref("missing"),

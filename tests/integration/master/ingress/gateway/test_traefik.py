@@ -32,7 +32,7 @@ def backend_at(address):
 @pytest.mark.program(
     "Traefik", "ran its main job", "served a Gateway of its own class and a route shared with an orchestr8 Gateway"
 )
-def test_both_controllers_serve_one_route_and_leave_each_other_s_status_alone(lab, tmp_path):
+def test_both_controllers_serve_a_shared_route_and_keep_separate_statuses(lab, tmp_path):
     lab.apply(custom("GatewayClass", "traefik", controllerName=THEIRS), gateway())
     lab.apply(
         gateway(listener(port=8000), name="theirs", gatewayClassName="traefik"), route(parents=["main", "theirs"])

@@ -46,7 +46,7 @@ def is_running(pid: int) -> bool:
         return False
 
 
-def test_what_is_open_lives_through_changes_of_routes_certificates_and_backends(proxy, echoes):
+def test_open_connections_survive_route_certificate_and_backend_changes(proxy, echoes):
     h2c = RuleBackend(addresses=(echoes.start("grpc", http2=True),), http2=True)
     proxy.serve(routes(echoes.start("v0"), Rule(matches=(Match(method="PUT"),), backends=(h2c,)), name="v0"))
     first, sockets = proxy.pid, [open_websocket(proxy, port) for port in (HTTP, HTTPS)]
@@ -75,7 +75,7 @@ def either_proxy(request, tmp_path):
         yield proxy
 
 
-def test_no_request_fails_during_changes_on_new_connections_or_kept_ones(either_proxy, echoes):
+def test_no_request_fails_during_reloads(either_proxy, echoes):
     proxy = either_proxy
     addresses, statuses, stop = [echoes.start("a"), echoes.start("b")], [], threading.Event()
     proxy.serve(routes(addresses[0]))
@@ -107,7 +107,7 @@ def test_no_request_fails_during_changes_on_new_connections_or_kept_ones(either_
     assert set(statuses) == {200}
 
 
-def test_a_request_that_a_leaving_pod_drops_is_sent_to_another_unless_that_may_do_harm(proxy, echoes):
+def test_only_idempotent_requests_are_retried_when_a_pod_drops_them(proxy, echoes):
     def drop_all(server):
         with contextlib.suppress(OSError):
             while True:
@@ -123,7 +123,7 @@ def test_a_request_that_a_leaving_pod_drops_is_sent_to_another_unless_that_may_d
         leaving.shutdown(socket.SHUT_RDWR)
 
 
-def test_old_processes_end_after_their_time_or_when_there_are_too_many(tmp_path, echoes, monkeypatch):
+def test_old_processes_exit_after_a_timeout_or_when_there_are_too_many(tmp_path, echoes, monkeypatch):
     with running_proxy(tmp_path, OLD_PROCESSES_MAX="1") as proxy:
         sockets = []
         for name in ("a", "b", "c"):
@@ -140,7 +140,7 @@ def test_old_processes_end_after_their_time_or_when_there_are_too_many(tmp_path,
             each.shutdown()
 
 
-def test_an_update_of_the_package_is_served_by_a_new_process_and_breaks_nothing(tmp_path, echoes):
+def test_package_update_starts_a_new_process_and_keeps_connections(tmp_path, echoes):
     def install():
         shutil.copy("/usr/sbin/haproxy", tmp_path / "unpacked")
         (tmp_path / "unpacked").rename(tmp_path / "haproxy")
@@ -157,7 +157,7 @@ def test_an_update_of_the_package_is_served_by_a_new_process_and_breaks_nothing(
         opened.shutdown()
 
 
-def test_after_a_reload_the_supervisor_rests_before_the_next(tmp_path, echoes):
+def test_supervisor_has_a_cooldown_between_reloads(tmp_path, echoes):
     with running_proxy(tmp_path, REST_SECONDS="3600") as proxy:
         proxy.serve(routes(echoes.start("first")))
         proxy.hand_over(haproxy.configuration(routes(echoes.start("second"))))
@@ -166,7 +166,7 @@ def test_after_a_reload_the_supervisor_rests_before_the_next(tmp_path, echoes):
             assert proxy.ask(HTTP, "h.com").backend == "first"
 
 
-def test_the_last_good_configuration_is_served_after_a_refusal_a_crash_and_a_restart(tmp_path, echoes):
+def test_last_good_configuration_survives_rejection_crash_and_restart(tmp_path, echoes):
     broken = haproxy.configuration(routes(echoes.start("never")))
     broken[haproxy.MAIN_FILE] += "  no-such-word\n"
     with running_proxy(tmp_path) as proxy:
@@ -185,7 +185,7 @@ def test_the_last_good_configuration_is_served_after_a_refusal_a_crash_and_a_res
         assert (proxy.ask(HTTP, "h.com").backend, last_verdict(proxy.log.encode()).refusal) == ("mended", "")
 
 
-def test_a_port_that_is_taken_disturbs_no_other_and_is_served_once_it_is_free(tmp_path, echoes):
+def test_port_in_use_keeps_the_old_configuration_until_it_is_free(tmp_path, echoes):
     with running_proxy(tmp_path) as proxy:
         proxy.serve(routes(echoes.start("old")))
         with socket.create_server((proxy.address, HTTPS), reuse_port=True):
@@ -235,7 +235,7 @@ def test_without_signals_an_old_process_accepts_nothing_while_it_drains(tmp_path
         wait_ended(first)
 
 
-def test_without_signals_draining_is_bounded_and_a_stuck_process_restarts_the_container(tmp_path, echoes):
+def test_without_signals_a_stuck_draining_process_restarts_the_container(tmp_path, echoes):
     with running_proxy(tmp_path, DRAIN_SECONDS="1", OVERDUE_SECONDS="3") as proxy:
         proxy.denied = "all"
         proxy.serve(routes(echoes.start("a")))

@@ -49,7 +49,7 @@ def serve(proxy, *rules, **more):
     return lambda path="/", **how: proxy.ask(HTTP, "h.com", path, **how)
 
 
-def test_a_backend_is_told_who_asks_and_no_client_can_tell_it_otherwise(proxy, a):
+def test_forwarded_headers_are_set_and_cannot_be_spoofed(proxy, a):
     lies = {"X-Forwarded-For": "10.1.1.1", "X-Real-IP": "10.1.1.1", "X-Forwarded-Proto": "https"}
     seen = serve(proxy, to(a))("/x?y=1", headers=lies).seen
     told = [seen["headers"][name] for name in ("x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-host")]
@@ -96,7 +96,7 @@ def test_paths_and_hosts_are_rewritten(proxy, a):
     assert [ask(path).status for path in ("/p%2Fq", "/%72e/x", "/%2e%2e/up", "/a%00", "/%zz")] == [400] * 5
 
 
-def test_redirects_name_the_port_that_clients_know(proxy):
+def test_redirects_use_the_public_port(proxy):
     def redirecting(path, /, **how):
         return Rule(matches=(Match(path=path),), redirect=Redirect(**how))
 
@@ -116,7 +116,7 @@ def test_redirects_name_the_port_that_clients_know(proxy):
     ]
 
 
-def test_requests_are_shared_by_weight_and_a_missing_backend_fails_only_its_share(proxy, a, b):
+def test_requests_are_split_by_weight_and_a_missing_backend_fails_its_share(proxy, a, b):
     def shared(path, *backends):
         return Rule(matches=(Match(path=path),), backends=backends)
 
@@ -138,7 +138,7 @@ def test_requests_are_shared_by_weight_and_a_missing_backend_fails_only_its_shar
     assert ask("/none").status == 500
 
 
-def test_a_session_stays_with_its_address(proxy, a, b):
+def test_session_cookie_pins_a_client_to_a_backend(proxy, a, b):
     session = SessionCookie(cookie="route", max_age_seconds=60, path="/app")
     ask = serve(proxy, Rule(backends=(RuleBackend(addresses=(a, b)),), session=session))
     first = ask()
@@ -148,7 +148,7 @@ def test_a_session_stays_with_its_address(proxy, a, b):
     assert {ask().backend for _ in range(6)} == {"a", "b"}
 
 
-def test_a_silent_backend_is_answered_with_504(proxy, a):
+def test_backend_timeout_returns_504(proxy, a):
     ask = serve(
         proxy, to(a, timeouts=Timeouts(silence_seconds=0.05)), to(a, "/any", timeouts=Timeouts(silence_seconds=0))
     )
@@ -156,7 +156,7 @@ def test_a_silent_backend_is_answered_with_504(proxy, a):
     assert ask("/any", headers={"x-echo-delay": "0.1"}).status == 200
 
 
-def test_cors_answers_preflights_and_marks_allowed_origins_alone(proxy, a):
+def test_cors_headers_are_sent_only_for_allowed_origins(proxy, a):
     cors = Cors(origins=("https://*.a.com",), methods=("*",), headers=("x-a", "x-b"), expose=("x-c",), credentials=True)
     ask = serve(proxy, to(a, cors=cors))
 
@@ -173,7 +173,7 @@ def test_cors_answers_preflights_and_marks_allowed_origins_alone(proxy, a):
     assert (marks("https://x.a.com.evil.com"), marks("https://xa.com", **preflight)) == ((200, {}), (204, {}))
 
 
-def test_access_is_bounded_by_address_password_size_and_rate_however_the_path_is_spelled(proxy, a):
+def test_access_rules_apply_regardless_of_path_encoding(proxy, a):
     auth = BasicAuth(realm='the "shop"', users=(("ann", SECRET_HASH),))
     ask = serve(
         proxy,
@@ -196,7 +196,7 @@ def test_access_is_bounded_by_address_password_size_and_rate_however_the_path_is
     assert statuses[:5] == [200] * 5 and 503 in statuses
 
 
-def test_backends_are_spoken_to_in_their_protocol_and_verified_where_asked(proxy, echoes):
+def test_backend_protocol_and_tls_verification_are_honoured(proxy, echoes):
     secure = echoes.start("secure", tls=certificate("b.com"))
     demanding = echoes.start("demanding", tls=certificate("b.com"), clients=TRUST)
 
@@ -223,7 +223,7 @@ def test_backends_are_spoken_to_in_their_protocol_and_verified_where_asked(proxy
         assert [each.status for each in together.map(ask, ("/name", "/other", "/system"))] == [503] * 3
 
 
-def test_a_name_outside_is_not_dialled_once_it_leads_to_a_forbidden_address(proxy, echoes, a):
+def test_external_name_that_resolves_to_a_forbidden_address_is_blocked(proxy, echoes, a):
     port = echoes.start("outside", address=(proxy.address, 9001))[1]
     forbidden, _ = echoes.start("forbidden", address=(proxy.address.replace("127.77.", "127.78."), port))
     known = {"good.example.": proxy.address, "turning.example.": proxy.address}

@@ -66,7 +66,7 @@ def with_each_text(value, make):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_no_text_in_any_field_makes_haproxy_refuse_or_touches_a_neighbour(proxy, echoes, seed):
+def test_hostile_text_never_breaks_the_configuration_or_other_routes(proxy, echoes, seed):
     rng, good, pair = random.Random(seed), echoes.start("good"), (certificate("good.com"),)
     rules = [each for rule in full_rules(good) * 12 for each in with_each_text(rule, lambda: hostile(rng))]
     assert 0.2 < sum(not rule_problem(rule) for rule in rules) / len(rules) < 0.8
@@ -83,7 +83,7 @@ def test_no_text_in_any_field_makes_haproxy_refuse_or_touches_a_neighbour(proxy,
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_text_that_is_taken_arrives_and_matches_as_it_was_written(proxy, echoes, seed):
+def test_accepted_text_is_matched_and_forwarded_literally(proxy, echoes, seed):
     rng, echo = random.Random(seed), echoes.start("echo")
     rules = {}
     for text in (*WHOLE, *PIECES, *(hostile(rng) for _ in range(200))):
@@ -112,7 +112,7 @@ def test_text_that_is_taken_arrives_and_matches_as_it_was_written(proxy, echoes,
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_every_expression_that_is_let_through_is_one_that_haproxy_takes(proxy, seed):
+def test_haproxy_accepts_every_regex_that_passes_validation(proxy, seed):
     rng = random.Random(seed)
     texts = {"".join(rng.choices(EXPRESSION_PIECES, k=rng.randint(1, 6))) for _ in range(12_000)}
     rules = [m.Rule(matches=(m.Match(path=text, path_type="Regex"),)) for text in sorted(texts)]
@@ -121,7 +121,7 @@ def test_every_expression_that_is_let_through_is_one_that_haproxy_takes(proxy, s
     proxy.serve(m.Routes(listeners=(listener(*taken),)))
 
 
-def test_an_expression_that_backtracks_without_end_just_does_not_match(proxy, echoes):
+def test_catastrophic_backtracking_results_in_no_match(proxy, echoes):
     endless = to(echoes.start("never"), matches=(m.Match(path="/(a+)+(b|c)", path_type="Regex"),))
     proxy.serve(m.Routes(listeners=(listener(endless),)))
     assert [proxy.ask(HTTP, "h.com", path).status for path in ("/aab", "/" + "a" * 60 + "xb")] == [200, 404]

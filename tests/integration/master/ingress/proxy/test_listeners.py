@@ -15,7 +15,7 @@ def secure(address, host, *certificates, **more):
     return listener(to(address), host=host, port=HTTPS, **{"protocol": "HTTPS", **more}, certificates=certificates)
 
 
-def test_a_name_gets_a_certificate_of_its_own_listener_or_none(proxy, echoes):
+def test_server_name_gets_only_certificates_of_its_own_listener(proxy, echoes):
     a = echoes.start("a")
     greedy = certificate("greedy", "x.w.com", "deep.x.w.com", "bare.w.com", "one.com", "free.com")
     listeners = (
@@ -30,7 +30,7 @@ def test_a_name_gets_a_certificate_of_its_own_listener_or_none(proxy, echoes):
     assert [shown(proxy, name) for name in names] == ["one.com", "wild", "deep", "", "greedy", "first", "first"]
 
 
-def test_passed_through_ended_and_https_share_a_port(proxy, echoes):
+def test_tls_passthrough_tls_termination_and_https_share_a_port(proxy, echoes):
     own = echoes.start("own", tls=certificate("own", "a.pass.com"))
     listeners = (
         secure(own, "*.pass.com", protocol="TLS"),
@@ -48,7 +48,7 @@ def test_passed_through_ended_and_https_share_a_port(proxy, echoes):
     assert proxy.ask(HTTPS, "a.pass.com", server_name="web.com", tls=True).status == 404
 
 
-def test_a_host_that_asks_for_client_certificates_is_not_reached_by_another_name(proxy, echoes):
+def test_client_certificate_check_cannot_be_bypassed_with_another_server_name(proxy, echoes):
     a, other = echoes.start("a"), ca.create(dt.datetime.now(dt.UTC))
     theirs = ClientCertificates(authorities=other.certificate_pem.decode())
     listeners = (
@@ -71,7 +71,7 @@ def test_a_host_that_asks_for_client_certificates_is_not_reached_by_another_name
     assert [status("strict.com", name) for name in ("strict.com", "x.com", "")] == [200, 421, 200]
 
 
-def test_a_challenge_is_answered_before_any_rule_and_without_any(proxy):
+def test_acme_challenge_is_served_without_any_rules(proxy):
     proxy.serve(Routes())
     proxy.serve(Routes(listeners=(listener(),), challenges=(("TOKEN", "TOKEN.thumb"),)))
     assert proxy.ask(HTTP, "h.com", "/.well-known/acme-challenge/TOKEN").body == b"TOKEN.thumb"

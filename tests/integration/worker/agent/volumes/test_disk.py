@@ -30,7 +30,7 @@ def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
     made._mounts.unmount("uid")
 
 
-async def test_a_folder_is_made_once_and_only_root_can_reach_it(volumes: LinuxVolumes) -> None:
+async def test_directory_is_created_once_and_accessible_only_to_root(volumes: LinuxVolumes) -> None:
     path = Path(await volumes.ensure_directory("pv", make=True))
     (path / "a").write_text("kept")
     assert await volumes.ensure_directory("pv", make=False) == str(path)
@@ -41,19 +41,19 @@ async def test_a_folder_is_made_once_and_only_root_can_reach_it(volumes: LinuxVo
     assert await volumes.directories() == frozenset()
 
 
-async def test_a_folder_that_was_there_is_never_silently_replaced_by_an_empty_one(volumes: LinuxVolumes) -> None:
+async def test_lost_directory_is_not_silently_recreated(volumes: LinuxVolumes) -> None:
     with pytest.raises(VolumeFailed, match="orchestr8 volume restore"):
         await volumes.ensure_directory("pv", make=False)
 
 
 @pytest.mark.parametrize("name", ["", "..", "../x", "a/b", "/etc", "A", "x" * 300])
-async def test_no_name_leads_out_of_the_folder_of_volumes(name: str, volumes: LinuxVolumes) -> None:
+async def test_volume_name_cannot_escape_the_volumes_directory(name: str, volumes: LinuxVolumes) -> None:
     for verb in (volumes.ensure_directory(name, make=True), volumes.remove(name)):
         with pytest.raises(VolumeFailed, match="not a valid volume name"):
             await verb
 
 
-async def test_a_part_is_a_mount_of_what_lies_in_the_volume(volumes: LinuxVolumes) -> None:
+async def test_sub_path_is_a_bind_mount_from_the_volume(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     part = Path(await volumes.mount_sub_path("uid", "part-main-0", str(root), "a/b"))
     (part / "file").write_text("x")
@@ -68,7 +68,9 @@ async def test_a_part_is_a_mount_of_what_lies_in_the_volume(volumes: LinuxVolume
 
 @pytest.mark.parametrize("target", ["/etc", "../../..", "..", "loop"])
 @pytest.mark.parametrize("path", ["evil", "evil/deeper", "ok/../evil"])
-async def test_no_symlink_leads_out_of_a_volume(target: str, path: str, volumes: LinuxVolumes, tmp_path: Path) -> None:
+async def test_sub_path_symlink_cannot_escape_the_volume(
+    target: str, path: str, volumes: LinuxVolumes, tmp_path: Path
+) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "ok").mkdir()
     (root / "evil").symlink_to("evil" if target == "loop" else target)
@@ -77,7 +79,7 @@ async def test_no_symlink_leads_out_of_a_volume(target: str, path: str, volumes:
     assert not (tmp_path / "state" / "deeper").exists()
 
 
-async def test_what_is_not_in_a_volume_that_cannot_change_is_told(volumes: LinuxVolumes) -> None:
+async def test_missing_sub_path_in_a_read_only_volume_is_reported(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     with pytest.raises(VolumeFailed, match="subPath 'a/b' does not exist in its volume"):
         await volumes.mount_sub_path("uid", "part-main-0", str(root), "a/b", make=False)
@@ -92,7 +94,7 @@ async def test_a_symlink_inside_a_volume_is_followed(volumes: LinuxVolumes) -> N
     assert Path(await volumes.mount_sub_path("uid", "part-main-0", str(root), "link/file")).read_text() == "x"
 
 
-async def test_a_frozen_tree_is_read_only_with_what_is_mounted_below(volumes: LinuxVolumes, tmp_path: Path) -> None:
+async def test_read_only_copy_is_recursively_read_only(volumes: LinuxVolumes, tmp_path: Path) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "below").mkdir()
     below = Path(await volumes.mount_sub_path("uid", "below", str(root), "below"))
@@ -107,7 +109,7 @@ async def test_a_frozen_tree_is_read_only_with_what_is_mounted_below(volumes: Li
         subprocess.run(["umount", str(root / "below")], check=True)
 
 
-async def test_fs_group_gets_every_file_and_follows_no_symlink(volumes: LinuxVolumes, tmp_path: Path) -> None:
+async def test_fs_group_applies_to_all_files_without_following_symlinks(volumes: LinuxVolumes, tmp_path: Path) -> None:
     outside = tmp_path / "outside"
     outside.write_text("x")
     outside.chmod(0o600)
@@ -123,7 +125,7 @@ async def test_fs_group_gets_every_file_and_follows_no_symlink(volumes: LinuxVol
     assert (outside.stat().st_gid, stat.S_IMODE(outside.stat().st_mode)) == (os.getgid(), 0o600)
 
 
-async def test_fs_group_is_applied_once_a_pod_and_not_at_all_where_the_root_is_right(volumes: LinuxVolumes) -> None:
+async def test_fs_group_is_applied_once_per_pod_and_honours_on_root_mismatch(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     await volumes.apply_fs_group("uid", "v", str(root), FsGroupOwnership(gid=2000))
     (root / "later").touch()
@@ -135,7 +137,7 @@ async def test_fs_group_is_applied_once_a_pod_and_not_at_all_where_the_root_is_r
     assert (root / "later").stat().st_gid == 2000
 
 
-async def test_a_folder_of_the_pods_own_gets_its_group_again_after_a_reboot_took_it(volumes: LinuxVolumes) -> None:
+async def test_fs_group_is_reapplied_after_a_reboot_resets_ownership(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     wanted = FsGroupOwnership(gid=2000, on_root_mismatch=True)
     await volumes.apply_fs_group("uid", "v", str(root), wanted)
@@ -157,7 +159,7 @@ async def restore(volumes: LinuxVolumes, name: str, data: bytes) -> None:
         await receiver.finish()
 
 
-async def test_what_is_read_and_written_back_is_the_same_to_the_last_attribute(volumes: LinuxVolumes) -> None:
+async def test_archive_round_trip_preserves_all_attributes(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "folder").mkdir(mode=0o2750)
     (root / "folder/file").write_bytes(b"x" * 10_000)
@@ -177,7 +179,7 @@ async def test_what_is_read_and_written_back_is_the_same_to_the_last_attribute(v
     assert len(data) < 1 << 20
 
 
-async def test_a_restore_replaces_all_files_at_once_or_nothing(volumes: LinuxVolumes) -> None:
+async def test_restore_is_atomic(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "old").write_text("old")
     data = await archived(volumes, "pv")
@@ -193,7 +195,7 @@ async def test_a_restore_replaces_all_files_at_once_or_nothing(volumes: LinuxVol
     assert sorted(each.name for each in now.iterdir()) == ["old"] and not root.exists()
 
 
-async def test_a_restore_that_is_cut_short_leaves_nothing_behind(volumes: LinuxVolumes) -> None:
+async def test_interrupted_restore_leaves_nothing_behind(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     data = await archived(volumes, "pv")
     with trio.move_on_after(0.2):
@@ -203,7 +205,7 @@ async def test_a_restore_that_is_cut_short_leaves_nothing_behind(volumes: LinuxV
     assert [each.name for each in root.parent.iterdir() if each.is_dir() and not each.is_symlink()] == [root.name]
 
 
-async def test_after_a_crash_in_the_middle_the_volume_is_what_it_was(volumes: LinuxVolumes, tmp_path: Path) -> None:
+async def test_crash_during_restore_leaves_the_volume_intact(volumes: LinuxVolumes, tmp_path: Path) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     (root / "a").write_text("kept")
     fresh = volumes._directories.new_files("pv")
@@ -213,7 +215,7 @@ async def test_after_a_crash_in_the_middle_the_volume_is_what_it_was(volumes: Li
     assert Path(await again.ensure_directory("pv", make=False)) == root and not fresh.exists()
 
 
-def test_the_end_of_an_archive_is_found_however_it_is_cut() -> None:
+def test_archive_trailer_is_found_across_chunks() -> None:
     data = b"x" * 1_500
     check = archive.ArchiveCheck()
     whole = data + archive.archive_end(hashlib.sha256(data).hexdigest(), len(data))
@@ -231,11 +233,11 @@ def test_the_end_of_an_archive_is_found_however_it_is_cut() -> None:
         ),
     ],
 )
-def test_a_share_is_mounted_by_this_command(share: NfsShare, command: str) -> None:
+def test_nfs_mount_command(share: NfsShare, command: str) -> None:
     assert " ".join(mount_command(share, "/mnt")) == command
 
 
-async def test_a_part_with_a_name_that_is_no_text_is_unmounted(volumes: LinuxVolumes) -> None:
+async def test_sub_path_with_a_non_utf8_name_is_unmounted(volumes: LinuxVolumes) -> None:
     root = await volumes.ensure_directory("pv", make=True)
     os.mkdir(os.fsencode(root) + b"/\xff\r")
     os.symlink(b"\xff\r", f"{root}/link")  # the kernel's mount table shows the link's target
@@ -244,7 +246,7 @@ async def test_a_part_with_a_name_that_is_no_text_is_unmounted(volumes: LinuxVol
     assert await volumes.pods_with_mounts() == frozenset()
 
 
-def test_a_new_volume_is_begun_once_however_many_pods_want_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_pods_create_a_volume_only_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folders, begun = VolumeDirectories(tmp_path), list[str]()
     both, make = threading.Barrier(2), folders.new_files
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests import ROOT
 
 
-def test_the_units_capabilities_are_enough_for_files_of_volumes() -> None:
+def test_unit_capabilities_suffice_for_volume_operations() -> None:
     unit = (ROOT / "systemd/orchestr8-worker.service").read_text().splitlines()
     lines = [line.partition("=")[2] for line in unit if line.startswith("CapabilityBoundingSet=")]
     rights = [name.removeprefix("CAP_").lower() for line in lines for name in line.split()]

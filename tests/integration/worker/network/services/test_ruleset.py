@@ -102,7 +102,7 @@ def listed(nft: list[str], *texts: str) -> str:
 
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(many_ports(), st.sampled_from([PLACE, LocalAddresses(node_ip="10.77.0.11", pod_cidr="")]))
-def test_nft_takes_whatever_services_there_are(
+def test_nft_accepts_the_ruleset_of_any_services(
     nft: list[str], ports: tuple[ProxyPort, ...], place: LocalAddresses
 ) -> None:
     four, six = made(ports, place), made(tuple(map(of_ipv6, ports)), PLACE6, ())
@@ -112,7 +112,7 @@ def test_nft_takes_whatever_services_there_are(
 
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(many_ports(), many_ports())
-def test_nft_takes_every_change_and_lists_exactly_what_a_full_load_would_have_made(
+def test_nft_lists_the_same_table_after_incremental_and_full_loads(
     nft: list[str], before: tuple[ProxyPort, ...], after: tuple[ProxyPort, ...]
 ) -> None:
     old, new = made(before), made(after)
@@ -123,7 +123,7 @@ def test_nft_takes_every_change_and_lists_exactly_what_a_full_load_would_have_ma
 
 
 @given(many_ports(), many_ports(), st.sampled_from([ROUTES, ()]))
-def test_a_change_makes_of_the_old_table_the_one_that_a_full_load_would_make(
+def test_incremental_load_equals_a_full_load_in_the_model(
     before: tuple[ProxyPort, ...], after: tuple[ProxyPort, ...], routes: tuple[NodeRoute, ...]
 ) -> None:
     old, new = made(before), made(after, routes=routes)
@@ -134,14 +134,12 @@ def test_a_change_makes_of_the_old_table_the_one_that_a_full_load_would_make(
 
 
 @given(many_ports(), many_ports())
-def test_what_did_not_change_is_taken_from_before_and_is_as_if_made_anew(
-    before: tuple[ProxyPort, ...], after: tuple[ProxyPort, ...]
-) -> None:
+def test_reused_rules_equal_freshly_built_rules(before: tuple[ProxyPort, ...], after: tuple[ProxyPort, ...]) -> None:
     previous = port_rules(before, PLACE, {})
     assert service_table(port_rules(after, PLACE, previous), PLACE, ROUTES) == made(after)
 
 
-def test_one_changed_endpoint_of_many_services_changes_one_chain_and_nothing_else() -> None:
+def test_changed_endpoint_updates_only_one_chain() -> None:
     many = tuple(
         msgspec.structs.replace(WEB, name=f"default/web-{n}/http", cluster_ip=f"10.96.1.{n}") for n in range(200)
     )
@@ -162,7 +160,7 @@ def test_one_service_is_one_map_element_and_one_chain() -> None:
     assert "10.70.2.5 . 10.70.2.5" not in text, "only endpoints of this node can reach themselves here"
 
 
-def test_a_load_balancers_address_with_source_ranges_drops_everybody_else_and_externalips_do_not() -> None:
+def test_source_ranges_restrict_load_balancer_ips_but_not_external_ips() -> None:
     port = msgspec.structs.replace(
         WEB, external_ips=("10.77.1.1",), restricted_ips=("10.77.1.2",), source_ranges=("10.77.0.0/24", "fd00::/8")
     )
@@ -184,7 +182,7 @@ def test_a_load_balancers_address_with_source_ranges_drops_everybody_else_and_ex
         ("add chain ip o8 hooked { type filter hook input priority 0; policy drop; }", "a hook added"),
     ],
 )
-def test_what_somebody_else_changed_shows_in_the_listing_and_is_mended(nft: list[str], harm: str, why: str) -> None:
+def test_external_changes_are_detected_and_repaired(nft: list[str], harm: str, why: str) -> None:
     desired = made((WEB,))
     port_ = parse_table(listed(nft, nft_table.replacement(desired), harm), desired)
     mending = nft_table.difference(port_, desired)

@@ -38,7 +38,7 @@ async def _controlled(api: Api, replicas: int) -> None:
 
 
 @pytest.mark.conformance("Admission webhook, mutation with defaulting")
-async def test_a_sidecar_comes_into_every_pod_of_a_deployment(api: Api) -> None:
+async def test_webhook_injects_sidecar_into_every_pod_of_a_deployment(api: Api) -> None:
     sidecar = {"op": "add", "path": "/spec/containers/-", "value": {"name": "side", "image": "side:1"}}
     async with webhook(lambda question: patch(sidecar)) as hook:
         body = configuration(hook.client(), "Mutating", rules=[PODS])
@@ -50,7 +50,7 @@ async def test_a_sidecar_comes_into_every_pod_of_a_deployment(api: Api) -> None:
     assert hook.asked[0]["userInfo"]["username"] == "system:serviceaccount:kube-system:replicaset-controller"
 
 
-async def test_a_refused_pod_is_told_by_an_event_of_its_owner(api: Api) -> None:
+async def test_rejected_pod_is_reported_in_an_event_on_its_owner(api: Api) -> None:
     async with webhook(lambda question: {"allowed": False, "status": {"message": "no"}}) as hook:
         body = configuration(hook.client(), rules=[PODS])
         await api.made("POST", f"{CONFIGURATIONS}/validatingwebhookconfigurations", body)
@@ -60,7 +60,7 @@ async def test_a_refused_pod_is_told_by_an_event_of_its_owner(api: Api) -> None:
     assert event.involved_object.kind == "ReplicaSet" and "denied the request: no" in (event.message or "")
 
 
-async def test_a_pod_that_a_webhook_has_spoilt_is_not_made(api: Api) -> None:
+async def test_pod_made_invalid_by_a_webhook_is_not_created(api: Api) -> None:
     nameless = {"op": "replace", "path": "/spec/containers/0/name", "value": "No Name"}
     async with webhook(lambda question: patch(nameless)) as hook:
         body = configuration(hook.client(), "Mutating", rules=[PODS])
@@ -69,7 +69,7 @@ async def test_a_pod_that_a_webhook_has_spoilt_is_not_made(api: Api) -> None:
     assert api.store.view().list(Pod) == []
 
 
-async def test_policies_that_take_too_long_refuse_a_pod_and_end_no_leader(
+async def test_policy_timeout_rejects_the_pod_without_crashing_the_leader(
     api: Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "RULES_CPU_SECONDS", -1)

@@ -46,7 +46,9 @@ async def api(api: Api) -> Api:
         (CLUSTER_BINDINGS, binding("b", "view", "tom"), "get namespaces"),
     ],
 )
-async def test_what_one_has_one_may_give(api: Api, path: str, body: dict[str, Any], beyond: str) -> None:
+async def test_user_can_grant_only_permissions_they_have(
+    api: Api, path: str, body: dict[str, Any], beyond: str
+) -> None:
     answer = await api.call("POST", path, body, who=VERA)
     assert answer.status == (403 if beyond else 201)
     if beyond:
@@ -60,7 +62,7 @@ async def test_what_one_has_one_may_give(api: Api, path: str, body: dict[str, An
         ("bind", "clusterroles", BINDINGS, binding("b", "cluster-admin", "tom")),
     ],
 )
-async def test_the_verbs_escalate_and_bind_let_one_give_more(
+async def test_escalate_and_bind_verbs_allow_granting_more(
     api: Api, verb: str, resource: str, path: str, body: dict[str, Any]
 ) -> None:
     await api.made("POST", BINDINGS, binding("more", "more", "vera", kind="Role"))
@@ -71,7 +73,7 @@ async def test_the_verbs_escalate_and_bind_let_one_give_more(
         await api.made("DELETE", f"{ROLES}/more")
 
 
-async def test_changes_are_judged_by_what_they_give(api: Api) -> None:
+async def test_updates_are_checked_only_if_they_grant_permissions(api: Api) -> None:
     await api.made("POST", ROLES, role("strong", rule("get", "nodes")))
     await api.made("POST", BINDINGS, binding("strong", "cluster-admin", "root"))
 
@@ -85,13 +87,13 @@ async def test_changes_are_judged_by_what_they_give(api: Api) -> None:
     assert await change(f"{ROLES}/strong", {"rules": []}) == 200
 
 
-async def test_a_label_by_which_others_take_over_rules_is_a_gift_too(api: Api) -> None:
+async def test_adding_an_aggregation_label_counts_as_escalation(api: Api) -> None:
     await api.made("POST", CLUSTER_ROLES, role("strong", rule("*", "secrets")))
     labels = {"metadata": {"labels": {"rbac.authorization.k8s.io/aggregate-to-admin": "true"}}}
     answer = await api.call("PATCH", f"{CLUSTER_ROLES}/strong", labels, who=VERA, content_type=MERGE)
     assert answer.status == 403
 
 
-async def test_a_role_that_is_not_there_is_bound_by_those_only_who_may_bind_it(api: Api) -> None:
+async def test_binding_a_missing_role_requires_bind_permission(api: Api) -> None:
     assert (await api.call("POST", BINDINGS, binding("b", "none", "tom", kind="Role"), who=VERA)).status == 404
     await api.made("POST", BINDINGS, binding("b", "none", "tom", kind="Role"))

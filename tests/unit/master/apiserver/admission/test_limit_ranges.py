@@ -24,7 +24,7 @@ def container(name: str = "main", **resources: dict[str, str]) -> dict[str, Any]
 
 
 @pytest.mark.conformance("LimitRange, resources")
-async def test_a_pod_that_asks_for_nothing_gets_the_defaults_and_their_class(api: Api) -> None:
+async def test_pod_without_resources_gets_defaults_and_matching_qos_class(api: Api) -> None:
     await bound(api, "Container", default={"cpu": "500m", "memory": "1Gi"}, defaultRequest={"cpu": "100m"})
     made = await api.made("POST", PODS, pod("p", containers=[container(), container("own", limits={"cpu": "2"})]))
     main, own = (each["resources"] for each in made["spec"]["containers"])
@@ -75,7 +75,7 @@ async def test_a_pod_that_asks_for_nothing_gets_the_defaults_and_their_class(api
         ),
     ],
 )
-async def test_what_is_out_of_bounds_is_refused(
+async def test_resources_out_of_range_are_rejected(
     api: Api, sort: str, bounds: dict[str, Any], containers: list[dict[str, Any]], message: str
 ) -> None:
     await bound(api, sort, **bounds)
@@ -83,7 +83,7 @@ async def test_what_is_out_of_bounds_is_refused(
     assert answer.status in (403, 422) and message in answer.value["message"]
 
 
-async def test_a_claim_keeps_to_its_bounds_when_it_is_made(api: Api) -> None:
+async def test_claim_size_is_checked_on_creation(api: Api) -> None:
     await bound(api, "PersistentVolumeClaim", min={"storage": "1Gi"}, max={"storage": "5Gi"})
 
     async def ask(size: str) -> Any:
@@ -98,7 +98,7 @@ async def test_a_claim_keeps_to_its_bounds_when_it_is_made(api: Api) -> None:
     assert "minimum storage usage" in (await ask("500Mi")).value["message"]
 
 
-async def test_a_resized_pod_stays_in_bounds(api: Api) -> None:
+async def test_resize_out_of_range_is_rejected(api: Api) -> None:
     await bound(api, "Container", max={"cpu": "1"})
     await api.made("POST", PODS, pod("p", containers=[container(limits={"cpu": "500m"})]))
     patch = {

@@ -34,7 +34,7 @@ SIDECAR = """Object{spec: Object.spec{template: Object.spec.template{spec: Objec
     containers: [Object.spec.template.spec.containers{name: "mesh", image: "mesh:" + params.data.version}]}}}}"""
 
 
-async def test_changes_are_merged_and_patched_in_their_order(api: Api) -> None:
+async def test_mutations_are_applied_in_order(api: Api) -> None:
     await api.made("POST", CONFIG_MAPS, config_map("mesh", version="7"))
     await put_in_force(
         api,
@@ -66,7 +66,7 @@ async def test_changes_are_merged_and_patched_in_their_order(api: Api) -> None:
         (merges("Object{spec: Object.spec{replicas: -1}}"), "must be greater than or equal to 0"),
     ],
 )
-async def test_a_change_that_cannot_be_made_is_refused_or_ignored(api: Api, mutation: Any, message: str) -> None:
+async def test_failed_mutation_follows_the_failure_policy(api: Api, mutation: Any, message: str) -> None:
     await put_in_force(api, mutation)
     refused = await api.call("POST", DEPLOYMENTS, deployment())
     assert refused.status == 422 and message in refused.value["message"]
@@ -77,7 +77,7 @@ async def test_a_change_that_cannot_be_made_is_refused_or_ignored(api: Api, muta
 
 
 @pytest.mark.conformance("MutatingAdmissionPolicy (annotations)")
-async def test_annotations_are_added_to_what_there_are(api: Api) -> None:
+async def test_annotations_are_merged_with_existing_ones(api: Api) -> None:
     await put_in_force(api, merges("Object{metadata: Object.metadata{annotations: {'mutated-by': 'a-policy'}}}"))
     sent = deployment()
     sent["metadata"]["annotations"] = {"mine": "1"}
@@ -86,7 +86,7 @@ async def test_annotations_are_added_to_what_there_are(api: Api) -> None:
 
 
 @pytest.mark.conformance("MutatingAdmissionPolicy (a Deployment)")
-async def test_only_what_is_meant_is_changed(api: Api) -> None:
+async def test_only_objects_that_match_the_conditions_are_mutated(api: Api) -> None:
     condition = {"name": "few", "expression": "object.spec.replicas < 3"}
     await put_in_force(api, merges("Object{spec: Object.spec{replicas: 3}}"), matchConditions=[condition])
     assert (await api.made("POST", DEPLOYMENTS, deployment("a", replicas=1)))["spec"]["replicas"] == 3
@@ -96,7 +96,7 @@ async def test_only_what_is_meant_is_changed(api: Api) -> None:
     assert changed["spec"]["replicas"] == 3
 
 
-async def test_one_that_wants_the_last_word_has_it(api: Api) -> None:
+async def test_if_needed_policy_is_reinvoked_after_a_webhook(api: Api) -> None:
     """A webhook overwrites the fields that two policies set. Only the IfNeeded policy is reinvoked."""
     await put_in_force(api, merges("Object{spec: Object.spec{replicas: 3}}"), name="a", reinvocationPolicy="IfNeeded")
     await put_in_force(api, merges("Object{spec: Object.spec{minReadySeconds: 3}}"), name="b")

@@ -18,7 +18,7 @@ async def label(api: Api, **levels: str) -> int:
     return answer.status
 
 
-async def test_a_namespace_refuses_pods_that_break_its_level(api: Api) -> None:
+async def test_namespace_rejects_pods_that_violate_its_level(api: Api) -> None:
     assert (await api.call("POST", PODS, pod("before", hostPID=True))).status == 201
     assert await label(api, enforce="baseline") == 200
     answer = await api.call("POST", PODS, pod("after", hostPID=True))
@@ -31,7 +31,7 @@ async def test_a_namespace_refuses_pods_that_break_its_level(api: Api) -> None:
     assert (await api.call("POST", PODS, pod("plain2"))).status == 403
 
 
-async def test_a_warning_lets_a_pod_in_and_speaks_of_templates_too(api: Api) -> None:
+async def test_warn_mode_admits_pods_and_templates_with_a_warning(api: Api) -> None:
     await label(api, warn="baseline")
     for path, body in ((PODS, pod("p", hostPID=True)), (DEPLOYMENTS, deployment("web"))):
         if path == DEPLOYMENTS:
@@ -41,11 +41,11 @@ async def test_a_warning_lets_a_pod_in_and_speaks_of_templates_too(api: Api) -> 
         assert any("would violate PodSecurity" in text for text in answer.warnings)
 
 
-async def test_a_level_that_does_not_exist_is_refused_on_the_namespace(api: Api) -> None:
+async def test_unknown_level_in_a_namespace_label_is_rejected(api: Api) -> None:
     assert await label(api, enforce="basline") == 422
 
 
-async def test_once_prefixes_are_named_nobody_mounts_another_path_of_the_host(api: Api) -> None:
+async def test_host_paths_outside_the_allowed_prefixes_are_rejected(api: Api) -> None:
     def mounting(name: str, path: str) -> dict[str, Any]:
         return pod(name, volumes=[{"name": "v", "hostPath": {"path": path}}])
 

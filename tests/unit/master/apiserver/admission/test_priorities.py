@@ -39,7 +39,7 @@ async def test_a_pod_gets_the_priority_of_its_class(api: Api, name: str, priorit
     assert spec["priority"] == priority
 
 
-async def test_a_class_says_whether_its_pods_push_others_away(api: Api) -> None:
+async def test_pod_gets_the_preemption_policy_of_its_class(api: Api) -> None:
     await api.call("POST", CLASSES, priority_class("patient", 1000, preemptionPolicy="Never"))
     assert (await made(api, priorityClassName="patient"))["preemptionPolicy"] == "Never"
 
@@ -58,7 +58,7 @@ async def test_a_pod_without_a_class_gets_the_default_one(api: Api) -> None:
         ({"preemptionPolicy": "Never"}, "the string value of PreemptionPolicy (Never) must not be provided"),
     ],
 )
-async def test_a_priority_that_no_class_gives_is_refused(api: Api, spec: dict[str, Any], message: str) -> None:
+async def test_priority_that_matches_no_class_is_rejected(api: Api, spec: dict[str, Any], message: str) -> None:
     answer = await api.call("POST", PODS, pod("p", **spec))
     assert answer.status == 403 and message in answer.value["message"]
 
@@ -70,7 +70,7 @@ async def test_the_value_of_a_class_cannot_be_changed(api: Api) -> None:
     assert answer.status == 422 and answer.value["details"]["causes"][0]["field"] == "value"
 
 
-async def test_a_replacement_that_says_nothing_of_what_was_given_keeps_it(api: Api) -> None:
+async def test_put_keeps_omitted_fields_that_admission_set(api: Api) -> None:
     await api.call("POST", CLASSES, priority_class("high", 1000, globalDefault=True))
     resources = {"requests": {"cpu": "10m"}}
     containers = [{"name": "main", "image": "registry/main:1", "resources": resources}]

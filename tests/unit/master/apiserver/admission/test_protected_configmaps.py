@@ -17,7 +17,7 @@ PATH = f"/api/v1/namespaces/{UPGRADE_KEY.namespace}/configmaps"
 
 
 @pytest.mark.parametrize("name", [UPGRADE_KEY.name, key_of("shop", "web").name])
-async def test_only_administrators_write_the_record(name: str) -> None:
+async def test_only_administrators_can_write_protected_configmaps(name: str) -> None:
     api, anna = Api(), ClientCertificate("anna", ())
     await api.call("POST", "/api/v1/namespaces", {"metadata": {"name": UPGRADE_KEY.namespace}})
     rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["*"]}

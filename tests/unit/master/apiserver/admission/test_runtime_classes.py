@@ -27,7 +27,7 @@ async def _with_classes(api: Api) -> None:
 
 
 @pytest.mark.conformance("RuntimeClass Overhead field must be respected.")
-async def test_a_pod_gets_what_its_class_says(api: Api) -> None:
+async def test_pod_gets_overhead_and_scheduling_from_its_class(api: Api) -> None:
     await _with_classes(api)
     made = await api.made("POST", PODS, pod(runtimeClassName="rich", nodeSelector={"zone": "a"}))
     assert made["spec"]["overhead"] == {"cpu": "10m"}
@@ -46,7 +46,7 @@ async def test_a_pod_gets_what_its_class_says(api: Api) -> None:
         ({"runtimeClassName": "rich", "nodeSelector": {"disk": "hdd"}}, "nodeSelector[disk] = ssd"),
     ],
 )
-async def test_a_pod_is_refused_with_words(api: Api, spec: dict[str, Any], why: str) -> None:
+async def test_missing_or_conflicting_class_is_rejected_with_a_reason(api: Api, spec: dict[str, Any], why: str) -> None:
     await _with_classes(api)
     answer = await api.call("POST", PODS, pod(**spec))
     assert answer.status == 403 and why in answer.value["message"]
@@ -55,7 +55,7 @@ async def test_a_pod_is_refused_with_words(api: Api, spec: dict[str, Any], why: 
 @pytest.mark.conformance(
     "Can schedule a pod requesting existing RuntimeClass.", "Pod with the deleted RuntimeClass is rejected."
 )
-async def test_a_class_is_good_for_pods_until_it_is_deleted(api: Api) -> None:
+async def test_class_is_usable_until_it_is_deleted(api: Api) -> None:
     await _with_classes(api)
     made = await api.made("POST", PODS, pod(runtimeClassName="kata"))
     assert "overhead" not in made["spec"]
@@ -64,7 +64,7 @@ async def test_a_class_is_good_for_pods_until_it_is_deleted(api: Api) -> None:
     assert refused.status == 403 and 'RuntimeClass "kata" not found' in refused.value["message"]
 
 
-async def test_another_runtime_is_refused_where_nodes_cannot_be_left_to_do_so(api: Api) -> None:
+async def test_hardened_defaults_reject_an_unsupported_runtime(api: Api) -> None:
     await _with_classes(api)
     api.store.put(codec.from_builtins("ClusterSettings", HARDENED))
     refused = await api.call("POST", PODS, pod(runtimeClassName="kata"))

@@ -28,7 +28,7 @@ FEW = {"expression": "object.spec.replicas <= 3"}
 
 
 @pytest.mark.conformance("ValidatingAdmissionPolicy (a Deployment)")
-async def test_a_broken_rule_denies(api: Api) -> None:
+async def test_failed_validation_denies_the_request(api: Api) -> None:
     await put_in_force(api, FEW)
     refused = await api.call("POST", DEPLOYMENTS, deployment(replicas=4))
     assert (refused.status, refused.value["reason"]) == (422, "Invalid")
@@ -40,7 +40,7 @@ async def test_a_broken_rule_denies(api: Api) -> None:
     assert (await api.call("POST", CONFIG_MAPS, config_map())).status == 201
 
 
-async def test_a_binding_may_only_warn(api: Api) -> None:
+async def test_warn_binding_admits_the_request_with_a_warning(api: Api) -> None:
     await put_in_force(api, {**FEW, "message": "not more than 3"}, binding={"validationActions": ["Warn", "Audit"]})
     answer = await api.call("POST", DEPLOYMENTS, deployment(replicas=4))
     assert answer.status == 201 and "not more than 3" in answer.warnings[0]
@@ -79,6 +79,8 @@ async def test_parameters_variables_and_messages(api: Api) -> None:
         ({"validations": [{"expression": "object.nothing == 1"}], "failurePolicy": "Ignore"}, {}, False),
     ],
 )
-async def test_where_a_policy_is_in_force(api: Api, spec: Any, binding: Any, is_refused: bool) -> None:
+async def test_match_rules_and_failure_policy_decide_the_outcome(
+    api: Api, spec: Any, binding: Any, is_refused: bool
+) -> None:
     await put_in_force(api, {"expression": "false"}, binding=binding, **spec)
     assert (await api.call("POST", DEPLOYMENTS, deployment())).status == (422 if is_refused else 201)

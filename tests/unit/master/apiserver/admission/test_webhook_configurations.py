@@ -53,7 +53,7 @@ async def is_in_force(api: Api, kind: str) -> bool:
         param("Validating", _deny, marks=conformance("Admission webhook, list validating webhooks")),
     ],
 )
-async def test_listed_webhooks_are_in_force_until_their_collection_is_deleted(api: Api, kind: str, decide: Any) -> None:
+async def test_listed_webhooks_apply_until_their_collection_is_deleted(api: Api, kind: str, decide: Any) -> None:
     async with webhook(decide) as hook:
         for number in range(3):
             body = configuration(hook.client(), kind, sideEffects="None")
@@ -73,7 +73,7 @@ async def test_listed_webhooks_are_in_force_until_their_collection_is_deleted(ap
         param("Validating", _deny, marks=conformance("Admission webhook, update validating webhook")),
     ],
 )
-async def test_an_updated_or_patched_webhook_is_asked_about_what_it_says_now(api: Api, kind: str, decide: Any) -> None:
+async def test_updated_or_patched_webhook_uses_its_new_rules(api: Api, kind: str, decide: Any) -> None:
     async with webhook(decide) as hook:
         made = await api.made("POST", path_of(kind), configuration(hook.client(), kind))
         made["webhooks"][0]["rules"][0]["operations"] = ["UPDATE"]
@@ -104,7 +104,7 @@ async def test_an_updated_or_patched_webhook_is_asked_about_what_it_says_now(api
         ),
     ],
 )
-async def test_conditions_are_kept_and_must_be_expressions(api: Api, kind: str) -> None:
+async def test_match_conditions_are_stored_and_must_compile(api: Api, kind: str) -> None:
     def conditions(expression: str) -> list[dict[str, str]]:
         return [{"name": "mine", "expression": expression}]
 
@@ -121,7 +121,7 @@ async def test_conditions_are_kept_and_must_be_expressions(api: Api, kind: str) 
 
 
 @pytest.mark.conformance("Mutating Admission webhook, mutating webhook excluding object with specific name")
-async def test_a_mutating_webhook_may_leave_out_an_object_by_its_name(api: Api) -> None:
+async def test_match_condition_excludes_an_object_by_name(api: Api) -> None:
     condition = {"name": "not-that-one", "expression": "object.metadata.name != 'skip-me'"}
     async with webhook(_mark) as hook:
         await api.made(
@@ -150,7 +150,7 @@ async def test_a_later_webhook_sees_what_an_earlier_one_added(api: Api) -> None:
 
 
 @pytest.mark.conformance("Admission webhook, deny create")
-async def test_pods_and_config_maps_are_refused_except_where_a_namespace_is_left_out(api: Api) -> None:
+async def test_pods_and_config_maps_are_denied_except_in_excluded_namespaces(api: Api) -> None:
     def judge(question: dict[str, Any]) -> dict[str, Any]:
         return _deny(question) if question["object"]["metadata"]["labels"]["good"] == "no" else {"allowed": True}
 
@@ -171,7 +171,7 @@ async def test_pods_and_config_maps_are_refused_except_where_a_namespace_is_left
 
 
 @pytest.mark.conformance("Admission webhook, honor timeout")
-async def test_a_webhook_that_is_too_slow_fails_the_request_unless_it_may_be_ignored(api: Api) -> None:
+async def test_slow_webhook_fails_the_request_unless_failure_policy_is_ignore(api: Api) -> None:
     async def ask(name: str, **how: Any) -> tuple[int, str]:
         selector = {"matchLabels": {"hook": name}}
         body = configuration(hook.client(), objectSelector=selector, **how)
@@ -198,7 +198,7 @@ async def test_a_webhook_that_is_too_slow_fails_the_request_unless_it_may_be_ign
 
 
 @pytest.mark.conformance("Admission webhook, deny attach")
-async def test_a_webhook_may_refuse_to_attach_to_a_pod(api: Api) -> None:
+async def test_webhook_can_deny_attach(api: Api) -> None:
     rule = {**EVERYTHING, "operations": ["CONNECT"], "resources": ["pods/attach"]}
     await api.made("POST", PODS, pod(nodeName="w1"))
     async with webhook(_deny) as hook:
@@ -211,7 +211,7 @@ async def test_a_webhook_may_refuse_to_attach_to_a_pod(api: Api) -> None:
     assert asked["object"].items() >= {"kind": "PodAttachOptions", "container": "main", "stdin": True}.items()
 
 
-async def test_a_review_names_the_kind_of_its_subresource_and_ports_as_numbers(api: Api) -> None:
+async def test_review_has_the_subresource_kind_and_numeric_ports(api: Api) -> None:
     await api.made("POST", PODS, pod(nodeName="w1"))
     deployments = "/apis/apps/v1/namespaces/default/deployments"
     name = (await api.made("POST", deployments, example("Deployment")))["metadata"]["name"]
@@ -228,7 +228,7 @@ async def test_a_review_names_the_kind_of_its_subresource_and_ports_as_numbers(a
     ]
 
 
-async def test_a_webhook_may_refuse_what_is_asked_of_pods_through_the_proxy(api: Api) -> None:
+async def test_webhook_can_deny_pod_proxy_requests(api: Api) -> None:
     rule = {**EVERYTHING, "operations": ["CONNECT"], "resources": ["pods/proxy"]}
     await api.made("POST", PODS, pod("proxy", nodeName="w1"))
     async with webhook(_deny) as hook:
@@ -240,7 +240,7 @@ async def test_a_webhook_may_refuse_what_is_asked_of_pods_through_the_proxy(api:
 
 
 @pytest.mark.conformance("Admission webhook, deny custom resource create and delete")
-async def test_custom_objects_are_kept_from_being_made_changed_and_removed(api: Api) -> None:
+async def test_webhook_can_deny_custom_resource_create_update_and_delete(api: Api) -> None:
     await define(api)
     await api.made("POST", CRONTABS, crontab())
     async with webhook(_deny) as hook:
@@ -256,7 +256,7 @@ async def test_custom_objects_are_kept_from_being_made_changed_and_removed(api: 
 
 
 @pytest.mark.conformance("Admission webhook, deny custom resource definition")
-async def test_a_webhook_may_refuse_a_definition(api: Api) -> None:
+async def test_webhook_can_deny_a_crd(api: Api) -> None:
     async with webhook(_deny) as hook:
         rule = {**EVERYTHING, "operations": ["CREATE"], "resources": ["customresourcedefinitions"]}
         await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
@@ -264,7 +264,7 @@ async def test_a_webhook_may_refuse_a_definition(api: Api) -> None:
 
 
 @pytest.mark.conformance("Admission webhook, mutate custom resource with different stored version")
-async def test_custom_objects_are_changed_also_while_they_move_to_another_stored_version(api: Api) -> None:
+async def test_custom_resources_are_mutated_across_a_storage_version_change(api: Api) -> None:
     await define(api, definition(version(), version("v2", storage=False)))
     async with webhook(lambda question: patch({"op": "add", "path": "/spec/image", "value": "seen"})) as hook:
         rule = {**EVERYTHING, "operations": ["CREATE", "UPDATE"], "apiGroups": [GROUP], "resources": ["crontabs"]}
@@ -277,7 +277,7 @@ async def test_custom_objects_are_changed_also_while_they_move_to_another_stored
 
 
 @pytest.mark.conformance("Admission webhook, admission control not allowed on webhook configuration objects")
-async def test_no_webhook_judges_webhook_configurations(api: Api) -> None:
+async def test_webhooks_are_not_called_for_webhook_configurations(api: Api) -> None:
     async with webhook(_deny) as hook:
         rule = {**EVERYTHING, "resources": ["*"]}
         await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))

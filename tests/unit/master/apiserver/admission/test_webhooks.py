@@ -44,7 +44,7 @@ async def test_a_webhook_sees_each_write_and_may_warn(api: Api) -> None:
     assert created["resource"] == {"group": "", "version": "v1", "resource": "configmaps"}
 
 
-async def test_a_review_has_the_further_attributes_of_the_user(api: Api) -> None:
+async def test_review_includes_the_extra_user_attributes(api: Api) -> None:
     as_vera = {"impersonate_user": "vera", "impersonate_group": "system:masters", "impersonate_extra_team": "blue"}
     on_team = [{"name": "team", "expression": "'blue' in request.userInfo.extra['team']"}]
     async with webhook(_allow) as hook:
@@ -53,7 +53,7 @@ async def test_a_review_has_the_further_attributes_of_the_user(api: Api) -> None
     assert [each["userInfo"]["extra"] for each in hook.asked] == [{"team": ["blue"]}]
 
 
-async def test_a_refusal_is_told_as_the_webhook_says_and_asked_for_once(api: Api) -> None:
+async def test_denial_returns_the_webhook_status_and_is_not_retried(api: Api) -> None:
     async with webhook(_deny) as hook:
         await api.made("POST", VALIDATING, configuration(hook.client()))
         answer = await api.call("POST", CONFIG_MAPS, config_map())
@@ -64,7 +64,7 @@ async def test_a_refusal_is_told_as_the_webhook_says_and_asked_for_once(api: Api
 
 
 @pytest.mark.conformance("Admission webhook, fail closed")
-async def test_a_webhook_without_answer_fails_the_request_unless_it_may_be_ignored(api: Api) -> None:
+async def test_unreachable_webhook_fails_the_request_unless_ignored(api: Api) -> None:
     made = await api.made("POST", VALIDATING, configuration(NOWHERE))
     answer = await api.call("POST", CONFIG_MAPS, config_map())
     why = 'failed calling webhook "hook.example.com": failed to call webhook: Post "https://127.0.0.1:1/?timeout=10s": '
@@ -77,13 +77,13 @@ async def test_a_webhook_without_answer_fails_the_request_unless_it_may_be_ignor
 @pytest.mark.parametrize(
     "client", [{"url": f"https://{'x' * 70}.com/"}, {**NOWHERE, "caBundle": "/w=="}], ids=["a label too long", "no PEM"]
 )
-async def test_a_webhook_that_cannot_even_be_called_may_be_ignored(api: Api, client: dict[str, Any]) -> None:
+async def test_ignore_policy_covers_an_unusable_client_config(api: Api, client: dict[str, Any]) -> None:
     await api.made("POST", VALIDATING, configuration(client, failurePolicy="Ignore"))
     assert (await api.call("POST", CONFIG_MAPS, config_map())).status == 201
 
 
 @pytest.mark.parametrize("url", ["https://[::1/", "https://a:99999/", "http://a/"])
-async def test_a_webhook_has_an_address_that_can_be_read(api: Api, url: str) -> None:
+async def test_invalid_webhook_url_is_rejected(api: Api, url: str) -> None:
     answer = await api.call("POST", VALIDATING, configuration({"url": url}))
     assert (answer.status, answer.value["details"]["causes"][0]["field"]) == (422, "webhooks[0].clientConfig.url")
 
@@ -91,7 +91,7 @@ async def test_a_webhook_has_an_address_that_can_be_read(api: Api, url: str) -> 
 @pytest.mark.conformance(
     "Admission webhook, mutate custom resource", "Admission webhook, mutate custom resource with pruning"
 )
-async def test_a_mutating_webhook_changes_what_is_then_judged(api: Api) -> None:
+async def test_mutation_runs_before_validation_and_pruning(api: Api) -> None:
     await define(api, definition(version()))
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"], "resources": ["crontabs"]}
     changes = patch(
@@ -104,7 +104,7 @@ async def test_a_mutating_webhook_changes_what_is_then_judged(api: Api) -> None:
     assert made["metadata"]["uid"] == hook.asked[0]["object"]["metadata"]["uid"]
 
 
-async def test_an_earlier_webhook_is_asked_again_when_a_later_one_changed_something(api: Api) -> None:
+async def test_earlier_webhook_is_reinvoked_after_a_later_mutation(api: Api) -> None:
     def add(question: dict[str, Any]) -> dict[str, Any]:
         return patch({"op": "add", "path": "/data", "value": {"seen": "1"}})
 
@@ -131,7 +131,9 @@ async def test_an_earlier_webhook_is_asked_again_when_a_later_one_changed_someth
         ({"matchConditions": [{"name": "a", "expression": "request.userInfo.username == 'tom'"}]}, False),
     ],
 )
-async def test_only_what_concerns_a_webhook_is_asked(api: Api, narrowing: dict[str, Any], is_asked: bool) -> None:
+async def test_webhook_is_called_only_for_matching_requests(
+    api: Api, narrowing: dict[str, Any], is_asked: bool
+) -> None:
     async with webhook(_allow) as hook:
         await api.made("POST", VALIDATING, configuration(hook.client(), **narrowing))
         await api.made("POST", CONFIG_MAPS, config_map(labels={"tier": "web"}, a="1"))

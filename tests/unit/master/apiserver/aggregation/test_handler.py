@@ -69,7 +69,7 @@ async def call(api: Api, method: str, path: str, body: Any = None, **how: Any) -
     return Answered(response)
 
 
-async def test_the_server_hears_who_asks_and_nothing_that_the_client_claims(api: Api, autojump_clock: object) -> None:
+async def test_backend_gets_the_authenticated_user_and_no_spoofed_headers(api: Api, autojump_clock: object) -> None:
     claims = {"x_remote_user": "root", "x_remote_group": "wheel", "x_remote_uid": "0", "x_remote_extra_scopes": "all"}
     async with aggregating(api):
         how: dict[str, Any] = {"authorization": "Bearer secret", "connection": "x-remote-user", **claims}
@@ -84,7 +84,7 @@ async def test_the_server_hears_who_asks_and_nothing_that_the_client_claims(api:
         assert refused.status == 400
 
 
-async def test_a_request_without_the_right_does_not_leave(api: Api, autojump_clock: object) -> None:
+async def test_unauthorized_request_is_not_forwarded(api: Api, autojump_clock: object) -> None:
     async with aggregating(api) as pods:
         before = len(pods.opened)
         assert (await call(api, "GET", THINGS, who=None)).status == 401
@@ -107,14 +107,14 @@ async def test_a_request_without_the_right_does_not_leave(api: Api, autojump_clo
         ("DELETE namespaces/n/things", ("deletecollection", "things", "", "n", "")),
     ],
 )
-def test_which_right_a_request_needs(asked: str, needed: tuple[str, ...]) -> None:
+def test_request_maps_to_authorization_attributes(asked: str, needed: tuple[str, ...]) -> None:
     method, target = asked.split()
     path, _, query = target.partition("?")
     request = Request(method, f"/apis/a.example/v1/{path}", Query.parse(query))
     assert attributes(request) == Attributes(needed[0], "a.example", *needed[1:])
 
 
-async def test_the_condition_follows_service_endpoints_and_server(api: Api, autojump_clock: object) -> None:
+async def test_available_condition_tracks_service_endpoints_and_backend(api: Api, autojump_clock: object) -> None:
     async with aggregating(api) as pods:
         pods.serve = lambda request: Response(500, b'{"message":"out of order"}')
         assert (await until_reason(api, "FailedDiscoveryCheck")).endswith("bad status 500: out of order")
@@ -134,14 +134,16 @@ async def test_the_condition_follows_service_endpoints_and_server(api: Api, auto
 
 
 @pytest.mark.parametrize("bundle", [AUTHORITY.certificate_pem, b"no PEM", b"\xff"])
-async def test_a_server_is_held_to_the_ca_bundle(api: Api, autojump_clock: object, bundle: bytes) -> None:
+async def test_backend_certificate_is_verified_against_the_ca_bundle(
+    api: Api, autojump_clock: object, bundle: bytes
+) -> None:
     async with serving(api) as front, leading(api):
         await api.made("POST", SERVICES, api_service(caBundle=base64.b64encode(bundle).decode()))
         await until_reason(api, "FailedDiscoveryCheck")
         assert not front.pods.ports
 
 
-async def test_metrics_server_takes_the_place_of_the_built_in_metrics(api: Api, autojump_clock: object) -> None:
+async def test_metrics_server_replaces_the_built_in_metrics_api(api: Api, autojump_clock: object) -> None:
     nodes = "/apis/metrics.k8s.io/v1beta1/nodes"
     listed = {"resources": [{"name": "pods/hits", "namespaced": True, "kind": "MetricValueList", "verbs": ["get"]}]}
     async with aggregating(api, "metrics.k8s.io", "v1beta1") as pods:
@@ -156,7 +158,7 @@ async def test_metrics_server_takes_the_place_of_the_built_in_metrics(api: Api, 
         assert (await call(api, "GET", nodes)).value["kind"] == "NodeMetricsList"
 
 
-async def test_watches_are_bounded_and_leave_room_for_other_requests(api: Api, autojump_clock: object) -> None:
+async def test_watch_limit_does_not_block_other_requests(api: Api, autojump_clock: object) -> None:
     async def for_ever(send: Any) -> None:
         await send(b"{}\n")
         await trio.sleep_forever()

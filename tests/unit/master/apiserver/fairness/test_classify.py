@@ -40,7 +40,7 @@ from tests.support.apiserver.samples import PODS
         (Identity("kubernetes-admin", ("system:masters",)), f"GET {CONFIG_MAPS}/c0", PriorityLevel.USERS),
     ],
 )
-def test_who_asks_for_what_decides_on_the_lane(
+def test_identity_and_request_determine_the_priority_level(
     who: Identity, asked: str, lane: PriorityLevel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "HTTP_LONG_LIST_OBJECTS", 2)
@@ -52,7 +52,9 @@ def test_who_asks_for_what_decides_on_the_lane(
     assert (place.level, place.user) == (lane, who.user)
 
 
-async def test_who_has_many_streams_gets_no_more_when_few_are_left(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_user_over_the_stream_limit_gets_429_when_streams_are_scarce(
+    api: Api, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(limits, "HTTP_STREAMS_PER_USER", 1)
     monkeypatch.setattr(limits, "HTTP_STREAMS_FREE", 3)
 

@@ -19,7 +19,7 @@ from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlo
 ALICE, BOB = RequestFlow(PriorityLevel.USERS, "alice"), RequestFlow(PriorityLevel.USERS, "bob")
 
 
-async def test_an_answer_an_error_and_a_cancellation_come_through(autojump_clock: MockClock) -> None:
+async def test_results_errors_and_cancellation_propagate(autojump_clock: MockClock) -> None:
     turns = FairExecutor(trio.current_time)
 
     async def answer(value: int) -> int:
@@ -36,7 +36,7 @@ async def test_an_answer_an_error_and_a_cancellation_come_through(autojump_clock
     assert scope.cancelled_caught
 
 
-async def test_who_floods_does_not_make_others_wait_for_all_of_it(autojump_clock: MockClock) -> None:
+async def test_flooding_user_does_not_starve_others(autojump_clock: MockClock) -> None:
     turns, done = FairExecutor(trio.current_time), []
 
     async def request(place: RequestFlow) -> None:
@@ -57,7 +57,7 @@ async def test_who_floods_does_not_make_others_wait_for_all_of_it(autojump_clock
     assert len(done) == 41
 
 
-async def test_whoever_a_request_waits_for_may_ask_as_well(autojump_clock: MockClock) -> None:
+async def test_nested_requests_of_one_user_do_not_deadlock(autojump_clock: MockClock) -> None:
     """As with a webhook that calls the API, every request of a user waits for another request of that user."""
     turns, answered = FairExecutor(trio.current_time), []
 
@@ -78,7 +78,7 @@ async def test_whoever_a_request_waits_for_may_ask_as_well(autojump_clock: MockC
     assert sorted(answered) == list(range(30))
 
 
-async def test_who_waits_too_long_or_behind_too_many_is_refused_before_anything_was_done(
+async def test_full_queue_or_queue_timeout_rejects_a_request_before_it_runs(
     autojump_clock: MockClock,
 ) -> None:
     turns, begun, refused = FairExecutor(trio.current_time), [], []
@@ -104,7 +104,7 @@ async def test_who_waits_too_long_or_behind_too_many_is_refused_before_anything_
     await turns.run(ALICE, request(0))
 
 
-async def test_what_may_not_be_refused_waits_in_a_queue_of_any_length(autojump_clock: MockClock) -> None:
+async def test_non_refusable_requests_ignore_the_queue_limit(autojump_clock: MockClock) -> None:
     turns, done = FairExecutor(trio.current_time), []
 
     async def request(number: int) -> None:
@@ -117,7 +117,7 @@ async def test_what_may_not_be_refused_waits_in_a_queue_of_any_length(autojump_c
     assert sorted(done) == list(range(3 * limits.HTTP_QUEUE_PER_USER))
 
 
-async def test_other_tasks_of_a_request_take_turns_too(autojump_clock: MockClock) -> None:
+async def test_child_tasks_of_a_request_are_scheduled_fairly(autojump_clock: MockClock) -> None:
     turns, rounds = FairExecutor(trio.current_time), []
 
     async def part() -> None:

@@ -41,7 +41,7 @@ def flow_of(api: Api, who: Identity, url: str = CONFIG_MAPS) -> RequestFlow:
     return classify(Request("GET", path, Query.parse(query), identity=who), resource_target(path), api.store.view())
 
 
-async def test_a_schema_takes_what_its_rules_name(api: Api) -> None:
+async def test_flow_schema_matches_requests_by_its_rules(api: Api) -> None:
     await add_level(api, "exempt")
     await add_schema(api, "exempt")
     for url in (CONFIG_MAPS, "/openapi/v3"):
@@ -51,7 +51,7 @@ async def test_a_schema_takes_what_its_rules_name(api: Api) -> None:
     assert flow_of(api, ROBOT).level is PriorityLevel.CONTROLLERS
 
 
-async def test_the_lowest_precedence_with_a_level_counts_but_not_for_nodes(api: Api) -> None:
+async def test_lowest_precedence_with_an_existing_level_wins_except_for_nodes(api: Api) -> None:
     everybody = {"kind": "User", "user": {"name": "*"}}
     await add_level(api, "exempt")
     await add_schema(api, "exempt", {"kind": "ServiceAccount", "serviceAccount": {"namespace": "default", "name": "*"}})
@@ -62,7 +62,7 @@ async def test_the_lowest_precedence_with_a_level_counts_but_not_for_nodes(api: 
     assert flow_of(api, Identity("system:node:w1", ("system:nodes",))).level is PriorityLevel.SYSTEM
 
 
-async def test_levels_get_time_by_their_shares(api: Api) -> None:
+async def test_levels_get_cpu_time_in_proportion_to_their_shares(api: Api) -> None:
     await add_level(api, "fast", shares=60)
     await add_schema(api, "fast")
     fast, queues = flow_of(api, VERA), FairQueues()
@@ -76,7 +76,7 @@ async def test_levels_get_time_by_their_shares(api: Api) -> None:
     ("response", "method", "waiting"),
     [(QUEUE, "ByUser", 4), (QUEUE, "ByNamespace", 2), ({"type": "Reject"}, "ByUser", 0)],
 )
-async def test_a_level_bounds_what_waits_of_each_flow(
+async def test_level_limits_the_queue_length_of_each_flow(
     api: Api, response: dict[str, Any], method: str, waiting: int
 ) -> None:
     await add_level(api, "short", response=response)

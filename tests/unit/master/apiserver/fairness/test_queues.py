@@ -28,7 +28,7 @@ def busy(lanes: FairQueues) -> None:
     lanes.finish_step(QueuedRequest(ALICE), limits.HTTP_ROUND_SECONDS)
 
 
-def test_who_comes_while_there_is_time_need_not_wait() -> None:
+def test_request_runs_at_once_while_the_round_has_time_left() -> None:
     lanes = FairQueues()
     assert lanes.may_run(QueuedRequest(ALICE), 1)
     busy(lanes)
@@ -39,7 +39,7 @@ def test_who_comes_while_there_is_time_need_not_wait() -> None:
     assert lanes.may_run(QueuedRequest(BOB), 2)
 
 
-def test_who_comes_while_others_wait_does_not_overtake_them() -> None:
+def test_new_request_does_not_overtake_queued_ones() -> None:
     lanes = FairQueues()
     waiting = [QueuedRequest(ALICE), QueuedRequest(ALICE)]
     for turn in waiting:
@@ -53,7 +53,7 @@ def test_who_comes_while_others_wait_does_not_overtake_them() -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from(PLACES), st.booleans(), COSTS), max_size=60))
-def test_everybody_who_waits_is_called_once_and_in_the_order_of_his_requests(
+def test_each_request_is_dispatched_once_and_in_flow_order(
     asked: list[tuple[RequestFlow, bool, float]],
 ) -> None:
     lanes, costs, order = FairQueues(), {}, defaultdict(list)
@@ -77,7 +77,7 @@ def test_everybody_who_waits_is_called_once_and_in_the_order_of_his_requests(
     st.integers(0, 50),
 )
 @settings(max_examples=30)
-def test_who_comes_while_others_flood_is_called_soon(
+def test_new_user_is_served_promptly_during_a_flood(
     costs: dict[RequestFlow, float], lane: PriorityLevel, rounds: int
 ) -> None:
     lanes = FairQueues()
@@ -93,7 +93,7 @@ def test_who_comes_while_others_flood_is_called_soon(
     )  # the bound depends on the level's weight
 
 
-def test_users_who_want_more_get_the_same_whatever_their_requests_cost() -> None:
+def test_busy_users_get_equal_time_regardless_of_request_cost() -> None:
     lanes, costs = FairQueues(), {ALICE: 0.001, BOB: 0.02}
     for place, requests in ((ALICE, 40), (BOB, 12)):
         for _ in range(requests):
@@ -102,7 +102,7 @@ def test_users_who_want_more_get_the_same_whatever_their_requests_cost() -> None
     assert had[ALICE] == pytest.approx(had[BOB], rel=0.1)
 
 
-def test_lanes_share_by_weight_however_many_ask_in_one() -> None:
+def test_levels_share_time_by_weight_regardless_of_user_count() -> None:
     lanes = FairQueues()
     flood = [RequestFlow(PriorityLevel.BULK, f"u{index}") for index in range(30)]
     for place in [ALICE, *flood]:
@@ -112,7 +112,7 @@ def test_lanes_share_by_weight_however_many_ask_in_one() -> None:
     assert had[ALICE] / sum(had[place] for place in flood) == pytest.approx(4, rel=0.1)
 
 
-def test_who_was_away_is_owed_nothing() -> None:
+def test_idle_user_accumulates_no_credit() -> None:
     lanes = FairQueues()
     lanes.enqueue(QueuedRequest(ALICE), new=True)
     lanes.enqueue(QueuedRequest(ALICE), new=True)
@@ -123,7 +123,7 @@ def test_who_was_away_is_owed_nothing() -> None:
     assert had[ALICE] == pytest.approx(had[BOB], abs=0.1)
 
 
-def test_the_requests_of_a_round_are_as_many_as_fit_into_it() -> None:
+def test_dispatch_returns_as_many_requests_as_fit_in_a_round() -> None:
     lanes = FairQueues()
     for cost in [0.004] * 50:
         lanes.finish_step(QueuedRequest(ALICE), cost)
@@ -135,7 +135,7 @@ def test_the_requests_of_a_round_are_as_many_as_fit_into_it() -> None:
     assert lanes.dispatch() == [], "those who were called before come first"
 
 
-def test_only_new_requests_are_refused_and_only_those_of_who_sends_too_many() -> None:
+def test_full_queue_rejects_only_new_requests_of_that_user() -> None:
     lanes = FairQueues()
     turns = [QueuedRequest(ALICE) for _ in range(limits.HTTP_QUEUE_PER_USER)]
     for turn in turns:
@@ -149,7 +149,7 @@ def test_only_new_requests_are_refused_and_only_those_of_who_sends_too_many() ->
     lanes.enqueue(QueuedRequest(ALICE), new=True)
 
 
-def test_requests_under_way_are_bounded_for_each_user(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_in_flight_requests_are_limited_per_user(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HTTP_REQUESTS_PER_USER", 1)
     lanes = FairQueues()
     lanes.arrive("alice")

@@ -40,7 +40,7 @@ PROTOBUF = protobuf.CONTENT_TYPE
         b'{"metadata":{"name":' + b"1" * 5000 + b"}}",
     ],
 )
-async def test_json_that_is_no_config_map_is_a_bad_request_and_changes_nothing(api: Api, body: bytes) -> None:
+async def test_invalid_json_body_gets_400_and_changes_nothing(api: Api, body: bytes) -> None:
     before = api.store.revision
     answer = await api.call("POST", CONFIG_MAPS, body)
     assert answer.status == 400 and answer.value["reason"] == "BadRequest"
@@ -51,7 +51,7 @@ async def test_kind_and_version_may_be_left_out(api: Api) -> None:
     assert (await api.made("POST", CONFIG_MAPS, {"metadata": {"name": "c"}}))["kind"] == "ConfigMap"
 
 
-async def test_a_long_body_is_read_in_a_thread_to_the_same_end(api: Api) -> None:
+async def test_large_body_is_parsed_correctly_in_a_thread(api: Api) -> None:
     made = await api.made("POST", CONFIG_MAPS, config_map(a="x" * 500_000))
     assert len(made["data"]["a"]) == 500_000
 
@@ -61,7 +61,7 @@ async def test_yaml_is_read(api: Api) -> None:
     assert (await api.made("POST", CONFIG_MAPS, text, content_type=YAML))["data"] == {"a": "1", "day": "2024-01-31"}
 
 
-async def test_other_formats_are_told_what_is_read(api: Api) -> None:
+async def test_unsupported_content_type_gets_415_with_supported_types(api: Api) -> None:
     answer = await api.call("POST", CONFIG_MAPS, b"x", content_type="application/cbor")
     assert answer.status == 415 and "application/json" in answer.value["message"]
 
@@ -81,12 +81,12 @@ async def test_other_formats_are_told_what_is_read(api: Api) -> None:
         "- 1\n" * (limits.YAML_NODES + 1),
     ],
 )
-def test_yaml_that_is_more_than_json_is_refused(text: str) -> None:
+def test_yaml_that_is_not_plain_json_data_is_rejected(text: str) -> None:
     with pytest.raises(BadRequest):
         load_yaml(text.encode())
 
 
-def test_yaml_that_is_too_long_is_refused_before_it_is_read() -> None:
+def test_oversized_yaml_is_rejected_before_parsing() -> None:
     with pytest.raises(HttpError) as refused:
         load_yaml(b"a: " + b"x" * limits.YAML_BYTES)
     assert refused.value.status == 413
@@ -94,7 +94,7 @@ def test_yaml_that_is_too_long_is_refused_before_it_is_read() -> None:
 
 @given(st.text(max_size=200))
 @settings(max_examples=200, deadline=None)
-def test_any_text_is_yaml_that_is_json_or_refused(text: str) -> None:
+def test_arbitrary_text_parses_to_json_data_or_is_rejected(text: str) -> None:
     try:
         value = load_yaml(text.encode())
     except BadRequest:
@@ -110,11 +110,11 @@ def test_yaml_is_read_as_kubectl_reads_it() -> None:
     }
 
 
-def test_a_date_in_yaml_stays_a_text() -> None:
+def test_yaml_dates_stay_strings() -> None:
     assert load_yaml(b"a: 2024-01-31\nb: 2024-01-31T10:00:00Z\n") == {"a": "2024-01-31", "b": "2024-01-31T10:00:00Z"}
 
 
-async def test_keys_given_twice_in_yaml_are_treated_as_in_json(api: Api) -> None:
+async def test_duplicate_yaml_keys_are_handled_as_in_json(api: Api) -> None:
     text = b"kind: ConfigMap\nmetadata: {name: c}\ndata: {a: '1', a: '2', a: '3'}\ndata: {a: '4', a: '5'}\n"
     strict = await api.call("POST", f"{CONFIG_MAPS}?fieldValidation=Strict", text, content_type=YAML)
     assert strict.status == 400 and 'duplicate field "data", duplicate field "data.a"' in strict.value["message"]
@@ -126,12 +126,12 @@ async def test_keys_given_twice_in_yaml_are_treated_as_in_json(api: Api) -> None
 
 
 @pytest.mark.parametrize("version", ["v1", "apps/v1", "orchestr8.io/v1"])
-def test_the_options_of_a_delete_come_under_any_group(version: str) -> None:
+def test_protobuf_delete_options_are_accepted_in_any_group(version: str) -> None:
     options = {"apiVersion": version, "kind": "DeleteOptions", "gracePeriodSeconds": 0, "dryRun": ["All"]}
     assert protobuf.decode(packed(options)) == options
 
 
-async def test_typed_clients_write_protobuf_and_are_answered_in_json(api: Api) -> None:
+async def test_protobuf_request_gets_a_json_response(api: Api) -> None:
     accept = f"{PROTOBUF}, application/json"
     made = await api.call("POST", CONFIG_MAPS, packed(config_map(a="b")), content_type=PROTOBUF, accept=accept)
     assert made.status == 201 and made.content_type == "application/json" and made.value["data"] == {"a": "b"}
@@ -153,7 +153,7 @@ async def test_a_status_is_written_in_protobuf(api: Api) -> None:
     assert (await api.made("PUT", f"{DEPLOYMENTS}/web/status", body, content_type=PROTOBUF))["status"] == state
 
 
-async def test_what_only_a_newer_client_says_is_an_unknown_field(api: Api) -> None:
+async def test_unknown_protobuf_field_is_subject_to_field_validation(api: Api) -> None:
     body = enveloped("v1", "ConfigMap", field(1, field(1, b"c")) + field(900, b"new"))
     answer = await api.call("POST", f"{CONFIG_MAPS}?fieldValidation=Strict", body, content_type=PROTOBUF)
     assert answer.status == 400 and 'unknown field "protobuf-field-900"' in answer.value["message"]
@@ -171,6 +171,6 @@ def test_flags(text: str, wanted: bool) -> None:
 
 
 @pytest.mark.parametrize("text", ["a=%ff", "&".join(f"a{index}=1" for index in range(300))])
-def test_a_query_that_cannot_be_read_is_a_bad_request(text: str) -> None:
+def test_malformed_query_is_a_bad_request(text: str) -> None:
     with pytest.raises(BadRequest):
         Query.parse(text)

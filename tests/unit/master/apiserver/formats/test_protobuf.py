@@ -65,7 +65,7 @@ def _one(known: protobuf_schema.ProtobufField, rng: random.Random, depth: int) -
 
 
 @pytest.mark.parametrize(("version", "kind"), KINDS)
-def test_every_kind_is_read_as_its_json(version: str, kind: str) -> None:
+def test_every_kind_decodes_to_its_json_form(version: str, kind: str) -> None:
     for seed in range(5):
         said = {"apiVersion": version, "kind": kind, **made(version, kind, random.Random(seed), 7)}
         assert protobuf.decode(packed(said)) == said
@@ -82,7 +82,7 @@ SCHEMA: dict[str, Any] = {
 }
 
 
-def test_a_schema_has_the_json_that_users_write() -> None:
+def test_crd_schema_decodes_to_its_json_form() -> None:
     version = {"name": "v1", "served": True, "schema": {"openAPIV3Schema": SCHEMA}}
     crd = {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -93,19 +93,19 @@ def test_a_schema_has_the_json_that_users_write() -> None:
     assert protobuf.decode(packed(crd)) == crd
 
 
-def test_times_that_are_not_set_are_passed_over() -> None:
+def test_unset_timestamps_are_omitted() -> None:
     read = protobuf.decode(enveloped("v1", "Pod", field(1, field(1, b"p") + field(8, b""))))
     assert read["metadata"] == {"name": "p"}
 
 
-def test_what_no_table_knows_is_reported_unless_it_says_nothing() -> None:
+def test_unknown_fields_are_reported_unless_empty() -> None:
     newer = field(900, b"new") + field(901, b"") + field(902, 0) + field(903, field(1, b"") + field(2, 0))
     read = protobuf.decode(enveloped("v1", "Pod", field(2, newer)))
     assert read["spec"] == {"protobuf-field-900": True}
 
 
 @pytest.mark.parametrize("kind", ["Gadget", "", "x" * 5000, "ExtraValue", "RawExtension"])
-def test_a_kind_without_messages_is_told_to_come_as_json(kind: str) -> None:
+def test_kind_without_a_protobuf_schema_gets_415(kind: str) -> None:
     with pytest.raises(HttpError, match="send JSON") as refused:
         protobuf.decode(enveloped("example.com/v1", kind, b""))
     assert refused.value.status == 415
@@ -129,25 +129,25 @@ CONTAINER = field(1, b"main")
         (b"\x08\xff", "spec: the data ends in the middle of a number"),
     ],
 )
-def test_what_cannot_be_read_is_refused_by_its_place(spec: bytes, complaint: str) -> None:
+def test_decode_error_includes_the_field_path(spec: bytes, complaint: str) -> None:
     with pytest.raises(BadRequest, match=f"invalid protobuf body at {complaint}"):
         protobuf.decode(enveloped("v1", "Pod", field(2, spec)))
 
 
 @pytest.mark.parametrize("seconds", [2**62, -(2**62)])
-def test_a_time_that_no_calendar_has_is_refused(seconds: int) -> None:
+def test_out_of_range_timestamp_is_rejected(seconds: int) -> None:
     with pytest.raises(BadRequest, match=r"metadata\.creationTimestamp: the time is out of range"):
         protobuf.decode(enveloped("v1", "Pod", field(1, field(8, field(1, seconds)))))
 
 
 @pytest.mark.parametrize("text", [b"{", b'{"a":NaN}', b"[" * 100_000])
-def test_json_inside_is_read_as_strictly_as_a_body(text: bytes) -> None:
+def test_embedded_json_is_parsed_as_strictly_as_a_body(text: bytes) -> None:
     entry = field(17, field(7, field(1, text)))
     with pytest.raises(BadRequest, match=r"metadata.managedFields\[0\].fieldsV1"):
         protobuf.decode(enveloped("v1", "Pod", field(1, entry)))
 
 
-def test_nesting_has_a_bound() -> None:
+def test_nesting_depth_is_limited() -> None:
     schema = b""
     for _ in range(JSON_DEPTH + 1):
         schema = field(28, schema)
@@ -159,7 +159,7 @@ def test_nesting_has_a_bound() -> None:
 
 
 @given(st.binary(max_size=60), st.sampled_from([("v1", "Pod"), *KINDS]), st.integers(1, 20))
-def test_any_bytes_are_an_object_or_refused(data: bytes, kind: tuple[str, str], number: int) -> None:
+def test_arbitrary_bytes_decode_or_are_rejected(data: bytes, kind: tuple[str, str], number: int) -> None:
     for raw in (data, field(number, data), field(1, field(number, data)), field(2, field(number, data))):
         try:
             protobuf.decode(enveloped(*kind, raw))
@@ -167,7 +167,7 @@ def test_any_bytes_are_an_object_or_refused(data: bytes, kind: tuple[str, str], 
             continue
 
 
-def test_a_message_is_cut_anywhere() -> None:
+def test_truncated_message_does_not_crash_the_decoder() -> None:
     whole = packed({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "a", "ports": [{}]}]}})
     for end in range(len(whole)):
         try:

@@ -30,7 +30,7 @@ def written(field: ProtobufField) -> str:
     return form + "?" * field.optional
 
 
-def test_messages_are_those_that_kubectl_encodes() -> None:
+def test_messages_match_the_go_types_in_kubectl() -> None:
     kubectl = GoProgram(Path(sys.executable).with_name("kubectl"))
     waiting = [
         (api_version, name, kubectl.find(package(api_version), name))
@@ -119,7 +119,7 @@ def differences(cls: type[ApiStruct], home: str, name: str, seen: set[tuple[type
                 yield f"{name}.{title}: {form} in the model, {inner.type} in the message"
 
 
-def test_every_field_of_a_served_kind_can_come_as_protobuf() -> None:
+def test_every_model_field_has_a_protobuf_field() -> None:
     bodies = [*((kind.kind, kind.cls) for kind in kinds.SERVED), *kinds.BODIES.items()]
     seen: set[tuple[type[ApiStruct], str]] = set()
     mismatches: list[str] = []

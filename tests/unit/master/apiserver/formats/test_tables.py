@@ -42,11 +42,11 @@ def table_of(form: IncludeObject = IncludeObject.METADATA, *, with_columns: bool
         ("", "", None),
     ],
 )
-def test_a_table_is_made_for_those_who_ask_for_it(accept: str, query: str, form: TableForm | None) -> None:
+def test_accept_header_and_query_select_the_table_form(accept: str, query: str, form: TableForm | None) -> None:
     assert tables.requested_table(get("/api/v1/pods", query, accept=accept)) == form
 
 
-def test_an_unknown_include_object_is_refused_by_name() -> None:
+def test_unknown_include_object_value_is_rejected() -> None:
     with pytest.raises(BadRequest, match="includeObject=Everything"):
         tables.requested_table(get("/api/v1/pods", "includeObject=Everything", accept=KUBECTL))
 
@@ -59,7 +59,7 @@ def test_a_table_has_a_cell_for_each_column_and_the_lists_revision() -> None:
     assert (cells["Name"], cells["Age"]) == ("a", "42s")
 
 
-def test_beside_the_cells_stands_what_was_asked_for() -> None:
+def test_rows_include_the_requested_object_form() -> None:
     metadata = table_of(IncludeObject.METADATA)["rows"][0]["object"]
     assert (metadata["kind"], metadata["apiVersion"]) == ("PartialObjectMetadata", "meta.k8s.io/v1")
     assert metadata["metadata"]["name"] == "a"
@@ -93,7 +93,7 @@ def test_every_kind_fills_every_column(kind: str) -> None:
 
 
 @pytest.mark.conformance("API metadata HTTP return")
-async def test_who_takes_nothing_but_a_table_of_what_has_none_is_told_406(api: Api) -> None:
+async def test_table_only_accept_gets_406_for_a_kind_without_a_table(api: Api) -> None:
     path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
     body = {"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}}
     assert (await api.call("POST", path, body, accept=KUBECTL.partition(",")[0])).status == 406

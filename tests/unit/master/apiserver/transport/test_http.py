@@ -92,7 +92,7 @@ async def connected(server: Server, lockstep: bool = False) -> AsyncIterator[Cli
         nursery.cancel_scope.cancel()
 
 
-async def test_requests_follow_each_other_on_one_connection() -> None:
+async def test_keep_alive_connection_serves_several_requests() -> None:
     server = Server()
     async with connected(server) as client:
         for index in range(3):
@@ -101,7 +101,7 @@ async def test_requests_follow_each_other_on_one_connection() -> None:
     assert server.requests[0].query.values("x") == ("1", "2")
 
 
-async def test_requests_may_be_sent_ahead() -> None:
+async def test_pipelined_requests_are_served() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"GET /1 HTTP/1.1\r\nHost: a\r\n\r\nGET /2 HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
@@ -117,7 +117,7 @@ async def test_head_is_get_without_the_body() -> None:
     assert answer.startswith(b"HTTP/1.1 200 OK") and answer.endswith(b"\r\n\r\n")
 
 
-async def test_head_of_a_stream_is_its_head() -> None:
+async def test_head_request_for_a_stream_returns_only_headers() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"HEAD /endless HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
@@ -125,14 +125,14 @@ async def test_head_of_a_stream_is_its_head() -> None:
     assert answer.startswith(b"HTTP/1.1 200 OK") and answer.endswith(b"\r\n\r\n") and b"text/plain" in answer
 
 
-async def test_a_status_without_a_phrase_is_sent_all_the_same() -> None:
+async def test_status_code_without_a_reason_phrase_is_sent() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"GET /strange HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
         assert (await client.rest()).startswith(b"HTTP/1.1 499 ")
 
 
-async def test_a_client_that_asks_first_is_told_to_go_on() -> None:
+async def test_expect_header_gets_100_continue() -> None:
     server = Server()
     async with connected(server) as client:
         head = b"POST /1 HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 2\r\nConnection: close\r\n\r\n"
@@ -155,7 +155,9 @@ async def test_a_client_that_asks_first_is_told_to_go_on() -> None:
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\n", b"400"),
     ],
 )
-async def test_what_cannot_be_served_is_refused_and_closed(autojump_clock: object, sent: bytes, status: bytes) -> None:
+async def test_malformed_request_is_rejected_and_the_connection_closed(
+    autojump_clock: object, sent: bytes, status: bytes
+) -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(sent)
@@ -164,7 +166,7 @@ async def test_what_cannot_be_served_is_refused_and_closed(autojump_clock: objec
     assert server.requests == []
 
 
-async def test_the_body_of_a_stranger_is_not_waited_for() -> None:
+async def test_unauthenticated_request_is_rejected_before_its_body_arrives() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"POST /stranger HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n\r\n")
@@ -172,7 +174,7 @@ async def test_the_body_of_a_stranger_is_not_waited_for() -> None:
     assert server.requests == []
 
 
-async def test_a_body_without_a_length_is_cut_off_at_the_bound(autojump_clock: object) -> None:
+async def test_chunked_body_over_the_limit_gets_413(autojump_clock: object) -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n")
@@ -182,7 +184,7 @@ async def test_a_body_without_a_length_is_cut_off_at_the_bound(autojump_clock: o
     assert server.requests == []
 
 
-async def test_slow_headers_are_given_up(autojump_clock: object) -> None:
+async def test_slow_headers_get_408(autojump_clock: object) -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"GET / HTTP/1.1\r\n")
@@ -190,13 +192,13 @@ async def test_slow_headers_are_given_up(autojump_clock: object) -> None:
         assert trio.current_time() >= limits.HTTP_HEADER_SECONDS
 
 
-async def test_a_slow_body_is_given_up(autojump_clock: object) -> None:
+async def test_slow_body_gets_408(autojump_clock: object) -> None:
     async with connected(Server()) as client:
         await client.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nabc")
         assert b"408" in (await client.rest())[:20]
 
 
-async def test_an_idle_connection_is_closed_without_a_word(autojump_clock: object) -> None:
+async def test_idle_connection_is_closed_silently(autojump_clock: object) -> None:
     async with connected(Server()) as client:
         before = trio.current_time()
         await client.ask("GET", "/1")
@@ -204,7 +206,7 @@ async def test_an_idle_connection_is_closed_without_a_word(autojump_clock: objec
         assert limits.HTTP_IDLE_SECONDS <= trio.current_time() - before < limits.HTTP_IDLE_SECONDS + 5
 
 
-async def test_neither_a_late_request_nor_a_long_stream_is_taken_for_idleness(autojump_clock: object) -> None:
+async def test_idle_timeout_spares_active_connections_and_long_streams(autojump_clock: object) -> None:
     server = Server()
     async with connected(server) as client:
         for _ in range(3):
@@ -215,7 +217,7 @@ async def test_neither_a_late_request_nor_a_long_stream_is_taken_for_idleness(au
         assert (len(server.requests), server.gone.is_set()) == (4, False)
 
 
-async def test_a_client_that_stops_reading_is_cut_off(autojump_clock: object) -> None:
+async def test_client_that_stops_reading_is_disconnected(autojump_clock: object) -> None:
     server = Server()
     async with connected(server, lockstep=True) as client:
         await client.send(b"GET /flood HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -224,7 +226,7 @@ async def test_a_client_that_stops_reading_is_cut_off(autojump_clock: object) ->
         assert trio.current_time() - before == pytest.approx(limits.HTTP_WRITE_SECONDS, abs=1)
 
 
-async def test_a_client_that_leaves_ends_its_stream() -> None:
+async def test_client_disconnect_cancels_its_stream() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"GET /endless HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -243,14 +245,14 @@ async def test_an_error_before_the_first_byte_of_a_stream_is_a_status() -> None:
         assert (await client.ask("GET", "/1"))[0] == 200
 
 
-async def test_an_error_within_a_stream_does_not_look_like_its_end() -> None:
+async def test_mid_stream_error_omits_the_final_chunk() -> None:
     async with connected(Server()) as client:
         await client.send(b"GET /broken HTTP/1.1\r\nHost: a\r\n\r\n")
         told = await client.rest()
     assert b"half of it" in told and not told.endswith(b"0\r\n\r\n")
 
 
-async def test_the_next_request_may_come_while_a_stream_is_written() -> None:
+async def test_request_can_be_pipelined_behind_a_stream() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"GET /endless HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -261,7 +263,7 @@ async def test_the_next_request_may_come_while_a_stream_is_written() -> None:
         assert b"200 OK" in await client.rest()
 
 
-async def test_stopping_ends_streams_properly_and_closes_idle_connections() -> None:
+async def test_shutdown_finishes_streams_and_closes_idle_connections() -> None:
     server = Server()
     async with connected(server) as watching, connected(server) as idle:
         await watching.send(b"GET /endless HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -272,7 +274,7 @@ async def test_stopping_ends_streams_properly_and_closes_idle_connections() -> N
         assert await idle.rest() == b""
 
 
-async def test_stopping_lets_a_request_under_way_end() -> None:
+async def test_shutdown_lets_an_in_flight_request_finish() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(b"GET /wait HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -282,7 +284,7 @@ async def test_stopping_lets_a_request_under_way_end() -> None:
         assert b"200 OK" in await client.rest()
 
 
-async def test_more_connections_than_may_be_are_told_429(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_connections_over_the_limit_get_429(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HTTP_CONNECTIONS", 1)
     server = Server()
     async with connected(server) as first:
@@ -293,7 +295,7 @@ async def test_more_connections_than_may_be_are_told_429(monkeypatch: pytest.Mon
         assert (await first.ask("GET", "/1"))[0] == 200
 
 
-async def test_the_bodies_of_all_clients_together_are_bounded(
+async def test_total_size_of_buffered_bodies_is_limited(
     autojump_clock: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "HTTP_BODIES_BYTES", 150_000)
@@ -309,7 +311,7 @@ async def test_the_bodies_of_all_clients_together_are_bounded(
             assert (await later.ask("POST", "/", b"x" * 100_000))[0] == 200
 
 
-async def test_a_strangers_body_takes_no_room(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_anonymous_request_body_is_not_buffered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HTTP_BODIES_BYTES", 50_000)
     server = Server()
     server.http.check_before_body = Api().handler.check_before_body
@@ -321,7 +323,7 @@ async def test_a_strangers_body_takes_no_room(monkeypatch: pytest.MonkeyPatch) -
 
 @given(st.lists(st.binary(max_size=200), max_size=6))
 @settings(max_examples=60, deadline=None)
-async def test_no_bytes_make_the_server_fail(pieces: list[bytes]) -> None:
+async def test_arbitrary_bytes_do_not_crash_the_server(pieces: list[bytes]) -> None:
     server = Server()
     client, at_server = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
@@ -366,7 +368,7 @@ async def whole_answer(stream: trio.abc.Stream) -> bytes:
         + b"1\r\nx\r\n0\r\n\r\n",
     ],
 )
-async def test_on_a_connection_that_has_seen_the_like_a_request_means_the_same(asked: bytes) -> None:
+async def test_header_cache_does_not_change_how_requests_are_parsed(asked: bytes) -> None:
     """Repeated headers are not parsed again, but every irregularity in a request must still be detected."""
     server = Server()
     async with connected(server) as fresh:
@@ -384,7 +386,7 @@ async def test_on_a_connection_that_has_seen_the_like_a_request_means_the_same(a
     ]
 
 
-async def test_requests_like_before_may_come_in_parts_and_ahead() -> None:
+async def test_requests_with_cached_headers_can_be_split_and_pipelined() -> None:
     server = Server()
     async with connected(server) as client:
         await client.send(LIKE_BEFORE)
@@ -397,7 +399,7 @@ async def test_requests_like_before_may_come_in_parts_and_ahead() -> None:
     assert [request.body for request in server.requests] == [b"12"] * 3
 
 
-async def test_a_long_answer_to_a_request_like_before_is_whole() -> None:
+async def test_large_response_to_a_repeated_request_is_complete() -> None:
     async with connected(Server()) as client:
         for _ in range(3):
             await client.send(b"GET /long HTTP/1.1\r\nHost: a\r\n\r\n")

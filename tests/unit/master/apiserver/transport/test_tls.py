@@ -94,7 +94,7 @@ async def _is_refused(port: int, context: ssl.SSLContext) -> bool:
         return True
 
 
-async def test_a_client_certificate_tells_who_asks(authority: ca.Authority, tmp_path: Path) -> None:
+async def test_client_certificate_identifies_the_caller(authority: ca.Authority, tmp_path: Path) -> None:
     seen = Seen()
     async with listening(authority, seen) as port:
         admin = _client(authority, _identity(authority, certificates.admin()), tmp_path)
@@ -109,9 +109,7 @@ async def test_a_client_certificate_tells_who_asks(authority: ca.Authority, tmp_
     ]
 
 
-async def test_a_certificate_of_another_ca_is_refused_before_anything_is_read(
-    authority: ca.Authority, tmp_path: Path
-) -> None:
+async def test_certificate_from_another_ca_fails_the_handshake(authority: ca.Authority, tmp_path: Path) -> None:
     seen = Seen()
     stranger = _identity(ca.create(NOW), certificates.admin())
     async with listening(authority, seen) as port:
@@ -121,7 +119,7 @@ async def test_a_certificate_of_another_ca_is_refused_before_anything_is_read(
 
 
 @pytest.mark.parametrize("sent", [b"GET / HTTP/1.1\r\nHost: m1\r\n\r\n", b"", b"\x16\x03\x01\x00\x05hello"])
-async def test_who_speaks_no_tls_is_closed_and_nobody_else_notices(
+async def test_non_tls_client_is_disconnected_without_affecting_others(
     authority: ca.Authority, tmp_path: Path, sent: bytes
 ) -> None:
     seen = Seen()
@@ -138,7 +136,7 @@ async def test_who_speaks_no_tls_is_closed_and_nobody_else_notices(
         assert (await _ask(port, _client(authority, None, tmp_path)))[1] == b"HTTP/1.1 200 OK"
 
 
-async def test_who_speaks_http_without_tls_is_told_so(authority: ca.Authority) -> None:
+async def test_plain_http_client_gets_an_explanatory_400(authority: ca.Authority) -> None:
     async with listening(authority, Seen()) as port:
         async with await trio.open_tcp_stream(HOST, port) as tcp:
             await tcp.send_all(b"GET / HTTP/1.1\r\nHost: m1\r\n\r\n")
@@ -160,7 +158,7 @@ async def test_old_tls_is_refused(authority: ca.Authority, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("says", ["nothing", "a handshake", "a request without a credential", "a health check"])
-async def test_a_silent_crowd_locks_nobody_out(
+async def test_unauthenticated_connections_do_not_lock_out_other_clients(
     authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str
 ) -> None:
     monkeypatch.setattr(limits, "HTTP_UNAUTHENTICATED_CONNECTIONS", 4)
@@ -200,7 +198,7 @@ async def test_a_silent_crowd_locks_nobody_out(
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-async def test_a_ticket_stands_for_a_certificate_only_until_that_expires(
+async def test_resumed_session_loses_its_identity_when_the_certificate_expires(
     authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: ssl.TLSVersion
 ) -> None:
     seen, resumed, session = Seen(), [], None
@@ -220,7 +218,7 @@ async def test_a_ticket_stands_for_a_certificate_only_until_that_expires(
     assert seen.certificates == [*2 * [ClientCertificate("kubernetes-admin", ("system:masters",))], None]
 
 
-async def test_others_are_served_while_handshakes_compute(
+async def test_slow_handshakes_do_not_block_other_clients(
     authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     context, step = _client(authority, None, tmp_path), TlsStream._handshake_step
@@ -260,7 +258,7 @@ async def _is_closed(stream: trio.abc.Stream) -> bool:
 
 
 @pytest.mark.parametrize("version", ["1.1", "1.0"])
-async def test_offered_parts_arrive_whole_and_in_order_at_a_client_that_reads_late(
+async def test_eagerly_sent_chunks_reach_a_slow_reader_intact_and_in_order(
     authority: ca.Authority, tmp_path: Path, version: str
 ) -> None:
     parts: list[bytes] = []
@@ -291,7 +289,7 @@ async def test_offered_parts_arrive_whole_and_in_order_at_a_client_that_reads_la
     assert response.read() == b"".join(parts) + b"end"
 
 
-async def test_a_stop_ends_streams_behind_a_whole_line_also_while_they_send(
+async def test_shutdown_finishes_busy_streams_cleanly(
     authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a truncated stream, clients would report an error instead of reconnecting to another master."""

@@ -61,7 +61,7 @@ async def connected(echo: Echo, *subprotocols: str) -> AsyncIterator[Client]:
         nursery.cancel_scope.cancel()
 
 
-async def test_messages_come_back_whole_however_they_are_cut() -> None:
+async def test_fragmented_messages_are_reassembled() -> None:
     async with connected(Echo(), "v5.channel.k8s.io") as client:
         await client.send(events.BytesMessage(data=b"one, ", message_finished=False))
         await client.send(events.Ping(payload=b"p"))
@@ -74,14 +74,14 @@ async def test_messages_come_back_whole_however_they_are_cut() -> None:
         assert await client.message() == b"x" * 300_000
 
 
-async def test_the_server_says_goodbye_when_it_is_done() -> None:
+async def test_server_closes_with_1000_when_it_finishes() -> None:
     echo = Echo()
     async with connected(echo) as client:
         await client.send(events.BytesMessage(data=b"bye"))
         assert await client.closed() == 1000
 
 
-async def test_the_client_may_say_goodbye() -> None:
+async def test_client_can_initiate_the_close_handshake() -> None:
     echo = Echo()
     async with connected(echo) as client:
         await client.send(events.CloseConnection(code=1000))
@@ -90,7 +90,7 @@ async def test_the_client_may_say_goodbye() -> None:
     assert echo.ended == "client"
 
 
-async def test_a_client_that_just_leaves_is_noticed() -> None:
+async def test_abrupt_client_disconnect_is_detected() -> None:
     echo = Echo()
     async with connected(echo) as client:
         await client.stream.aclose()
@@ -99,7 +99,7 @@ async def test_a_client_that_just_leaves_is_noticed() -> None:
     assert echo.ended in ("client", "gone")
 
 
-async def test_a_message_beyond_the_bound_closes_the_socket() -> None:
+async def test_oversized_message_closes_with_1009() -> None:
     echo = Echo()
     async with connected(echo) as client:
         for _ in range(limits.HTTP_SOCKET_MESSAGE_BYTES // 65536 + 1):
@@ -116,7 +116,7 @@ async def test_a_broken_frame_closes_the_socket(autojump_clock: object) -> None:
         await echo.done.wait()
 
 
-async def test_stopping_says_going_away() -> None:
+async def test_shutdown_closes_with_1001() -> None:
     echo = Echo()
     async with connected(echo) as client:
         await trio.testing.wait_all_tasks_blocked()
@@ -145,7 +145,7 @@ async def test_an_improper_handshake_is_a_bad_request(missing: str) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_what_is_said_after_the_clients_goodbye_was_read_finds_it_gone() -> None:
+async def test_send_after_the_clients_close_frame_raises_client_gone() -> None:
     """The message and the close frame arrive in one read, so the echo is sent after the close was seen."""
     echo = Echo()
     async with connected(echo) as client:
@@ -156,7 +156,7 @@ async def test_what_is_said_after_the_clients_goodbye_was_read_finds_it_gone() -
     assert echo.ended == "gone"
 
 
-async def test_an_answer_that_fails_closes_the_socket_and_not_the_server() -> None:
+async def test_handler_error_closes_the_socket_with_1011() -> None:
     echo = Echo()
 
     async def fail(socket: ClientSocket) -> None:

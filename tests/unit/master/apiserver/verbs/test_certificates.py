@@ -41,7 +41,7 @@ async def decided(api: Api, condition: dict[str, Any]) -> Any:
 
 
 @pytest.mark.conformance("CertificateSigningRequest API")
-async def test_an_approved_request_is_signed_at_once_for_as_long_as_was_asked(api: Api) -> None:
+async def test_approved_request_is_signed_at_once_with_the_requested_lifetime(api: Api) -> None:
     made = await api.made("POST", PATH, asks("jo", "devs", "ops", expirationSeconds=3600))
     assert made["spec"]["username"] == "kubernetes-admin"
     status = (await decided(api, APPROVED)).value["status"]
@@ -74,7 +74,7 @@ async def test_a_denied_request_is_not_signed(api: Api) -> None:
         ("sign", "other.com/*", "example.com/own", 403),
     ],
 )
-async def test_who_approves_or_signs_needs_the_right_to_for_the_signer(
+async def test_approving_or_signing_requires_permission_for_the_signer(
     api: Api, verb: str, signer: str, asked: str, status: int
 ) -> None:
     """Permission to update the request is not enough, and each verb allows only its own kind of write."""
@@ -138,7 +138,7 @@ async def test_each_signer_has_its_rules(api: Api, request_: dict[str, Any], sta
         ("web.default.svc", 403),
     ],
 )
-async def test_a_node_serves_only_under_addresses_that_nobody_else_has(api: Api, address: str, status: int) -> None:
+async def test_serving_certificate_is_limited_to_the_nodes_own_addresses(api: Api, address: str, status: int) -> None:
     for name, node_ip in (("w1", address), ("w2", "10.0.0.8")):
         node_status = NodeStatus(addresses=(NodeAddress(type="InternalIP", address=node_ip),))
         api.store.put(Node(metadata=ObjectMeta(name=name, uid=f"uid-{name}"), status=node_status))
@@ -146,7 +146,7 @@ async def test_a_node_serves_only_under_addresses_that_nobody_else_has(api: Api,
     assert answer.status == status, answer.value
 
 
-async def test_who_decides_and_who_signs_must_be_allowed_to_for_the_signer(api: Api) -> None:
+async def test_approve_permission_covers_neither_signing_nor_other_signers(api: Api) -> None:
     rights = "/apis/rbac.authorization.k8s.io/v1"
     group = "certificates.k8s.io"
     requests = [f"certificatesigningrequests{sub}" for sub in ("", "/approval", "/status")]
@@ -174,7 +174,7 @@ async def test_who_decides_and_who_signs_must_be_allowed_to_for_the_signer(api: 
     assert await written("example.com/own", "status", conditions=[APPROVED]) == 403
 
 
-async def test_requests_are_forgotten_an_hour_after_the_decision(api: Api) -> None:
+async def test_requests_are_deleted_an_hour_after_the_decision(api: Api) -> None:
     await api.made("POST", PATH, asks())
     await decided(api, APPROVED)
     key, now = Key("CertificateSigningRequest", "", "r"), api.deps.clock.now()

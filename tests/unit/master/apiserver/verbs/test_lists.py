@@ -31,7 +31,7 @@ async def test_a_list_names_its_kind_and_revision(api: Api) -> None:
     }
 
 
-async def test_without_a_revision_a_list_is_the_newest_state(api: Api) -> None:
+async def test_list_without_a_revision_returns_the_latest_state(api: Api) -> None:
     api.store.lagging = True
     body = {**config_map("late"), "metadata": {"name": "late", "namespace": "default"}}
     api.store.put(codec.from_builtins("ConfigMap", body))
@@ -39,7 +39,7 @@ async def test_without_a_revision_a_list_is_the_newest_state(api: Api) -> None:
     assert _names(await api.call("GET", CONFIG_MAPS)) == ["late"]
 
 
-async def test_a_revision_that_this_master_has_not_seen_yet_is_waited_for(api: Api) -> None:
+async def test_list_waits_for_a_revision_this_master_has_not_seen(api: Api) -> None:
     api.store.lagging = True
     body = {**config_map("late"), "metadata": {"name": "late", "namespace": "default"}}
     api.store.put(codec.from_builtins("ConfigMap", body))
@@ -48,7 +48,7 @@ async def test_a_revision_that_this_master_has_not_seen_yet_is_waited_for(api: A
     assert (await api.call("GET", f"{CONFIG_MAPS}?resourceVersion={newer + 1}")).status == 410
 
 
-async def test_an_exact_revision_is_the_past(api: Api) -> None:
+async def test_exact_revision_returns_the_past_state(api: Api) -> None:
     await _make(api, "a")
     then = api.store.revision
     await _make(api, "b")
@@ -58,7 +58,7 @@ async def test_an_exact_revision_is_the_past(api: Api) -> None:
 
 
 @pytest.mark.conformance("API Chunking, server should return chunks of results for list calls")
-async def test_pages_are_one_snapshot_however_much_is_written_meanwhile(api: Api) -> None:
+async def test_pages_form_one_snapshot_despite_concurrent_writes(api: Api) -> None:
     await _make(api, *"abcdefg")
     seen: list[str] = []
     path, remaining = f"{CONFIG_MAPS}?limit=2", []
@@ -75,7 +75,7 @@ async def test_pages_are_one_snapshot_however_much_is_written_meanwhile(api: Api
     assert seen == list("abcdefg") and remaining == [5, 3, 1]
 
 
-async def test_pages_of_selected_objects_end_with_the_last_of_them(api: Api) -> None:
+async def test_filtered_pagination_ends_at_the_last_match(api: Api) -> None:
     await _make(api, *"abcdef")
     seen, path = [], f"{CONFIG_MAPS}?labelSelector=n in (a,c,d,e)&limit=2"
     first = await api.call("GET", path)
@@ -86,7 +86,7 @@ async def test_pages_of_selected_objects_end_with_the_last_of_them(api: Api) -> 
     assert seen == list("acde") and "continue" not in last.value["metadata"]
 
 
-async def test_pages_of_all_namespaces_go_on_in_the_right_place(api: Api) -> None:
+async def test_pagination_continues_across_namespaces(api: Api) -> None:
     for namespace in ("default", "other"):
         for name in ("a", "b"):
             await api.made("POST", f"/api/v1/namespaces/{namespace}/configmaps", config_map(name))
@@ -100,7 +100,7 @@ async def test_pages_of_all_namespaces_go_on_in_the_right_place(api: Api) -> Non
     " compacted away"
 )
 @pytest.mark.parametrize("changes", [1, limits.HISTORY_CHANGES + 1])
-async def test_a_page_whose_snapshot_is_forgotten_is_told_410_and_how_to_see_the_rest_as_it_is_now(
+async def test_expired_continue_token_gets_410_with_a_fresh_token(
     autojump_clock: object, api: Api, changes: int
 ) -> None:
     await _make(api, "a", "b", "c")
@@ -131,9 +131,7 @@ async def test_a_page_whose_snapshot_is_forgotten_is_told_410_and_how_to_see_the
     "of the first page",
     strict=True,
 )
-async def test_the_rest_of_an_expired_list_has_a_newer_version_also_in_an_idle_cluster(
-    autojump_clock: object, api: Api
-) -> None:
+async def test_expired_list_continues_at_a_newer_version_in_an_idle_cluster(autojump_clock: object, api: Api) -> None:
     """Kubernetes behaves this way because its nodes write heartbeats. Our nodes write none."""
     await _make(api, "a", "b")
     first = (await api.made("GET", f"{CONFIG_MAPS}?limit=1"))["metadata"]
@@ -157,7 +155,7 @@ async def test_the_rest_of_an_expired_list_has_a_newer_version_also_in_an_idle_c
         "watch=maybe",
     ],
 )
-async def test_a_parameter_that_cannot_be_read_is_a_bad_request(api: Api, query: str) -> None:
+async def test_malformed_parameter_is_a_bad_request(api: Api, query: str) -> None:
     assert (await api.call("GET", f"{CONFIG_MAPS}?{query}")).status == 400
 
 
@@ -199,7 +197,7 @@ async def test_field_selectors(api: Api, selector: str, wanted: str) -> None:
         assert _names(await api.call("GET", f"{path}?fieldSelector={selector}")) == list(wanted)
 
 
-async def test_a_long_list_is_written_in_pieces_and_is_the_same(api: Api) -> None:
+async def test_large_list_is_streamed_in_full(api: Api) -> None:
     for index in range(12):
         await api.made("POST", CONFIG_MAPS, config_map(f"c{index:02}", a="x" * 200_000))
     answer = await api.call("GET", CONFIG_MAPS)

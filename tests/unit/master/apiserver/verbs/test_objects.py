@@ -74,7 +74,7 @@ async def test_generate_name_tries_again_when_its_name_is_taken(api: Api) -> Non
     assert names == ["c-aaaaa", "c-bbbbb"]
 
 
-async def test_create_needs_a_namespace_that_is_there_and_stays(api: Api) -> None:
+async def test_create_requires_an_existing_active_namespace(api: Api) -> None:
     absent = await api.call("POST", "/api/v1/namespaces/none/configmaps", config_map())
     assert absent.status == 404 and absent.value["message"] == 'namespaces "none" not found'
     await api.made("DELETE", "/api/v1/namespaces/other")
@@ -82,7 +82,7 @@ async def test_create_needs_a_namespace_that_is_there_and_stays(api: Api) -> Non
     assert going.status == 403 and "being terminated" in going.value["message"]
 
 
-async def test_create_in_another_namespace_than_the_path_says_is_refused(api: Api) -> None:
+async def test_create_with_a_mismatched_namespace_is_rejected(api: Api) -> None:
     body = {**config_map(), "metadata": {"name": "c", "namespace": "other"}}
     assert (await api.call("POST", CONFIG_MAPS, body)).status == 400
 
@@ -117,7 +117,7 @@ async def test_unknown_and_repeated_fields(api: Api, validation: str, status: in
 
 
 @pytest.mark.conformance("Server side field validation, typed unknown metadata")
-async def test_unknown_metadata_are_refused_where_it_is_asked_for(api: Api) -> None:
+async def test_strict_validation_rejects_unknown_metadata(api: Api) -> None:
     body = deployment()
     body["metadata"]["unknownMeta"] = body["spec"]["template"]["metadata"]["unknownInner"] = "x"
     refused = await api.call("POST", f"{DEPLOYMENTS}?fieldValidation=Strict", body)
@@ -125,7 +125,7 @@ async def test_unknown_metadata_are_refused_where_it_is_asked_for(api: Api) -> N
     assert 'unknown field "spec.template.metadata.unknownInner"' in refused.value["message"]
 
 
-async def test_everything_wrong_with_a_body_is_told_at_once(api: Api) -> None:
+async def test_all_decoding_errors_are_reported_together(api: Api) -> None:
     body = deployment()
     body["spec"] |= {"replicas": "two", "replicass": 2}
     body["spec"]["template"]["spec"]["containers"][0]["ports"] = [{"containerPort": 80}, {"containerPort": "x"}]
@@ -138,14 +138,14 @@ async def test_everything_wrong_with_a_body_is_told_at_once(api: Api) -> None:
     )
 
 
-async def test_a_long_list_of_complaints_ends_with_their_number(api: Api) -> None:
+async def test_long_error_list_is_truncated_with_a_count(api: Api) -> None:
     body = config_map() | {f"x{index}": 1 for index in range(limits.FIELD_ERRORS + 5)}
     answer = await api.call("POST", f"{CONFIG_MAPS}?fieldValidation=Strict", body)
     assert answer.value["message"].count("unknown field") == limits.FIELD_ERRORS
     assert answer.value["message"].endswith(", and 5 more")
 
 
-async def test_every_broken_rule_is_one_cause(api: Api) -> None:
+async def test_each_validation_error_is_a_separate_cause(api: Api) -> None:
     body = deployment(replicas=-1)
     body["spec"]["template"]["spec"]["containers"][0]["name"] = "Not a name"
     answer = await api.call("POST", DEPLOYMENTS, body)
@@ -156,7 +156,7 @@ async def test_every_broken_rule_is_one_cause(api: Api) -> None:
 
 
 @pytest.mark.conformance("Sysctls, reject invalid sysctls")
-async def test_kernel_parameters_with_impossible_names_are_refused(api: Api) -> None:
+async def test_invalid_sysctl_names_are_rejected(api: Api) -> None:
     names = ("foo-", "bar..")
     context = {"sysctls": [{"name": name, "value": "1"} for name in names]}
     refused = await api.call("POST", PODS, pod(securityContext=context))
@@ -164,7 +164,7 @@ async def test_kernel_parameters_with_impossible_names_are_refused(api: Api) -> 
     assert refused.status == 422 and fields == {f"spec.securityContext.sysctls[{number}].name" for number in (0, 1)}
 
 
-async def test_a_service_gets_its_address_in_the_answer(api: Api) -> None:
+async def test_create_response_has_the_allocated_cluster_ip_and_node_port(api: Api) -> None:
     made = await api.made("POST", SERVICES, service(type="NodePort"))
     assert made["spec"]["clusterIP"].startswith("10.96.") and made["spec"]["clusterIPs"] == [made["spec"]["clusterIP"]]
     assert 30000 <= made["spec"]["ports"][0]["nodePort"] <= 32767
@@ -172,7 +172,7 @@ async def test_a_service_gets_its_address_in_the_answer(api: Api) -> None:
     assert taken.status == 422 and "already allocated" in taken.value["message"]
 
 
-async def test_an_object_that_is_too_large_is_refused_by_its_field(api: Api) -> None:
+async def test_oversized_object_error_names_the_field(api: Api) -> None:
     answer = await api.call("POST", CONFIG_MAPS, config_map(a="x" * 2_000_000))
     assert answer.status == 422
     assert {cause["field"] for cause in answer.value["details"]["causes"]} >= {"data"}
@@ -181,7 +181,7 @@ async def test_an_object_that_is_too_large_is_refused_by_its_field(api: Api) -> 
 # -- update and patch ---------------------------------------------------------------------------------------
 
 
-async def test_the_second_of_two_updates_with_one_version_is_a_conflict(api: Api) -> None:
+async def test_update_with_a_stale_resource_version_is_a_conflict(api: Api) -> None:
     made = await api.made("POST", CONFIG_MAPS, config_map(a="1"))
     await api.made("PUT", f"{CONFIG_MAPS}/c", {**made, "data": {"a": "2"}})
     late = await api.call("PUT", f"{CONFIG_MAPS}/c", {**made, "data": {"a": "3"}})
@@ -236,13 +236,13 @@ async def test_the_generation_of_a_pod_counts_each_change_of_its_spec_and_its_de
         pytest.param("Secret", marks=pytest.mark.conformance("Secrets, with empty-key")),
     ],
 )
-async def test_data_need_a_key(api: Api, kind: str) -> None:
+async def test_empty_data_key_is_rejected(api: Api, kind: str) -> None:
     body = {**config_map(), "kind": kind, "data": {"": "eA=="}}
     refused = await api.call("POST", f"/api/v1/namespaces/default/{kind.lower()}s", body)
     assert refused.status == 422 and refused.value["details"]["causes"][0]["field"].startswith("data")
 
 
-async def test_a_change_that_changes_nothing_writes_nothing(api: Api) -> None:
+async def test_no_op_update_writes_nothing(api: Api) -> None:
     made = await api.made("POST", CONFIG_MAPS, config_map(a="1"))
     before = api.store.revision
     assert await api.made("PUT", f"{CONFIG_MAPS}/c", made) == made
@@ -250,7 +250,7 @@ async def test_a_change_that_changes_nothing_writes_nothing(api: Api) -> None:
     assert api.store.revision == before
 
 
-async def test_three_patches(api: Api) -> None:
+async def test_strategic_json_and_merge_patches(api: Api) -> None:
     await api.made("POST", DEPLOYMENTS, deployment())
     path = f"{DEPLOYMENTS}/web"
     env = {"spec": {"template": {"spec": {"containers": [{"name": "main", "env": [{"name": "A", "value": "1"}]}]}}}}
@@ -286,14 +286,14 @@ async def test_a_patch_that_replaces_the_whole_object_keeps_no_part_of_it(api: A
     assert (await api.call("PATCH", f"{DEPLOYMENTS}/web", patch, content_type=STRATEGIC)).status == 422
 
 
-async def test_a_patch_may_name_the_version_it_was_made_for(api: Api) -> None:
+async def test_patch_with_a_stale_resource_version_is_a_conflict(api: Api) -> None:
     made = await api.made("POST", CONFIG_MAPS, config_map(a="1"))
     body = {"metadata": {"resourceVersion": made["metadata"]["resourceVersion"]}, "data": {"a": "2"}}
     assert (await api.call("PATCH", f"{CONFIG_MAPS}/c", body, content_type=MERGE)).status == 200
     assert (await api.call("PATCH", f"{CONFIG_MAPS}/c", body, content_type=MERGE)).status == 409
 
 
-async def test_what_must_not_change_is_refused(api: Api) -> None:
+async def test_change_to_an_immutable_field_is_rejected(api: Api) -> None:
     await api.made("POST", DEPLOYMENTS, deployment())
     selector = {"spec": {"selector": {"matchLabels": {"app": "x"}}, "template": {"metadata": {"labels": {"app": "x"}}}}}
     answer = await api.call("PATCH", f"{DEPLOYMENTS}/web", selector, content_type=MERGE)
@@ -313,7 +313,7 @@ def _stored(**data: str) -> Any:
     return codec.from_builtins("ConfigMap", {**config_map(**data), "metadata": {"name": "c", "namespace": "default"}})
 
 
-async def test_a_follower_that_is_behind_still_answers_rightly(api: Api) -> None:
+async def test_patch_on_a_lagging_follower_uses_the_latest_state(api: Api) -> None:
     api.store.lagging = True
     api.store.put(_stored(a="1"))
     assert (await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
@@ -328,7 +328,7 @@ async def test_a_follower_that_is_behind_still_answers_rightly(api: Api) -> None
     }
 
 
-async def test_a_patch_that_is_overtaken_is_made_again(api: Api) -> None:
+async def test_patch_is_retried_after_a_concurrent_write(api: Api) -> None:
     await api.made("POST", CONFIG_MAPS, config_map(a="1"))
     api.store.lagging = True
     api.store.put(_stored(a="7"))
@@ -341,7 +341,7 @@ async def test_a_patch_that_is_overtaken_is_made_again(api: Api) -> None:
 # -- delete -------------------------------------------------------------------------------------------------
 
 
-async def test_delete_answers_with_the_uid_of_what_went(api: Api) -> None:
+async def test_delete_returns_the_uid_of_the_deleted_object(api: Api) -> None:
     made = await api.made("POST", CONFIG_MAPS, config_map())
     gone = await api.made("DELETE", f"{CONFIG_MAPS}/c")
     assert gone["status"] == "Success"
@@ -350,7 +350,7 @@ async def test_delete_answers_with_the_uid_of_what_went(api: Api) -> None:
 
 
 @pytest.mark.conformance("Pods, lifecycle")
-async def test_a_pod_on_a_node_is_marked_and_then_waits_for_its_node(api: Api) -> None:
+async def test_scheduled_pod_is_deleted_gracefully(api: Api) -> None:
     await api.made("POST", PODS, pod(nodeName="w1"))
     marked = await api.made(
         "DELETE", f"{PODS}/p", {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 7}
@@ -362,7 +362,7 @@ async def test_a_pod_on_a_node_is_marked_and_then_waits_for_its_node(api: Api) -
     assert (await api.call("GET", f"{PODS}/p")).status == 404
 
 
-async def test_the_last_finalizer_taken_away_removes_the_object(api: Api) -> None:
+async def test_removing_the_last_finalizer_deletes_the_object(api: Api) -> None:
     body = {**config_map(), "metadata": {"name": "c", "finalizers": ["a.example/b"]}}
     await api.made("POST", CONFIG_MAPS, body)
     assert (await api.made("DELETE", f"{CONFIG_MAPS}/c"))["metadata"]["deletionTimestamp"]
@@ -397,7 +397,7 @@ async def test_the_namespaces_of_the_system_cannot_be_deleted(api: Api) -> None:
     assert (await api.call("DELETE", "/api/v1/namespaces/default")).status == 403
 
 
-async def test_a_namespace_goes_when_its_finalizer_is_gone(api: Api) -> None:
+async def test_namespace_is_deleted_once_its_finalizer_is_removed(api: Api) -> None:
     marked = await api.made("DELETE", "/api/v1/namespaces/other")
     assert marked["status"]["phase"] == "Terminating"
     await api.made("PUT", "/api/v1/namespaces/other/finalize", {**marked, "spec": {"finalizers": []}})
@@ -435,7 +435,7 @@ async def test_a_pod_is_bound_once(api: Api) -> None:
     assert (await api.call("POST", f"{PODS}/p/binding", binding)).status == 409
 
 
-async def test_an_eviction_deletes_with_the_grace_it_gives(api: Api) -> None:
+async def test_eviction_deletes_the_pod_gracefully(api: Api) -> None:
     await api.made("POST", PODS, pod(nodeName="w1"))
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p", "namespace": "default"}}
     dry = {**eviction, "deleteOptions": {"dryRun": ["All"]}}
@@ -461,7 +461,7 @@ async def test_an_eviction_deletes_with_the_grace_it_gives(api: Api) -> None:
         (TooManyRequests("full", retry_after_seconds=2), 429, "2"),
     ],
 )
-async def test_trouble_of_the_store_becomes_a_status_that_says_whether_to_try_again(
+async def test_store_errors_map_to_status_codes_and_retry_after(
     api: Api, error: Exception, status: int, again_after: str | None
 ) -> None:
     api.store.refuse = lambda txn: error
@@ -470,7 +470,7 @@ async def test_trouble_of_the_store_becomes_a_status_that_says_whether_to_try_ag
     assert answer.headers.get("retry-after") == again_after
 
 
-async def test_a_bug_is_answered_with_500_and_counted(api: Api) -> None:
+async def test_unexpected_error_gets_500_and_is_counted(api: Api) -> None:
     api.store.refuse = lambda txn: KeyError("a bug")
     answer = await api.call("POST", CONFIG_MAPS, config_map())
     assert answer.status == 500 and "bug" not in answer.value["message"]

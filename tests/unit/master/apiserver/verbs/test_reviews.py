@@ -49,7 +49,7 @@ def protobuf(kind: str, group: str, raw: bytes) -> bytes:
     return b"k8s\0" + field(1, field(1, f"{group}/v1".encode()) + field(2, kind.encode())) + field(2, raw)
 
 
-async def test_who_am_i_tells_user_uid_and_groups() -> None:
+async def test_self_subject_review_returns_user_uid_and_groups() -> None:
     answer = await ask("SelfSubjectReview", b"{}", NODE)
     assert answer["status"]["userInfo"] == {
         "username": "system:node:w1",
@@ -58,14 +58,14 @@ async def test_who_am_i_tells_user_uid_and_groups() -> None:
     }
 
 
-async def test_kubectl_asks_who_it_is_in_protobuf() -> None:
+async def test_self_subject_review_accepts_protobuf() -> None:
     body = protobuf("SelfSubjectReview", "authentication.k8s.io", b"")
     answer = await ask("SelfSubjectReview", body, ADMIN, PROTOBUF)
     assert answer["status"]["userInfo"]["username"] == "kubernetes-admin"
 
 
 @pytest.mark.parametrize(("verb", "allowed"), [("list", True), ("delete", False)])
-async def test_kubectl_asks_what_it_may_in_protobuf(verb: str, allowed: bool) -> None:
+async def test_self_subject_access_review_accepts_protobuf(verb: str, allowed: bool) -> None:
     wanted = field(1, b"default") + field(2, verb.encode()) + field(5, b"pods")
     body = protobuf("SelfSubjectAccessReview", "authorization.k8s.io", field(2, field(1, wanted)))
     answer = await ask("SelfSubjectAccessReview", body, VIEWER, PROTOBUF)
@@ -87,7 +87,7 @@ async def test_kubectl_asks_what_it_may_in_protobuf(verb: str, allowed: bool) ->
         (Identity("nobody", ("system:authenticated",)), {"verb": "list", "resource": "pods"}, False),
     ],
 )
-async def test_a_review_answers_by_the_rules_that_requests_meet(
+async def test_access_review_follows_the_rbac_rules(
     identity: Identity, attributes: dict[str, str], allowed: bool
 ) -> None:
     assert await may(identity, State(), **attributes) is allowed
@@ -102,7 +102,7 @@ async def test_a_node_may_read_the_pods_that_are_bound_to_it() -> None:
     assert not await may(NODE, state, verb="get", resource="pods", namespace="x", name="other")
 
 
-async def test_a_no_says_why() -> None:
+async def test_denied_review_includes_a_reason() -> None:
     body = b'{"spec":{"resourceAttributes":{"verb":"delete","resource":"pods","namespace":"x"}}}'
     status = (await ask("SelfSubjectAccessReview", body, VIEWER))["status"]
     assert 'User "vera" cannot delete resource "pods"' in status["reason"]
@@ -115,24 +115,24 @@ async def test_paths_are_reviewed_too(path: str, allowed: bool) -> None:
 
 
 @pytest.mark.parametrize("spec", ['{"resourceAttributes":{},"nonResourceAttributes":{}}', "{}"])
-async def test_exactly_one_thing_may_be_asked(spec: str) -> None:
+async def test_review_requires_exactly_one_kind_of_attributes(spec: str) -> None:
     with pytest.raises(Invalid, match="exactly one of resourceAttributes and nonResourceAttributes"):
         await ask("SelfSubjectAccessReview", f'{{"spec":{spec}}}'.encode(), ADMIN)
 
 
-async def test_a_body_that_is_no_object_is_refused() -> None:
+async def test_non_object_body_is_rejected() -> None:
     with pytest.raises(BadRequest, match="must be an object"):
         await ask("SelfSubjectReview", b"[]", ADMIN)
 
 
-async def test_an_admin_may_everything_everywhere() -> None:
+async def test_rules_review_gives_an_admin_wildcard_rules() -> None:
     status = (await ask("SelfSubjectRulesReview", b'{"spec":{"namespace":"x"}}', ADMIN))["status"]
     assert status["resourceRules"] == [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]
     assert status["nonResourceRules"] == [{"nonResourceURLs": ["*"], "verbs": ["*"]}]
     assert status["incomplete"] is False
 
 
-async def test_the_list_of_rules_is_the_one_that_requests_meet() -> None:
+async def test_rules_review_agrees_with_access_reviews() -> None:
     body = protobuf("SelfSubjectRulesReview", "authorization.k8s.io", field(2, field(1, b"x")))
     answer = await ask("SelfSubjectRulesReview", body, VIEWER, PROTOBUF)
     assert answer["spec"] == {"namespace": "x"}

@@ -18,7 +18,7 @@ async def api() -> Api:
 
 
 @pytest.mark.conformance("ServiceAccount, create and review token")
-async def test_a_token_can_be_asked_for_and_reviewed(api):
+async def test_token_can_be_requested_and_reviewed(api):
     status = (await api.made("POST", PATH, {"spec": {"audiences": ["vault"], "expirationSeconds": 1200}}))["status"]
     ends = dt.datetime.fromisoformat(status["expirationTimestamp"]).timestamp()
     assert 1190 < ends - EPOCH_SECONDS < 1210
@@ -31,12 +31,12 @@ async def test_a_token_can_be_asked_for_and_reviewed(api):
     assert not review_status.get("authenticated") and "is for vault" in review_status["error"]
 
 
-async def test_only_an_account_that_is_there_has_tokens(api):
+async def test_token_request_for_a_missing_account_gets_404(api):
     assert (await api.call("POST", PATH.replace("web", "none"), {})).status == 404
 
 
 @pytest.mark.conformance("OIDC Discovery (ServiceAccountIssuerDiscovery)")
-async def test_others_can_check_tokens_by_the_published_key(api):
+async def test_oidc_discovery_publishes_the_signing_key(api):
     configuration = await api.made("GET", "/.well-known/openid-configuration")
     assert configuration["jwks_uri"].startswith(configuration["issuer"])
     (key,) = (await api.made("GET", "/openid/v1/jwks"))["keys"]

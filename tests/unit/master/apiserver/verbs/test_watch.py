@@ -43,7 +43,7 @@ async def test_a_deletion_carries_the_last_state_at_the_revision_of_the_deletion
 
 
 @pytest.mark.parametrize("query", ["", "?resourceVersion=0"])
-async def test_without_a_revision_a_watch_starts_with_what_is_there(api: Api, query: str) -> None:
+async def test_watch_without_a_revision_starts_with_existing_objects(api: Api, query: str) -> None:
     await api.made("POST", CONFIG_MAPS, config_map("a"))
     async with watching(api, f"{CONFIG_MAPS}{query}") as seen:
         assert await seen.settle() == [("ADDED", "a")]
@@ -51,7 +51,7 @@ async def test_without_a_revision_a_watch_starts_with_what_is_there(api: Api, qu
         assert await seen.settle() == [("ADDED", "b")]
 
 
-async def test_initial_events_are_closed_by_a_bookmark_that_says_so(api: Api) -> None:
+async def test_initial_events_end_with_an_annotated_bookmark(api: Api) -> None:
     await api.made("POST", CONFIG_MAPS, config_map("a"))
     query = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
     async with watching(api, f"{CONFIG_MAPS}?{query}") as seen:
@@ -63,7 +63,7 @@ async def test_initial_events_are_closed_by_a_bookmark_that_says_so(api: Api) ->
         assert mark["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
 
-async def test_a_watch_sees_what_is_written_as_soon_as_its_response_has_begun(api: Api) -> None:
+async def test_watch_sees_a_write_made_right_after_its_response_starts(api: Api) -> None:
     async with watching(api, f"{CONFIG_MAPS}?sendInitialEvents=false&resourceVersionMatch=NotOlderThan") as seen:
 
         async def write_once() -> None:
@@ -89,7 +89,7 @@ async def test_parameters_that_contradict_each_other_are_invalid(api: Api, query
 
 
 @pytest.mark.conformance("watch-configmaps-label-changed")
-async def test_objects_that_begin_or_stop_to_match_are_added_and_deleted(api: Api) -> None:
+async def test_objects_that_start_or_stop_matching_are_added_or_deleted(api: Api) -> None:
     start = await _revision(api)
     async with watching(api, f"{CONFIG_MAPS}?labelSelector=n=yes&resourceVersion={start}") as seen:
         await api.made("POST", CONFIG_MAPS, config_map("c", {"n": "no"}))
@@ -101,7 +101,7 @@ async def test_objects_that_begin_or_stop_to_match_are_added_and_deleted(api: Ap
 
 
 @pytest.mark.conformance("watch-configmaps-with-multiple-watchers", "watch-consistency")
-async def test_watches_see_the_same_changes_in_the_same_order_each_by_its_selector(api: Api) -> None:
+async def test_concurrent_watches_see_matching_changes_in_the_same_order(api: Api) -> None:
     start = f"resourceVersion={await _revision(api)}"
     one, both = f"{CONFIG_MAPS}?{start}&labelSelector=n=a", f"{CONFIG_MAPS}?{start}&labelSelector=n in (a,b)"
     async with watching(api, one) as only_a, watching(api, both) as first, watching(api, both) as second:
@@ -124,7 +124,7 @@ async def test_watches_see_the_same_changes_in_the_same_order_each_by_its_select
 
 
 @pytest.mark.conformance("watch-configmaps-closed-and-restarted")
-async def test_a_watch_goes_on_where_the_last_one_was_closed(api: Api) -> None:
+async def test_watch_resumes_from_the_last_seen_revision(api: Api) -> None:
     async with watching(api, CONFIG_MAPS) as seen:
         await api.made("POST", CONFIG_MAPS, config_map("a"))
         await trio.testing.wait_all_tasks_blocked()
@@ -150,7 +150,7 @@ async def test_one_object_can_be_watched_by_its_name(api: Api) -> None:
         assert await seen.settle() == [("ADDED", "b")]
 
 
-async def test_a_quiet_watch_hears_how_far_it_has_come(autojump_clock: object, api: Api) -> None:
+async def test_idle_watch_gets_bookmarks(autojump_clock: object, api: Api) -> None:
     async with watching(api, f"{CONFIG_MAPS}?allowWatchBookmarks=true") as seen:
         await api.made("POST", PODS, pod())
         await trio.sleep(limits.WATCH_BOOKMARK_SECONDS + 1)
@@ -160,13 +160,13 @@ async def test_a_quiet_watch_hears_how_far_it_has_come(autojump_clock: object, a
     assert event["object"]["metadata"]["resourceVersion"] == str(api.store.revision)
 
 
-async def test_no_bookmarks_for_who_has_not_asked(autojump_clock: object, api: Api) -> None:
+async def test_bookmarks_are_sent_only_on_request(autojump_clock: object, api: Api) -> None:
     async with watching(api, CONFIG_MAPS) as seen:
         await trio.sleep(limits.WATCH_BOOKMARK_SECONDS * 3)
         assert await seen.settle() == []
 
 
-async def test_a_watch_ends_after_the_time_it_asked_for(autojump_clock: object, api: Api) -> None:
+async def test_watch_closes_after_timeout_seconds(autojump_clock: object, api: Api) -> None:
     async with watching(api, f"{CONFIG_MAPS}?timeoutSeconds=5") as seen:
         await trio.sleep(4)
         assert not seen.ended
@@ -174,7 +174,7 @@ async def test_a_watch_ends_after_the_time_it_asked_for(autojump_clock: object, 
         assert seen.ended and seen.events == []
 
 
-async def test_a_start_that_is_forgotten_is_told_410_in_the_stream(api: Api) -> None:
+async def test_expired_revision_gets_a_410_error_event(api: Api) -> None:
     start = await _revision(api)
     _fill_history(api)
     async with watching(api, f"{CONFIG_MAPS}?resourceVersion={start}") as seen:
@@ -184,7 +184,7 @@ async def test_a_start_that_is_forgotten_is_told_410_in_the_stream(api: Api) -> 
         assert (event["object"]["code"], event["object"]["reason"]) == (410, "Expired")
 
 
-async def test_a_reader_that_is_too_slow_is_told_410_and_nobody_waits_for_it(api: Api) -> None:
+async def test_slow_watcher_gets_410_and_does_not_block_writes(api: Api) -> None:
     stuck = trio.Event()
     start = await _revision(api)
     async with watching(api, f"{CONFIG_MAPS}?resourceVersion={start}") as slow:
@@ -197,7 +197,7 @@ async def test_a_reader_that_is_too_slow_is_told_410_and_nobody_waits_for_it(api
         assert (await slow.settle())[-1][0] == "ERROR" and slow.ended
 
 
-async def test_a_watch_as_a_table_tells_its_columns_once(api: Api) -> None:
+async def test_table_watch_sends_column_definitions_once(api: Api) -> None:
     await api.made("POST", CONFIG_MAPS, config_map("a"))
     async with watching(api, CONFIG_MAPS, accept=TABLE) as seen:
         await trio.testing.wait_all_tasks_blocked()
@@ -211,7 +211,7 @@ async def test_a_watch_as_a_table_tells_its_columns_once(api: Api) -> None:
     assert tables[2][1]["rows"][0]["object"]["metadata"]["name"] == "b"
 
 
-async def test_two_watches_share_the_bytes_of_a_deletion(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_deletion_is_encoded_once_for_all_watches(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     await api.made("POST", CONFIG_MAPS, config_map("c"))
     encoded: list[str] = []
     encode = codec.encode
@@ -229,7 +229,7 @@ async def test_two_watches_share_the_bytes_of_a_deletion(api: Api, monkeypatch: 
     assert encoded.count("ConfigMap") == 1
 
 
-async def test_the_number_of_watches_is_counted_until_they_end(api: Api) -> None:
+async def test_watch_gauge_counts_open_watches(api: Api) -> None:
     async with watching(api, CONFIG_MAPS):
         await trio.testing.wait_all_tasks_blocked()
         assert b"orchestr8_api_watches 1" in (await api.call("GET", "/metrics", who=ADMIN)).body

@@ -76,7 +76,7 @@ class Client:
 
 
 @pytest.mark.parametrize("seed", range(40))
-async def test_every_watch_gets_every_change_once_and_all_end_up_with_one_writer(nursery, monkeypatch, seed):
+async def test_watches_get_each_change_once_and_converge_on_one_writer(nursery, monkeypatch, seed):
     monkeypatch.setattr(watch_groups, "_STEP_MEMBERS", 3)
     monkeypatch.setattr(limits, "WATCH_BUFFER_CHANGES", 4)
     rng, store, written = random.Random(seed), Store(1_000), []
@@ -112,7 +112,7 @@ async def test_every_watch_gets_every_change_once_and_all_end_up_with_one_writer
         assert client.seen == (expected[: len(client.seen)] if client.scope.cancel_called else expected)
 
 
-async def test_a_stalled_writer_holds_up_nobody_and_expires_alone(nursery):
+async def test_stalled_writer_expires_without_blocking_others(nursery):
     store = Store(8)
     stalled = Client(store, nursery, 0)
     await wait_all_tasks_blocked()
@@ -127,7 +127,7 @@ async def test_a_stalled_writer_holds_up_nobody_and_expires_alone(nursery):
     assert (stalled.seen, stalled.expired) == ([1], True)
 
 
-async def test_a_quiet_group_outlives_its_writer_and_the_history(autojump_clock, nursery):
+async def test_idle_group_survives_losing_its_writer_and_its_history(autojump_clock, nursery):
     store = Store(8)
     writer = Client(store, nursery, 0)
     await trio.sleep(1)
@@ -142,7 +142,7 @@ async def test_a_quiet_group_outlives_its_writer_and_the_history(autojump_clock,
     assert (plain.seen, marking.seen) == ([21], [-20, 21])
 
 
-async def test_a_group_that_falls_behind_the_history_expires_only_those_who_miss_something(nursery):
+async def test_lagging_group_expires_only_watches_that_missed_changes(nursery):
     store = Store(8)
     early = [Client(store, nursery, 0) for _ in range(2)]
     await wait_all_tasks_blocked()

@@ -43,7 +43,7 @@ async def test_status_and_scale_have_managers_of_their_own(api: Api) -> None:
     assert stored["spec"] == {"replicas": 3} and managed(stored)["scaler"] == {"f:spec": {"f:replicas": {}}}
 
 
-async def test_a_field_that_the_schema_does_not_have_is_refused(api: Api) -> None:
+async def test_field_not_in_the_schema_is_rejected(api: Api) -> None:
     await defined(api)
     refused = await apply(api, crontab(wrong=1), "one")
     assert refused.status == 400 and ".spec.wrong: field not declared in schema" in refused.value["message"]

@@ -25,7 +25,7 @@ FAILED = f"conversion webhook for {GROUP}/v2, Kind=CronTab failed: "
 
 
 @pytest.mark.conformance("Custom Resource Definition Conversion Webhook, conversion custom resource")
-async def test_an_object_is_kept_in_one_version_and_read_in_each(api: Api) -> None:
+async def test_object_is_stored_in_one_version_and_served_in_all(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
         made = await api.made("POST", V1, old())
@@ -38,7 +38,7 @@ async def test_an_object_is_kept_in_one_version_and_read_in_each(api: Api) -> No
         assert row["object"]["spec"] == {"hostPort": "web:80"}
 
 
-async def test_each_write_counts_in_the_version_that_it_uses(api: Api) -> None:
+async def test_every_write_verb_works_in_a_non_storage_version(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
         read = await api.made("POST", V1, old())
@@ -58,7 +58,7 @@ async def test_each_write_counts_in_the_version_that_it_uses(api: Api) -> None:
     assert (await api.call("GET", f"{V2}/c")).status == 404
 
 
-async def test_who_applies_is_told_of_who_manages_the_same_in_another_version(api: Api) -> None:
+async def test_apply_conflicts_are_detected_across_versions(api: Api) -> None:
     async def applies(path: str, config: dict[str, Any], who: str, force: str = "") -> Answered:
         return await api.call("PATCH", f"{path}/c?fieldManager={who}{force}", config, content_type=APPLY)
 
@@ -96,7 +96,7 @@ async def test_a_list_of_several_versions_is_converted_in_one_call(api: Api) -> 
 
 
 @pytest.mark.conformance("custom-resource-definition-field-selectors-list-watch-register-informers")
-async def test_fields_select_by_the_version_asked_for(api: Api) -> None:
+async def test_field_selectors_use_the_requested_version(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
         await api.made("POST", V1, old("a"))
@@ -113,7 +113,7 @@ async def test_fields_select_by_the_version_asked_for(api: Api) -> None:
         assert (await api.call("GET", f"{V1}?fieldSelector=spec.host=web")).status == 400
 
 
-async def test_watches_share_what_the_webhook_says_of_an_event(api: Api) -> None:
+async def test_watches_share_one_conversion_per_event(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
         async with watching(api, V1) as one, watching(api, V1) as two, watching(api, V2) as three:
@@ -125,7 +125,7 @@ async def test_watches_share_what_the_webhook_says_of_an_event(api: Api) -> None
     assert len(hook.asked) == 1
 
 
-async def test_what_the_webhook_sees_is_one_moment_and_holds_up_nobody(api: Api) -> None:
+async def test_slow_conversion_neither_blocks_nor_overwrites_other_writes(api: Api) -> None:
     """Another client writes the object during the conversion. The converted copy must not overwrite that write."""
     async with webhook(converted) as hook:
         await define_converted(api, hook)
@@ -145,7 +145,7 @@ async def test_what_the_webhook_sees_is_one_moment_and_holds_up_nobody(api: Api)
         assert (await api.made("GET", f"{V2}/c"))["spec"] == {"host": "web", "port": "81", "replicas": 2}
 
 
-async def test_a_webhook_that_is_away_fails_what_needs_it_and_nothing_else(api: Api) -> None:
+async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api: Api) -> None:
     await define(api, converting(NOWHERE))
     await api.made("POST", V2, new())
     for method, path, body in (("GET", f"{V1}/c", None), ("GET", V1, None), ("DELETE", f"{V1}/c", None)):
@@ -159,7 +159,7 @@ async def test_a_webhook_that_is_away_fails_what_needs_it_and_nothing_else(api: 
     assert (seen.value["type"], seen.value["object"]["code"]) == ("ERROR", 500)
 
 
-async def test_an_object_that_grew_too_large_is_not_kept(api: Api) -> None:
+async def test_object_too_large_after_conversion_is_not_stored(api: Api) -> None:
     def padded(question: dict[str, Any]) -> dict[str, Any]:
         answer = converted(question)
         answer["convertedObjects"][0]["spec"]["host"] = "x" * limits.OBJECT_BYTES
@@ -172,7 +172,7 @@ async def test_an_object_that_grew_too_large_is_not_kept(api: Api) -> None:
     assert (await api.made("GET", V2))["items"] == []
 
 
-async def test_a_watch_that_cannot_tell_of_a_change_ends_with_the_reason(api: Api) -> None:
+async def test_watch_ends_with_an_error_when_conversion_fails(api: Api) -> None:
     await define(api, converting(NOWHERE))
     async with watching(api, V1) as seen:
         await seen.settle()
@@ -180,7 +180,7 @@ async def test_a_watch_that_cannot_tell_of_a_change_ends_with_the_reason(api: Ap
         assert await seen.until(1) == [("ERROR", "")]
 
 
-async def test_a_namespace_and_a_definition_end_without_the_webhook(api: Api) -> None:
+async def test_namespace_and_crd_deletion_do_not_need_the_webhook(api: Api) -> None:
     await define(api, converting(NOWHERE))
     for namespace in ("default", "other"):
         await api.made("POST", V2.replace("default", namespace), new())
@@ -193,7 +193,7 @@ async def test_a_namespace_and_a_definition_end_without_the_webhook(api: Api) ->
 
 
 @pytest.mark.parametrize("kind", ["Validating", "Mutating"])
-async def test_an_admission_webhook_gets_the_version_that_it_reads(api: Api, kind: str) -> None:
+async def test_admission_webhook_gets_the_version_in_its_rule(api: Api, kind: str) -> None:
     def to_db(question: dict[str, Any]) -> dict[str, Any]:
         return patch({"op": "replace", "path": "/spec/host", "value": "db"})
 
@@ -210,7 +210,7 @@ async def test_an_admission_webhook_gets_the_version_that_it_reads(api: Api, kin
     assert made["spec"] == {"hostPort": "db:80" if kind == "Mutating" else "web:80"}
 
 
-async def test_policies_get_the_version_that_they_are_about(api: Api) -> None:
+async def test_admission_policies_get_the_version_in_their_rule(api: Api) -> None:
     rule = {"apiGroups": [GROUP], "apiVersions": ["v2"], "operations": ["*"], "resources": ["crontabs"]}
     about = {"matchConstraints": {"resourceRules": [rule]}}
     change = {"expression": "Object{spec: Object.spec{port: object.spec.port + '0'}}"}
@@ -231,7 +231,7 @@ async def test_policies_get_the_version_that_they_are_about(api: Api) -> None:
     assert refused.status == 422 and "no db" in refused.value["message"]
 
 
-async def test_old_webhooks_are_asked_in_the_form_that_they_read(api: Api) -> None:
+async def test_v1beta1_webhooks_get_v1beta1_reviews(api: Api) -> None:
     def allow(question: dict[str, Any]) -> dict[str, Any]:
         patch = [{"op": "add", "path": "/metadata/labels", "value": {"seen": "yes"}}]
         return {"allowed": True, "patch": base64.b64encode(json.dumps(patch).encode()).decode()}
@@ -274,13 +274,13 @@ def _said(objects: Any, uid: str = "u", **result: str) -> dict[str, Any]:
         (_said([{**GOOD, "metadata": 1}]), "[0]: "),
     ],
 )
-def test_an_answer_that_makes_no_sense_is_told(answer: Any, why: str) -> None:
+def test_invalid_conversion_response_is_reported(answer: Any, why: str) -> None:
     with pytest.raises(NotConverted) as raised:
         converted_objects(json.dumps(answer).encode(), "u", [OBJECT], f"{GROUP}/v2")
     assert why in str(raised.value)
 
 
-def test_of_the_metadata_only_labels_and_annotations_change() -> None:
+def test_conversion_can_change_only_labels_and_annotations_in_metadata() -> None:
     (converted,) = converted_objects(json.dumps(_said([GOOD])).encode(), "u", [OBJECT], f"{GROUP}/v2")
     assert (converted.api_version, converted.content) == (f"{GROUP}/v2", {"s": 2})
     assert converted.metadata.labels == {"a": "b"} and converted.metadata.finalizers == ()

@@ -38,13 +38,13 @@ async def _answers(api: Api, body: Any) -> list[tuple[int, str]]:
         ),
     ],
 )
-async def test_what_the_schema_allows_comes_in(api: Api, schema: Any, spec: Any) -> None:
+async def test_fields_allowed_by_the_schema_are_accepted(api: Api, schema: Any, spec: Any) -> None:
     await define(api, definition(version(**({"schema": schema} if schema else {}))))
     assert [status for status, _ in await _answers(api, crontab(**spec))] == [201, 201]
 
 
 @pytest.mark.conformance("Server side field validation, unknown fields CR fails validation")
-async def test_a_field_that_the_schema_lacks_is_refused(api: Api) -> None:
+async def test_field_not_in_the_schema_is_rejected(api: Api) -> None:
     await define(api, definition(version()))
     (_, created), (_, applied) = answers = await _answers(api, crontab(unknown="x"))
     assert [status for status, _ in answers] == [400, 400]
@@ -53,7 +53,7 @@ async def test_a_field_that_the_schema_lacks_is_refused(api: Api) -> None:
 
 
 @pytest.mark.conformance("Server side field validation, unknown metadata")
-async def test_unknown_metadata_are_refused_also_in_an_object_within(api: Api) -> None:
+async def test_unknown_metadata_is_rejected_in_embedded_resources_too(api: Api) -> None:
     spec = {**SPEC, "properties": {**SPEC["properties"], "template": EMBEDDED}}
     await define(api, definition(version(spec=spec)))
     inner = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "x", "unknownInner": "x"}}
@@ -65,7 +65,7 @@ async def test_unknown_metadata_are_refused_also_in_an_object_within(api: Api) -
     assert 'unknown field "spec.template.metadata.unknownInner"' in message
 
 
-async def test_a_repeated_field_is_refused_although_unknown_ones_are_kept(api: Api) -> None:
+async def test_duplicate_field_is_rejected_despite_preserve_unknown_fields(api: Api) -> None:
     await define(api, definition(version(schema=ANYTHING)))
     body = json.dumps(crontab(any=1)).replace('"any": 1', '"any": 1, "any": 2').encode()
     refused = await api.call("POST", STRICT, body)
@@ -73,7 +73,7 @@ async def test_a_repeated_field_is_refused_although_unknown_ones_are_kept(api: A
 
 
 @pytest.mark.conformance("Server side field validation, CR duplicates")
-async def test_a_repeated_key_of_applied_yaml_is_refused_with_its_line(api: Api) -> None:
+async def test_duplicate_yaml_key_is_rejected_with_its_line_number(api: Api) -> None:
     await define(api, definition(version(schema=ANYTHING)))
     body = f"apiVersion: {GROUP}/v1\nkind: CronTab\nmetadata:\n  name: c\nspec:\n  any: 1\n  any: 2\n".encode()
     refused = await api.call("PATCH", f"{CRONTABS}/c?fieldValidation=Strict&fieldManager=me", body, **APPLY)

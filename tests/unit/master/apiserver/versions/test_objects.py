@@ -45,7 +45,7 @@ async def test_a_master_that_lags_behind_finds_a_new_kind(api: Api) -> None:
     assert (await api.call("GET", CRONTABS)).status == 200
 
 
-async def test_who_has_a_name_first_keeps_it(api: Api) -> None:
+async def test_first_crd_to_claim_a_name_keeps_it(api: Api) -> None:
     await define(api)
     crd = await define(api, definition(plural="crates", kind="CronTab"))
     assert _conditions(crd) == {"NamesAccepted": "False", "Established": "False"}
@@ -56,7 +56,7 @@ async def test_who_has_a_name_first_keeps_it(api: Api) -> None:
 
 
 @pytest.mark.conformance("Custom Resource Definition, defaulting")
-async def test_an_object_is_cut_and_filled_by_its_schema(api: Api) -> None:
+async def test_object_is_pruned_and_defaulted_by_its_schema(api: Api) -> None:
     await define(api)
     answer = await api.call("POST", CRONTABS, crontab(cronSpec="* * * * *", wrong=1, image=None))
     assert answer.value["spec"] == {"cronSpec": "* * * * *", "replicas": 1}
@@ -66,7 +66,7 @@ async def test_an_object_is_cut_and_filled_by_its_schema(api: Api) -> None:
     assert strict.status == 400 and 'unknown field "spec.wrong"' in strict.value["message"]
 
 
-async def test_every_complaint_is_told_at_once(api: Api) -> None:
+async def test_all_validation_errors_are_reported_together(api: Api) -> None:
     await define(api)
     answer = await api.call("POST", CRONTABS, crontab("C", cronSpec="never", replicas=11, image=3))
     assert answer.status == 422
@@ -74,7 +74,7 @@ async def test_every_complaint_is_told_at_once(api: Api) -> None:
     assert fields == {"metadata.name", "spec.cronSpec", "spec.replicas", "spec.image"}
 
 
-async def test_status_and_spec_have_one_writer_each(api: Api) -> None:
+async def test_status_subresource_separates_spec_and_status_writes(api: Api) -> None:
     await define(api)
     made = await api.made("POST", CRONTABS, crontab(status={"ready": True}, replicas=2))
     assert "status" not in made
@@ -85,7 +85,7 @@ async def test_status_and_spec_have_one_writer_each(api: Api) -> None:
     assert written["status"] == {"ready": True} and written["metadata"]["generation"] == 2
 
 
-async def test_without_the_subresource_the_status_is_a_field_like_others(api: Api) -> None:
+async def test_status_is_an_ordinary_field_without_the_subresource(api: Api) -> None:
     await define(api, definition(version()))
     made = await api.made("POST", CRONTABS, crontab(status={"ready": True}))
     assert made["status"] == {"ready": True}
@@ -105,14 +105,14 @@ async def test_patches(api: Api, content_type: str, patch: Any) -> None:
     assert changed["spec"] == {"image": "a", "replicas": 4}
 
 
-async def test_a_strategic_patch_is_refused_so_that_clients_merge(api: Api) -> None:
+async def test_strategic_merge_patch_gets_415(api: Api) -> None:
     await define(api)
     await api.made("POST", CRONTABS, crontab())
     answer = await api.call("PATCH", f"{CRONTABS}/c", {}, content_type="application/strategic-merge-patch+json")
     assert answer.status == 415 and MERGE in answer.value["message"]
 
 
-async def test_scale_reads_and_writes_where_the_definition_says(api: Api) -> None:
+async def test_scale_uses_the_paths_in_the_crd(api: Api) -> None:
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     await define(api, definition(version(subresources={"status": {}, "scale": scale})))
     await api.made("POST", CRONTABS, crontab(replicas=2))
@@ -138,7 +138,7 @@ async def test_a_table_shows_the_columns_of_the_definition(api: Api) -> None:
     assert table["rows"][0]["cells"] == ["c", "* * * * *", 1, "True", "0s"]
 
 
-async def test_lists_are_cut_by_selectable_fields(api: Api) -> None:
+async def test_lists_are_filtered_by_selectable_fields(api: Api) -> None:
     await define(api, definition(version(selectableFields=[{"jsonPath": ".spec.image"}])))
     for name, image in (("a", "red"), ("b", "blue")):
         await api.made("POST", CRONTABS, crontab(name, image=image))
@@ -147,7 +147,7 @@ async def test_lists_are_cut_by_selectable_fields(api: Api) -> None:
     assert (await api.call("GET", f"{CRONTABS}?fieldSelector=spec.replicas=1")).status == 400
 
 
-async def test_a_definition_goes_after_its_objects_and_their_dependents(api: Api) -> None:
+async def test_crd_is_deleted_after_its_objects_and_their_dependents(api: Api) -> None:
     await define(api)
     held = crontab("held")
     held["metadata"]["finalizers"] = ["example.com/mine"]
@@ -169,7 +169,7 @@ async def test_a_definition_goes_after_its_objects_and_their_dependents(api: Api
     assert (await api.call("GET", f"{DEFINITIONS}/crontabs.{GROUP}")).status == 404
 
 
-async def test_dependents_and_namespaces_take_custom_objects_with_them(api: Api) -> None:
+async def test_deleting_an_owner_or_namespace_deletes_custom_resources(api: Api) -> None:
     await define(api)
     owner = await api.made("POST", CONFIG_MAPS, config_map())
     owned = crontab("owned")
@@ -184,7 +184,7 @@ async def test_dependents_and_namespaces_take_custom_objects_with_them(api: Api)
     assert (await api.call("GET", "/api/v1/namespaces/other")).status == 404
 
 
-async def test_rules_are_asked_with_the_old_object(api: Api) -> None:
+async def test_cel_transition_rules_see_the_old_object(api: Api) -> None:
     rules = [
         {"rule": "self.replicas < 5 || has(self.image)", "message": "many replicas need an image"},
         {"rule": "self.replicas >= oldSelf.replicas", "messageExpression": "'was ' + string(oldSelf.replicas)"},

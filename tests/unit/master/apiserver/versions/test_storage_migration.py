@@ -46,7 +46,7 @@ def stored(api: Api) -> list[tuple[str, Any]]:
     return [(each.api_version, each.content["spec"]) for each in objects]
 
 
-async def test_custom_objects_are_converted_as_soon_as_the_webhook_can(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_migration_retries_until_the_conversion_webhook_succeeds(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(storage_migration, "_RETRY_SECONDS", 0.01)
     monkeypatch.setattr(storage_migration, "_PAGE_OBJECTS", 2)
     api, crontabs = Api(), f"{DEFINITIONS}/crontabs.{GROUP}"
@@ -65,13 +65,13 @@ async def test_custom_objects_are_converted_as_soon_as_the_webhook_can(monkeypat
     assert (await api.made("GET", crontabs))["status"]["storedVersions"] == ["v2"]
 
 
-async def test_a_built_in_resource_needs_nothing() -> None:
+async def test_migration_of_a_built_in_resource_succeeds() -> None:
     api = Api()
     async with migrating(api, "", "secrets"):
         await until_state(api, "Succeeded")
 
 
-async def test_a_definition_may_come_after_its_migration(autojump_clock: object) -> None:
+async def test_migration_waits_for_a_crd_created_later(autojump_clock: object) -> None:
     api = Api()
     async with migrating(api, GROUP, "crontabs"):
         await until_state(api, "Running", "does not store this resource")
@@ -80,7 +80,7 @@ async def test_a_definition_may_come_after_its_migration(autojump_clock: object)
 
 
 @pytest.mark.conformance("CRUD operations for storageversionmigrations")
-async def test_the_status_of_an_unknown_resource_is_open_for_a_minute(autojump_clock: object) -> None:
+async def test_unknown_resource_fails_after_a_minute_and_freezes_the_status(autojump_clock: object) -> None:
     api = Api()
     async with migrating(api, "", "secretz"):
         await trio.sleep(45)

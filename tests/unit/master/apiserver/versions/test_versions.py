@@ -31,7 +31,7 @@ def _stored(api: Api) -> Any:
     return stored.obj
 
 
-async def test_each_version_shows_what_is_kept_in_one(api: Api) -> None:
+async def test_every_served_version_shows_the_stored_object(api: Api) -> None:
     old = version(storage=False, deprecated=True)
     await define(api, definition(old, version("v2")))
     made = await api.made("POST", CRONTABS, crontab(replicas=2))
@@ -44,7 +44,7 @@ async def test_each_version_shows_what_is_kept_in_one(api: Api) -> None:
 
 
 @pytest.mark.conformance("Custom Resource Definition, watch")
-async def test_a_watch_of_one_custom_object_shows_it_as_its_writers_were_answered(api: Api) -> None:
+async def test_watch_events_match_the_write_responses(api: Api) -> None:
     await define(api)
     async with watching(api, f"{CRONTABS}?fieldSelector=metadata.name=c") as seen:
         await api.made("POST", CRONTABS, crontab("other"))
@@ -57,7 +57,7 @@ async def test_a_watch_of_one_custom_object_shows_it_as_its_writers_were_answere
     assert [event["object"] for event in events[:2]] == [made, patched]
 
 
-async def test_a_watch_shows_its_own_version_also_of_what_went(api: Api) -> None:
+async def test_watch_uses_its_own_version_including_for_deletions(api: Api) -> None:
     await define(api, definition(version(storage=False), version("v2")))
     async with watching(api, CRONTABS) as one, watching(api, CRONTABS_V2) as two:
         await api.made("POST", CRONTABS, crontab())
@@ -68,7 +68,7 @@ async def test_a_watch_shows_its_own_version_also_of_what_went(api: Api) -> None
 
 
 @pytest.mark.conformance("Custom Resource Definition, defaulting")
-async def test_defaults_and_cuts_that_came_later_show_in_old_objects(api: Api) -> None:
+async def test_later_defaults_and_pruning_apply_to_existing_objects(api: Api) -> None:
     crd = await define(api)
     await api.made("POST", CRONTABS, crontab(image="a"))
     changed = {**SPEC["properties"], "color": {"type": "string", "default": "red"}}
@@ -79,7 +79,7 @@ async def test_defaults_and_cuts_that_came_later_show_in_old_objects(api: Api) -
     assert (await api.made("GET", f"{CRONTABS}/c"))["spec"] == {"replicas": 1, "color": "red"}
 
 
-async def test_a_watch_ends_when_its_kind_is_defined_anew(api: Api) -> None:
+async def test_watch_closes_when_its_crd_changes(api: Api) -> None:
     await define(api)
     async with watching(api, CRONTABS) as seen:
         await seen.settle()
@@ -88,7 +88,7 @@ async def test_a_watch_ends_when_its_kind_is_defined_anew(api: Api) -> None:
         assert seen.ended
 
 
-async def test_a_watch_continues_from_before_a_new_definition(api: Api) -> None:
+async def test_watch_can_resume_from_before_a_crd_change(api: Api) -> None:
     await define(api)
     before = api.store.revision
     await api.made("POST", CRONTABS, crontab())
@@ -98,7 +98,7 @@ async def test_a_watch_continues_from_before_a_new_definition(api: Api) -> None:
         assert not seen.ended
 
 
-async def test_an_object_written_again_moves_to_the_version_of_storage(api: Api) -> None:
+async def test_rewritten_object_moves_to_the_storage_version(api: Api) -> None:
     await define(api, definition(version(), version("v2", storage=False)))
     made = await api.made("POST", CRONTABS, crontab())
     body = definition(version(storage=False), version("v2"))
@@ -111,7 +111,7 @@ async def test_an_object_written_again_moves_to_the_version_of_storage(api: Api)
 
 
 @pytest.mark.conformance("Aggregated Discovery Endpoint Accept Headers CRDs", "Aggregated Discovery Interface CRDs")
-async def test_discovery_and_openapi_tell_of_custom_kinds_while_they_are_served(api: Api) -> None:
+async def test_discovery_and_openapi_list_custom_kinds_while_served(api: Api) -> None:
     await define(api, definition(version("v1beta1", storage=False), version()))
     group = await api.made("GET", f"/apis/{GROUP}")
     assert [each["version"] for each in group["versions"]] == ["v1", "v1beta1"]

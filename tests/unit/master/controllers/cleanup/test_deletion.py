@@ -60,7 +60,7 @@ def left(world):
 
 
 @pytest.mark.conformance("Garbage Collector, delete deployment, propagation policy background")
-def test_background_deletion_takes_the_whole_family():
+def test_background_deletion_deletes_all_dependents():
     world, top = family()
     delete(world, top, "Background")
     assert left(world) == ["ReplicaSet", "Pod"]
@@ -68,7 +68,7 @@ def test_background_deletion_takes_the_whole_family():
     assert left(world) == []
 
 
-def test_foreground_deletion_ends_the_owner_last():
+def test_foreground_deletion_deletes_the_owner_last():
     world, top = family()
     bound = world.change(world.get(Pod, "a"), spec={"node_name": "n1"})
     delete(world, top, "Foreground")
@@ -95,7 +95,7 @@ def test_foreground_deletion_does_not_wait_for_dependents_that_do_not_block():
 
 
 @pytest.mark.conformance("Garbage Collector, delete deployment, propagation policy orphan")
-def test_orphans_stay_without_their_owner():
+def test_orphan_deletion_keeps_the_dependents():
     world, top = family()
     delete(world, top, "Orphan")
     collect(world)
@@ -103,7 +103,7 @@ def test_orphans_stay_without_their_owner():
     assert world.get(ReplicaSet, "web").metadata.owner_references == ()
 
 
-def test_an_object_goes_with_its_last_owner_only():
+def test_object_is_deleted_only_with_its_last_owner():
     world = World()
     first, second = world.put(replica_set("first")), world.put(replica_set("second"))
     owners = tuple(owner_reference(each, controller=False) for each in (first, second))
@@ -131,7 +131,7 @@ def leaving(world):
 
 
 @pytest.mark.conformance("Garbage Collector, delete replication controller, propagation policy background")
-def test_pods_of_a_replication_controller_go_after_it():
+def test_background_deletion_of_a_replication_controller_deletes_its_pods():
     world, old = controlled()
     delete(world, old, "Background")
     collect(world)
@@ -152,7 +152,7 @@ def test_a_replication_controller_stays_until_its_pods_are_gone():
 
 
 @pytest.mark.conformance("Garbage Collector, delete replication controller, propagation policy orphan")
-def test_pods_of_a_replication_controller_may_outlive_it():
+def test_orphan_deletion_of_a_replication_controller_keeps_its_pods():
     world, old = controlled()
     delete(world, old, "Orphan")
     collect(world)
@@ -162,7 +162,7 @@ def test_pods_of_a_replication_controller_may_outlive_it():
 
 @pytest.mark.conformance("Garbage Collector, dependency cycle")
 @pytest.mark.parametrize("policy", ["Background", "Foreground"])
-def test_owners_in_a_circle_go_all(policy):
+def test_ownership_cycle_is_deleted_completely(policy):
     world = World()
     pods = {name: world.put(pod(name)) for name in ("a", "b", "c")}
     for name, owner in (("a", "c"), ("b", "a"), ("c", "b")):
@@ -173,7 +173,7 @@ def test_owners_in_a_circle_go_all(policy):
 
 
 @pytest.mark.conformance("Garbage Collector, multiple owners")
-def test_a_dependent_of_another_owner_outlives_the_one_that_waits_for_its_dependents():
+def test_foreground_deletion_keeps_a_dependent_that_has_another_owner():
     world, old = controlled()
     other = world.put(replica_set("other"))
     shared = world.get(Pod, "a")
@@ -196,7 +196,7 @@ def test_a_dependent_of_another_owner_outlives_the_one_that_waits_for_its_depend
         ({"api_version": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "another-uid"}, False),
     ],
 )
-def test_an_owner_is_known_by_kind_name_and_uid(reference, stays):
+def test_owner_is_identified_by_kind_name_and_uid(reference, stays):
     world = World()
     world.put(replica_set())
     world.put(pod("a", owner_references=(OwnerReference(**reference),)))
@@ -210,7 +210,7 @@ def test_an_owner_is_known_by_kind_name_and_uid(reference, stays):
 @pytest.mark.conformance(
     "Ordered Namespace Deletion", "namespace-deletion-removes-pods", "namespace-deletion-removes-services"
 )
-def test_a_namespace_ends_when_first_its_pods_and_then_everything_in_it_is_gone():
+def test_namespace_deletion_removes_pods_first_and_the_namespace_last():
     world = World()
     world.put(pod("a", on="n1"))
     world.put(ConfigMap(metadata=ObjectMeta(name="c", namespace="default")))
@@ -243,13 +243,13 @@ def test_a_namespace_ends_when_first_its_pods_and_then_everything_in_it_is_gone(
     assert world.get(Namespace, "default", "") is None
 
 
-def test_nothing_is_touched_in_a_namespace_that_stays():
+def test_active_namespace_is_left_alone():
     world = World()
     world.put(pod("a"))
     assert namespaces.decide(world.view, Key("Namespace", "", "default"), world.now).writes == ()
 
 
-def test_what_was_written_into_a_namespace_that_is_gone_ends_too():
+def test_objects_in_a_deleted_namespace_are_deleted():
     world = World()
     world.put(ConfigMap(metadata=ObjectMeta(name="late", namespace="gone")))
     (change,) = world.state.since(world.state.revision - 1)
@@ -266,7 +266,7 @@ def event(world, name):
     return world.put(Event(metadata=meta, last_timestamp=world.now.wall))
 
 
-def test_events_are_forgotten_an_hour_after_they_were_last_seen():
+def test_events_expire_an_hour_after_they_were_last_seen():
     world = World()
     event(world, "old")
     world.seconds += limits.EVENT_KEEP_SECONDS
@@ -277,7 +277,7 @@ def test_events_are_forgotten_an_hour_after_they_were_last_seen():
     assert plan.wake_at == world.now.wall + timedelta(seconds=60)
 
 
-def test_the_oldest_of_too_many_events_are_forgotten(monkeypatch):
+def test_oldest_events_are_deleted_above_the_limit(monkeypatch):
     monkeypatch.setattr(limits, "EVENTS_KEPT", 2)
     world = World()
     for name in ("c", "b", "a"):
@@ -287,7 +287,7 @@ def test_the_oldest_of_too_many_events_are_forgotten(monkeypatch):
     assert [each.metadata.name for each in world.list(Event)] == ["a", "b"]
 
 
-def test_only_the_newest_finished_pods_are_remembered(monkeypatch):
+def test_only_the_newest_finished_pods_are_kept(monkeypatch):
     monkeypatch.setattr(expiry, "FINISHED_PODS_KEPT", 2)
     world = World()
     for name, phase in (("d", "Failed"), ("c", "Succeeded"), ("b", "Running"), ("a", "Failed")):

@@ -39,7 +39,7 @@ def role(world: World, name: str) -> Any:
     return world.get(ClusterRole, name, "")
 
 
-def test_every_cluster_has_them_and_is_then_at_rest(world: World) -> None:
+def test_default_roles_and_bindings_are_created_and_valid(world: World) -> None:
     assert {each.metadata.name for each in world.list(ClusterRole)} == set(ROLES)
     assert {each.metadata.name for each in world.list(ClusterRoleBinding)} == set(BINDINGS)
     assert {name: role(world, name).rules for name in ROLES} == {name: each.rules for name, each in ROLES.items()}
@@ -47,7 +47,7 @@ def test_every_cluster_has_them_and_is_then_at_rest(world: World) -> None:
 
 
 @pytest.mark.parametrize("autoupdate", ["true", "false"])
-def test_what_is_taken_from_one_comes_back_unless_its_owner_says_no(world: World, autoupdate: str) -> None:
+def test_removed_rules_and_subjects_are_restored_unless_autoupdate_is_off(world: World, autoupdate: str) -> None:
     old = role(world, "system:basic-user")
     changed = msgspec.structs.replace(with_metadata(old, annotations={AUTOUPDATE: autoupdate}), rules=(RULE,))
     world.put(changed)
@@ -59,7 +59,7 @@ def test_what_is_taken_from_one_comes_back_unless_its_owner_says_no(world: World
     assert world.get(ClusterRoleBinding, "system:basic-user", "").subjects == (() if kept else bound.subjects)
 
 
-def test_a_default_binding_that_somebody_made_anew_for_another_role_is_his(world: World) -> None:
+def test_default_binding_recreated_for_another_role_is_left_alone(world: World) -> None:
     mine = ClusterRoleBinding(
         metadata=ObjectMeta(name="system:discovery"), role_ref=RoleRef(kind="ClusterRole", name="cluster-admin")
     )
@@ -68,13 +68,13 @@ def test_a_default_binding_that_somebody_made_anew_for_another_role_is_his(world
     assert world.get(ClusterRoleBinding, "system:discovery", "").subjects == ()
 
 
-def test_a_deleted_one_is_made_again(world: World) -> None:
+def test_deleted_default_role_is_recreated(world: World) -> None:
     world.remove(role(world, "view"))
     settle(world)
     assert role(world, "view").rules == ROLES["view"].rules
 
 
-def test_a_marked_role_reaches_all_that_are_the_sum_of_it(world: World) -> None:
+def test_labelled_role_is_aggregated_transitively(world: World) -> None:
     boats = world.put(ClusterRole(metadata=ObjectMeta(name="boats", labels=VIEWED), rules=(RULE,)))
     settle(world)
     assert all(RULE in role(world, name).rules for name in ("view", "edit", "admin", "orchestr8:viewer"))
@@ -83,7 +83,7 @@ def test_a_marked_role_reaches_all_that_are_the_sum_of_it(world: World) -> None:
     assert not any(RULE in each.rules for each in world.list(ClusterRole))
 
 
-def test_two_that_are_each_others_sum_come_to_rest(world: World) -> None:
+def test_aggregation_cycle_converges(world: World) -> None:
     def ring(name: str, other: str, *rules: PolicyRule) -> ClusterRole:
         chosen = AggregationRule(cluster_role_selectors=(LabelSelector(match_labels={"ring": other}),))
         return ClusterRole(metadata=ObjectMeta(name=name, labels={"ring": name}), aggregation_rule=chosen, rules=rules)
@@ -124,7 +124,7 @@ def test_two_that_are_each_others_sum_come_to_rest(world: World) -> None:
         ("escalate", "rbac.authorization.k8s.io", "roles", ""),
     ],
 )
-def test_people_may_what_they_know_from_kubernetes(verb: str, group: str, resource: str, who: str) -> None:
+def test_view_edit_and_admin_match_the_kubernetes_roles(verb: str, group: str, resource: str, who: str) -> None:
     asked = Attributes(verb, group, *resource.split("/"))
     allowing = [name for name in ("view", "edit", "admin") if any(allows(rule, asked) for rule in ROLES[name].rules)]
     assert allowing == who.split()

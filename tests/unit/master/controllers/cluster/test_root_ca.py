@@ -17,7 +17,7 @@ CERTIFICATE = {"ca.crt": AUTHORITY.certificate_pem.decode()}
 
 
 @pytest.mark.conformance("RootCA ConfigMap test")
-def test_every_namespace_has_the_clusters_certificate_whatever_is_done_to_it() -> None:
+def test_root_ca_config_map_is_created_and_repaired() -> None:
     world = World()
     (made,) = RootCertificate.decide(world.view, KEY, world.now, Trust(Authorities(AUTHORITY))).writes
     assert isinstance(made, Create) and isinstance(made.obj, ConfigMap) and made.obj.data == CERTIFICATE

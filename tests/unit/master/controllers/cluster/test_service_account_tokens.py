@@ -21,7 +21,7 @@ ACCOUNT = ServiceAccount(metadata=ObjectMeta(name="web", namespace="default", ui
 NAMED = {"kubernetes.io/service-account.name": "web"}
 
 
-def test_a_secret_for_an_account_holds_its_token_until_the_account_goes() -> None:
+def test_token_secret_is_populated_and_then_deleted_with_its_account() -> None:
     world = World()
     decide = partial(service_account_tokens.decide, trust=Trust(Authorities(AUTHORITY)), names=world.names)
     meta = ObjectMeta(name="key", namespace="default", uid="uid-key", annotations=NAMED)

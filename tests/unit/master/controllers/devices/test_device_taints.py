@@ -50,7 +50,7 @@ def progress(world: World) -> list[tuple[str, str]]:
     return [(each.status, each.message) for each in world.get(DeviceTaintRule, "broken", "").status.conditions]
 
 
-def test_no_execute_evicts_each_pod_when_its_toleration_has_run_out() -> None:
+def test_no_execute_evicts_each_pod_when_its_toleration_expires() -> None:
     world = tainted("NoExecute")
     assert evicted(world) == [("at-once", "DeletionByDeviceTaintManager")]
     assert progress(world) == [("True", "1 pod(s) need to be evicted.")]

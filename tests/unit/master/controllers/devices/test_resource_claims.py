@@ -53,7 +53,7 @@ def allocate(world: World, its_claim: ResourceClaim, *users: Any) -> None:
 
 
 @pytest.mark.parametrize("name", ["web", "w" * 56 + "." + "w" * 100])
-def test_a_pod_gets_a_claim_of_its_own_once_the_template_is_there(name: str) -> None:
+def test_claim_is_created_for_a_pod_once_the_template_exists(name: str) -> None:
     world = World()
     with followed(world) as events:
         made_for = world.put(from_template(name))
@@ -71,7 +71,7 @@ def test_a_pod_gets_a_claim_of_its_own_once_the_template_is_there(name: str) -> 
     assert [each.metadata.name for each in world.list(ResourceClaim)] == [meta.name]
 
 
-def test_the_own_claim_of_a_pod_goes_when_the_pod_has_ended_and_not_while_it_stops() -> None:
+def test_generated_claim_is_deleted_only_after_the_pod_has_finished() -> None:
     world = World()
     with followed(world):
         world.put(TEMPLATE)
@@ -101,7 +101,7 @@ def test_a_shared_claim_keeps_its_devices_until_its_last_pod_is_gone(is_deleted:
     assert left == ([] if is_deleted else [(None, ())])
 
 
-def test_a_pod_that_names_its_node_is_reserved_for_once_the_claim_is_allocated() -> None:
+def test_claim_is_reserved_for_a_prebound_pod_once_allocated() -> None:
     world = World()
     with followed(world):
         world.put(SHARED)
@@ -112,7 +112,7 @@ def test_a_pod_that_names_its_node_is_reserved_for_once_the_claim_is_allocated()
     assert [each.name for each in world.get(ResourceClaim, "shared").status.reserved_for] == ["p"]
 
 
-def test_pods_without_claims_wake_nothing() -> None:
+def test_pods_without_claims_trigger_no_reconcile() -> None:
     world = World()
     before = world.state.revision
     world.remove(world.put(pod("web")))

@@ -41,7 +41,7 @@ def test_slices_and_classes_follow_the_devices_of_nodes() -> None:
     assert (pools(world), classes(world)) == ([("a", 2, 1, 1)], ["fuse.example.com"])
 
 
-def test_a_class_of_somebody_else_is_neither_changed_nor_deleted() -> None:
+def test_foreign_device_class_is_neither_changed_nor_deleted() -> None:
     world = World()
     theirs = world.put(DeviceClass(metadata=ObjectMeta(name="gpu.nvidia.com")))
     for devices in ({"nvidia.com/gpu": ("0",)}, {}):
@@ -49,7 +49,7 @@ def test_a_class_of_somebody_else_is_neither_changed_nor_deleted() -> None:
         assert world.list(DeviceClass) == [theirs]
 
 
-def test_odd_names_become_valid_objects_that_stay_apart() -> None:
+def test_unusual_device_names_become_valid_and_distinct() -> None:
     world = World()
     ids = ("/dev/serial/by-id/" + "ü" * 80 + "1", "/dev/a/x", "/dev/b/x", "", "GPU-0:1", "GPU-0.1")
     report(world, "a", {"example.com/My_Card": ids, "example.com/my-card": ids, 'x/" || true || "': ids})
@@ -61,7 +61,7 @@ def test_odd_names_become_valid_objects_that_stay_apart() -> None:
         assert errors.causes == ()
 
 
-def test_nothing_is_published_while_an_older_master_may_come_back() -> None:
+def test_nothing_is_published_while_a_downgrade_is_possible() -> None:
     world = World()
     world.state = State(kinds.LEVEL - 1)
     report(world, "a", {"nvidia.com/gpu": ("0",)})

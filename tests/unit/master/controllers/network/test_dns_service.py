@@ -26,7 +26,7 @@ def missing(api: Api, service_cidr: str = "10.96.0.0/16") -> list[Any]:
     return [write.obj for write in missing_dns_service(api.store.view(), service_cidr)]
 
 
-async def test_it_is_made_once_with_the_usual_address_and_label(api: Api) -> None:
+async def test_service_is_created_once_with_the_standard_address_and_label(api: Api) -> None:
     (made,) = missing(api)
     assert (made.spec.cluster_ip, made.metadata.labels) == ("10.96.0.10", {"k8s-app": "kube-dns"})
     assert validate_create(made) == ()
@@ -34,12 +34,12 @@ async def test_it_is_made_once_with_the_usual_address_and_label(api: Api) -> Non
     assert missing(api) == []
 
 
-async def test_it_asks_for_no_address_that_is_taken_or_outside_the_range(api: Api) -> None:
+async def test_allocated_or_out_of_range_address_is_not_requested(api: Api) -> None:
     await api.made("POST", SERVICES, service(clusterIP="10.96.0.10"))
     assert [each.spec.cluster_ip for each in (*missing(api), *missing(api, "10.97.0.0/29"))] == [None, None]
 
 
-async def test_it_is_not_made_when_the_settings_say_so(api: Api) -> None:
+async def test_service_is_not_created_when_disabled(api: Api) -> None:
     spec = ClusterSettingsSpec(dns=DnsSettings(kube_dns_service=False))
     api.store.put(ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=spec))
     assert missing(api) == []

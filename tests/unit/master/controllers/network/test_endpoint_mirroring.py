@@ -46,7 +46,7 @@ def world() -> World:
 
 
 @pytest.mark.conformance("EndpointSlice Mirroring")
-def test_slices_follow_what_a_user_writes_changes_and_deletes(world: World) -> None:
+def test_slices_follow_creation_update_and_deletion_of_endpoints(world: World) -> None:
     assert mirrored(world) == [("IPv4", ["10.1.2.3"], 80), ("IPv6", ["fd00::1"], 80)]
     assert {each.metadata.labels["kubernetes.io/service-name"] for each in world.list(EndpointSlice)} == {"web"}
     made = world.get(Endpoints, "web")
@@ -63,7 +63,7 @@ def test_slices_have_the_labels_of_their_endpoints(world: World) -> None:
         assert [each.metadata.labels["tier"] for each in world.list(EndpointSlice)] == [tier, tier]
 
 
-def test_what_others_write_slices_for_is_left_alone(world: World) -> None:
+def test_skip_mirror_label_or_service_selector_disables_mirroring(world: World) -> None:
     made = world.get(Endpoints, "web")
     world.put(with_metadata(made, labels={endpoint_mirroring.SKIP_MIRROR: "true"}))
     assert mirrored(world) == []

@@ -54,7 +54,7 @@ def test_a_ready_pod_is_a_ready_endpoint_with_its_address_port_and_node():
     assert conditions(world) == {"a": (True, True, False)}
 
 
-def test_a_pod_that_is_not_ready_or_is_ending_takes_no_new_traffic():
+def test_unready_or_terminating_pod_is_not_a_ready_endpoint():
     world = World()
     world.put(service())
     running(world, "a", ready=False)
@@ -65,7 +65,7 @@ def test_a_pod_that_is_not_ready_or_is_ending_takes_no_new_traffic():
 
 
 @pytest.mark.conformance('EndpointSlice, "empty" Service')
-def test_pods_that_finished_have_no_address_or_are_not_selected_are_no_endpoints():
+def test_finished_unselected_and_addressless_pods_are_not_endpoints():
     world = World()
     world.put(service())
     world.change(running(world, "finished"), status={"phase": "Succeeded"})
@@ -103,7 +103,7 @@ def test_a_named_port_is_looked_up_in_each_pod():
 
 
 @pytest.mark.parametrize(("restart_policy", "numbers"), [("Always", [9090]), (None, [])])
-def test_a_named_port_may_be_a_sidecars_but_not_that_of_an_init_container_that_ends(restart_policy, numbers):
+def test_named_port_resolves_in_sidecars_but_not_in_plain_init_containers(restart_policy, numbers):
     world = World()
     world.put(service(ports=(ServicePort(port=80, target_port="metrics"),)))
     ports = (ContainerPort(name="metrics", container_port=9090),)
@@ -115,7 +115,7 @@ def test_a_named_port_may_be_a_sidecars_but_not_that_of_an_init_container_that_e
 
 
 @pytest.mark.conformance("Service, endpoints with multiple ports")
-def test_each_port_of_a_service_has_the_pods_that_answer_there():
+def test_each_service_port_lists_the_pods_that_expose_it():
     world = World()
     names = ("first", "second")
     world.put(
@@ -169,7 +169,7 @@ def test_hints_name_the_zone_and_the_node_that_a_service_prefers(distribution, n
     assert by_pod[unready.metadata.name].hints is None
 
 
-def test_a_new_zone_of_a_node_wakes_the_services():
+def test_node_zone_change_requeues_the_services():
     world = World()
     world.put(service())
     before = world.state.revision
@@ -180,7 +180,7 @@ def test_a_new_zone_of_a_node_wakes_the_services():
     assert list(endpoints.affected(labelled, world.view)) == [WEB]
 
 
-def test_a_service_of_both_families_has_slices_of_each_and_endpoints_of_its_first():
+def test_dual_stack_service_has_slices_per_family_and_primary_endpoints():
     world = World()
     world.put(service(ip_families=("IPv6", "IPv4"), ip_family_policy="RequireDualStack"))
     made = running(world, "a")
@@ -200,7 +200,7 @@ def test_a_service_of_both_families_has_slices_of_each_and_endpoints_of_its_firs
 
 
 @pytest.mark.conformance("Endpoints, creation/deletion")
-def test_endpoints_show_the_same_for_people():
+def test_endpoints_object_lists_ready_and_unready_addresses():
     world = World()
     world.put(service())
     ready, waiting = running(world, "a"), running(world, "b", ready=False)
@@ -211,7 +211,7 @@ def test_endpoints_show_the_same_for_people():
     assert subset.ports[0].port == 8080
 
 
-def test_a_service_without_selector_is_left_to_its_user():
+def test_service_without_selector_is_left_alone():
     world = World()
     world.put(service(selector={}))
     mine = world.put(Endpoints(metadata=ObjectMeta(name="web", namespace="default")))
@@ -221,7 +221,7 @@ def test_a_service_without_selector_is_left_to_its_user():
 
 
 @pytest.mark.conformance('Endpoints, "empty" Service')
-def test_endpoints_go_with_their_service_but_not_those_of_a_user():
+def test_only_managed_endpoints_are_deleted_with_the_service():
     world = World()
     made = world.put(service())
     settle(world)
@@ -247,7 +247,7 @@ def test_one_change_among_many_endpoints_rewrites_one_slice():
     assert len(changed) == 1
 
 
-def test_very_many_addresses_are_cut_in_endpoints_only():
+def test_endpoints_are_truncated_over_capacity_but_slices_are_not():
     world = World()
     world.put(service())
     for number in range(endpoints.ENDPOINTS_ADDRESSES + 1):
@@ -259,7 +259,7 @@ def test_very_many_addresses_are_cut_in_endpoints_only():
     assert len(conditions(world)) == endpoints.ENDPOINTS_ADDRESSES + 1
 
 
-def test_only_changes_that_matter_to_endpoints_wake_a_service():
+def test_only_relevant_pod_changes_requeue_a_service():
     world = World()
     world.put(service())
     ready = running(world, "a")

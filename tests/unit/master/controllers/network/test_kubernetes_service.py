@@ -25,7 +25,7 @@ def endpoints(world: World) -> list[str]:
 
 
 @pytest.mark.conformance("Kubernetes Service", "kubernetes.default Endpoints and EndpointSlices")
-def test_it_is_made_with_the_first_address_of_the_range_and_then_left_alone() -> None:
+def test_service_is_created_once_with_the_first_address_of_the_range() -> None:
     world = World()
     carried_out(world, "10.0.0.2:7443", "10.0.0.1:7443")
     service = world.get(Service, "kubernetes", "default")
@@ -39,7 +39,7 @@ def test_it_is_made_with_the_first_address_of_the_range_and_then_left_alone() ->
     assert decide(world.view, ("10.0.0.1:7443", "10.0.0.2:7443"), 6443, CIDR) == NOTHING
 
 
-def test_endpoints_follow_the_masters_and_a_deleted_service_comes_back() -> None:
+def test_endpoints_follow_the_masters_and_a_deleted_service_is_recreated() -> None:
     world = World()
     carried_out(world, "10.0.0.1:7443")
     writes = decide(world.view, ("10.0.0.1:7443", "10.0.0.3:7443"), 6443, CIDR).writes
@@ -49,14 +49,14 @@ def test_endpoints_follow_the_masters_and_a_deleted_service_comes_back() -> None
     assert isinstance(again, Create)
 
 
-def test_a_master_that_pods_cannot_reach_by_its_address_is_no_endpoint() -> None:
+def test_master_with_a_loopback_address_or_hostname_is_not_an_endpoint() -> None:
     world = World()
     carried_out(world, "127.0.0.1:7443", "m1.example.com:7443", "10.0.0.1:7443")
     assert endpoints(world) == ["10.0.0.1"]
 
 
 @pytest.mark.conformance("Find Kubernetes Service in default Namespace")
-async def test_it_is_found_among_the_services_of_all_namespaces() -> None:
+async def test_service_is_listed_across_all_namespaces() -> None:
     api = Api()
     for write in decide(api.store.view(), ("10.0.0.1:7443",), 6443, CIDR).writes:
         api.store.put(write.obj)

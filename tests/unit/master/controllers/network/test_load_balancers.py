@@ -85,7 +85,7 @@ def test_each_service_gets_an_address_of_its_own_and_keeps_it() -> None:
     assert api.addresses(world.serve("c")) == ("10.77.0.200",), "what was given back is given again"
 
 
-def test_a_pool_that_is_used_up_says_so_and_gives_as_soon_as_it_can() -> None:
+def test_exhausted_pool_is_reported_and_allocates_once_an_address_is_free() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.200"))
     world.serve("a")
     late = world.serve("b")
@@ -98,7 +98,7 @@ def test_a_pool_that_is_used_up_says_so_and_gives_as_soon_as_it_can() -> None:
 @pytest.mark.parametrize(
     "wish", [{"load_balancer_ip": "10.77.0.222"}, {"annotations": {api.ADDRESSES_ANNOTATION: "10.77.0.222"}}]
 )
-def test_a_service_may_ask_for_an_address(wish: dict[str, Any]) -> None:
+def test_service_can_request_an_address(wish: dict[str, Any]) -> None:
     world = Balanced(pool("10.77.0.192/26"))
     assert api.addresses(world.serve(**wish)) == ("10.77.0.222",)
     assert why(world.serve("other", **wish)) == "10.77.0.222 is in use by another Service"
@@ -106,14 +106,14 @@ def test_a_service_may_ask_for_an_address(wish: dict[str, Any]) -> None:
     assert why(outside) == "10.99.0.1 is not in any pool in ClusterSettings spec.loadBalancer.pools"
 
 
-def test_a_pool_may_be_kept_for_those_who_name_it() -> None:
+def test_pool_without_auto_assign_is_used_only_on_request() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.201", name="dear", auto_assign=False), pool("10.77.0.210/31"))
     assert api.addresses(world.serve("a")) == ("10.77.0.210",)
     assert api.addresses(world.serve("b", annotations={api.POOL_ANNOTATION: "dear"})) == ("10.77.0.200",)
     assert "there is no pool cheap" in why(world.serve("c", annotations={api.POOL_ANNOTATION: "cheap"}))
 
 
-def test_a_hosts_own_address_is_given_to_nobody_although_a_pool_has_it() -> None:
+def test_host_address_in_a_pool_is_never_allocated() -> None:
     world = Balanced(pool("10.77.0.1-10.77.0.4"))
     assert api.addresses(world.serve("a")) == ("10.77.0.4",)
     assert why(world.serve("b", load_balancer_ip="10.77.0.2")) == "10.77.0.2 is the address of a host in this cluster"
@@ -125,7 +125,7 @@ def test_another_implementations_class_is_left_alone() -> None:
     assert (service.status.load_balancer.ingress, service.status.conditions) == ((), ())
 
 
-def test_without_pools_a_service_is_reached_on_the_nodes_that_are_well() -> None:
+def test_without_pools_a_service_uses_the_addresses_of_healthy_nodes() -> None:
     world = Balanced()
     assert api.addresses(world.serve()) == ("10.77.0.1", "10.77.0.2", "10.77.0.3")
     assert "in use by Service default/web" in why(world.serve("other"))
@@ -136,7 +136,7 @@ def test_without_pools_a_service_is_reached_on_the_nodes_that_are_well() -> None
     assert api.addresses(world.look()) == ("10.77.0.1", "10.77.0.3")
 
 
-def test_an_address_moves_within_three_seconds_from_a_node_that_dies_and_stays_where_it_is_afterwards() -> None:
+def test_address_fails_over_within_three_seconds_and_does_not_fail_back() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220"))
     first = api.announcer(world.serve())
     world.dead = {first}
@@ -151,7 +151,7 @@ def test_an_address_moves_within_three_seconds_from_a_node_that_dies_and_stays_w
     assert api.announcer(world.look()) == second, "connections through it would break"
 
 
-def test_a_plan_asks_to_be_made_again_when_the_announcing_node_may_have_been_silent_too_long() -> None:
+def test_plan_requeues_for_the_heartbeat_timeout_of_the_announcer() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220"))
     world.serve()
     plan = world.step(load_balancers.decide, ALL, world.judge)
@@ -160,7 +160,7 @@ def test_a_plan_asks_to_be_made_again_when_the_announcing_node_may_have_been_sil
     assert plan.writes == (), "a quiet cluster writes nothing"
 
 
-def test_when_no_node_is_heard_of_the_address_stays_where_it_is() -> None:
+def test_announcer_is_kept_when_all_nodes_are_silent() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220"))
     first = api.announcer(world.serve())
     world.dead = {"n1", "n2", "n3"}
@@ -168,7 +168,7 @@ def test_when_no_node_is_heard_of_the_address_stays_where_it_is() -> None:
     assert api.announcer(world.look()) == first
 
 
-def test_a_new_leader_goes_on_from_what_the_status_says() -> None:
+def test_new_leader_keeps_the_announcer_from_the_status() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220"))
     first = api.announcer(world.serve())
     world.judge = FailureDetector(world, world.seconds)
@@ -176,7 +176,7 @@ def test_a_new_leader_goes_on_from_what_the_status_says() -> None:
     assert api.announcer(world.look()) == first
 
 
-def test_with_local_policy_a_node_announces_that_has_an_endpoint() -> None:
+def test_local_policy_picks_an_announcer_with_a_ready_endpoint() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220"))
     assert api.announcer(world.serve(external_traffic_policy="Local")) != "", "nobody could serve: any node"
 
@@ -196,7 +196,7 @@ def test_with_local_policy_a_node_announces_that_has_an_endpoint() -> None:
     assert api.announcer(world.look()) == "n1"
 
 
-def test_labels_and_the_pools_selector_say_which_nodes_announce() -> None:
+def test_labels_and_pool_selector_restrict_the_announcers() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220", node_selector={"edge": "yes"}))
     assert why(world.serve()) == "no node can announce the address"
     made = world.get(Node, "n3", "")
@@ -209,7 +209,7 @@ def test_labels_and_the_pools_selector_say_which_nodes_announce() -> None:
     assert (api.announcer(service), api.addresses(service)) == ("n3", ("10.77.0.200",)), "nobody could do better"
 
 
-def test_a_service_that_is_no_load_balancer_any_more_has_no_address() -> None:
+def test_changing_the_service_type_releases_the_address() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220"))
     service = world.serve()
     stored = world.change(service, spec={"type": "ClusterIP"})

@@ -39,20 +39,20 @@ def put(world: World, *nodes: Node) -> World:
     return world
 
 
-def test_a_cluster_whose_nodes_all_have_wireguard_is_encrypted_without_being_asked() -> None:
+def test_wireguard_is_the_default_when_all_nodes_support_it() -> None:
     network = decided(put(World(), node("w1", True), node("w2", True))).status.network
     assert (network.mode, network.encrypted) == ("wireguard", True)
 
 
 @pytest.mark.parametrize("odd", [False, None])
-def test_one_node_without_it_keeps_the_cluster_as_it_was_and_is_named(odd: bool | None) -> None:
+def test_node_without_wireguard_prevents_encryption_and_is_reported(odd: bool | None) -> None:
     world = put(World(), node("w1", True), node("w2", odd))
     network = decided(world).status.network
     assert (network.mode, network.encrypted, network.reason) == ("direct", False, "WireGuardMissing")
     assert "w2 (" in (network.message or "")
 
 
-def test_an_encrypted_cluster_stays_so_when_a_node_comes_that_cannot() -> None:
+def test_cluster_stays_encrypted_when_a_node_without_wireguard_joins() -> None:
     world = put(World(), node("w1", True))
     decided(world)
     network = decided(put(world, node("w2", False))).status.network
@@ -62,7 +62,7 @@ def test_an_encrypted_cluster_stays_so_when_a_node_comes_that_cannot() -> None:
     )
 
 
-def test_only_an_operators_word_ends_encryption() -> None:
+def test_encryption_can_be_disabled_in_the_settings() -> None:
     world = put(World(), node("w1", True))
     before = decided(world)
     spec = ClusterSettingsSpec(network=NetworkSettings(encrypt="none"))
@@ -76,13 +76,13 @@ def test_only_an_operators_word_ends_encryption() -> None:
     [({"encrypt": "required"}, "wireguard"), ({"overlay": "wireguard"}, "wireguard"), ({"overlay": "vxlan"}, "vxlan"),
      ({"overlay": "routes"}, "routes"), ({"encrypt": "none"}, "direct")],
 )  # fmt: skip
-def test_what_the_operator_names_is_taken_whatever_the_nodes_have(spec: dict[str, str], mode: str) -> None:
+def test_explicit_mode_is_used_regardless_of_node_support(spec: dict[str, str], mode: str) -> None:
     world = put(World(), node("w1", False))
     world.put(settings(**spec))
     assert decided(world).status.network.mode == mode
 
 
-def test_when_nothing_is_new_nothing_is_written() -> None:
+def test_unchanged_state_causes_no_writes() -> None:
     world = put(World(), node("w1", True))
     decided(world)
     assert overlay_mode.decide(world.view, KEY, world.now).writes == ()

@@ -47,7 +47,7 @@ def test_a_service_gets_an_address_of_the_upper_part_of_the_range():
     assert spec.cluster_ip.startswith("10.96.") and not spec.cluster_ip.startswith("10.96.0.")
 
 
-def test_the_same_service_gets_the_same_address_and_others_get_others():
+def test_allocation_is_deterministic_and_skips_used_addresses():
     first = allocate(service(), [], RANGES)
     assert allocate(service(), [], RANGES) == first
     assert allocate(service(), [first], RANGES).spec.cluster_ip != first.spec.cluster_ip
@@ -72,7 +72,7 @@ def ip_spec(ranges=DUAL, **spec):
     return allocate(service(**spec), [], ranges).spec
 
 
-def test_a_service_gets_an_address_of_each_family_that_it_wants_and_the_cluster_has():
+def test_service_gets_an_address_for_each_requested_ip_family():
     both = ip_spec(ip_family_policy="PreferDualStack")
     assert both.ip_families == ("IPv4", "IPv6")
     assert (both.cluster_ip, both.cluster_ips[1][:7]) == (both.cluster_ips[0], "fd00:96")
@@ -87,21 +87,21 @@ def test_a_service_gets_an_address_of_each_family_that_it_wants_and_the_cluster_
     assert (headless.ip_families, headless.cluster_ips) == (("IPv4", "IPv6"), ("None",))
 
 
-def test_without_an_ipv6_range_who_prefers_both_gets_one_and_who_requires_it_is_told_what_to_set():
+def test_without_ipv6_prefer_dual_stack_falls_back_and_require_fails():
     assert ip_spec(RANGES, ip_family_policy="PreferDualStack").ip_families == ("IPv4",)
     for wish in ({"ip_family_policy": "RequireDualStack"}, {"ip_families": ("IPv6",)}):
         with pytest.raises(Invalid, match="serviceCIDRv6"):
             ip_spec(RANGES, **wish)
 
 
-def test_a_service_that_gives_up_a_family_keeps_its_first_address():
+def test_switching_to_single_stack_keeps_the_primary_address():
     both = allocate(service(ip_family_policy="PreferDualStack"), [], DUAL)
     single = msgspec.structs.replace(both, spec=msgspec.structs.replace(both.spec, ip_family_policy="SingleStack"))
     spec = allocate(single, [], DUAL).spec
     assert (spec.cluster_ips, spec.ip_families) == ((both.spec.cluster_ip,), ("IPv4",))
 
 
-def test_only_a_balancer_with_local_traffic_has_a_port_for_health_checks():
+def test_health_check_node_port_requires_local_traffic_policy():
     wanted = service(type="LoadBalancer", external_traffic_policy="Local")
     spec = allocate(wanted, [], RANGES).spec
     assert 30_000 <= spec.health_check_node_port <= 32_767
@@ -113,18 +113,18 @@ def test_only_a_balancer_with_local_traffic_has_a_port_for_health_checks():
     assert allocate(service(type="LoadBalancer"), [], RANGES).spec.health_check_node_port is None
 
 
-def test_a_load_balancer_may_do_without_node_ports():
+def test_load_balancer_can_opt_out_of_node_ports():
     spec = allocate(service(type="LoadBalancer", allocate_load_balancer_node_ports=False), [], RANGES).spec
     assert spec.ports[0].node_port is None
 
 
-def test_what_a_user_asks_for_is_kept():
+def test_requested_address_and_node_port_are_kept():
     wanted = service("web", ServicePort(port=80, node_port=30_080), type="NodePort", cluster_ip="10.96.0.10")
     spec = allocate(wanted, [], RANGES).spec
     assert (spec.cluster_ip, spec.ports[0].node_port) == ("10.96.0.10", 30_080)
 
 
-def test_a_service_that_is_no_longer_a_node_port_service_gives_its_ports_back():
+def test_changing_the_service_type_releases_its_node_ports():
     wanted = service("web", ServicePort(port=80, node_port=30_080))
     assert allocate(wanted, [], RANGES).spec.ports[0].node_port is None
 
@@ -145,19 +145,19 @@ HOLDER = allocate(
         (service("w", ServicePort(port=1, node_port=80), type="NodePort"), "spec.ports[0].nodePort", "valid range"),
     ],
 )
-def test_what_cannot_be_given_is_refused_naming_the_field(wanted, field, complaint):
+def test_invalid_request_is_rejected_with_the_field_name(wanted, field, complaint):
     with pytest.raises(Invalid, match=complaint) as caught:
         allocate(wanted, [HOLDER], RANGES)
     assert caught.value.causes[0].field == field
 
 
-def test_one_port_number_may_serve_both_protocols_of_two_services():
+def test_two_services_can_share_a_node_port_across_protocols():
     wanted = service("dns", ServicePort(port=53, node_port=30_080, protocol="UDP"), type="NodePort")
     assert allocate(wanted, [HOLDER], RANGES).spec.ports[0].node_port == 30_080
 
 
 @given(st.integers(28, 30), st.integers(0, 20))
-def test_every_address_of_a_range_is_given_once_and_then_it_is_used_up(prefix, seed):
+def test_every_address_is_allocated_once_until_the_range_is_full(prefix, seed):
     ranges = ServiceRanges({"IPv4": IPv4Network(f"10.96.0.0/{prefix}")}, 30_000, 30_001, "10.70.0.0/16")
     given_out = []
     for number in range(2 ** (32 - prefix) - 2):
@@ -168,7 +168,7 @@ def test_every_address_of_a_range_is_given_once_and_then_it_is_used_up(prefix, s
         allocate(service("one-more"), given_out, ranges)
 
 
-def test_of_two_services_with_one_address_the_older_keeps_it():
+def test_older_service_wins_an_address_conflict():
     world = World()
     first = world.put(allocate(service("b-first"), [], RANGES))
     world.seconds += 10
@@ -180,7 +180,7 @@ def test_of_two_services_with_one_address_the_older_keeps_it():
     assert [note.reason for note in plan.events] == ["AddressConflict"]
 
 
-def test_services_that_are_in_order_are_left_alone():
+def test_valid_services_are_left_alone():
     world = World()
     world.put(allocate(service("a"), [], RANGES))
     world.put(service("b", cluster_ip="None"))
@@ -190,7 +190,7 @@ def test_services_that_are_in_order_are_left_alone():
 
 @given(st.randoms(use_true_random=False))
 @settings(max_examples=30)
-def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_oldest_keep_theirs(rng):
+def test_conflicts_resolve_in_any_order_and_the_oldest_service_wins(rng):
     """Reconcile only the keys that each change affects, as the loop does."""
     world, asked = World(), {}
     ranges = ServiceRanges({"IPv4": IPv4Network("10.96.0.0/28")}, 30_000, 30_011, "10.70.0.0/16")
@@ -218,7 +218,7 @@ def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_ol
         assert first is None or specs[first].ports[0].node_port == number
 
 
-def test_a_new_service_concerns_only_itself_and_who_holds_the_same_place():
+def test_new_service_requeues_only_itself_and_conflicting_services():
     world = World()
     for number in range(5):
         world.put(allocate(service(f"s{number}"), world.list(Service), RANGES))
@@ -228,7 +228,7 @@ def test_a_new_service_concerns_only_itself_and_who_holds_the_same_place():
     assert {key.name for key in affected(change, world.view)} == {"new", "s3"}
 
 
-def test_all_services_are_looked_at_when_the_cluster_gets_ipv6():
+def test_enabling_ipv6_requeues_existing_services():
     world = World()
     world.put(allocate(service("web", ip_family_policy="PreferDualStack"), [], RANGES))
     network = NetworkSettings(service_cidr_v6="fd00:96::/112")
@@ -239,7 +239,7 @@ def test_all_services_are_looked_at_when_the_cluster_gets_ipv6():
     assert world.get(Service, "web").spec.ip_families == ("IPv4", "IPv6")
 
 
-def test_each_node_gets_a_range_of_its_own_and_keeps_it():
+def test_each_node_gets_and_keeps_its_own_pod_cidr():
     world = World()
     for name in ("n1", "n2", "n3"):
         world.put(node(name))
@@ -254,7 +254,7 @@ def test_each_node_gets_a_range_of_its_own_and_keeps_it():
     assert after == {"n2": "10.70.1.0/24", "n3": "10.70.2.0/24", "n4": "10.70.0.0/24"}
 
 
-def test_ranges_that_were_in_use_are_given_again_last_the_one_longest_unused_first():
+def test_released_pod_cidrs_are_reused_last_and_oldest_first():
     """The pods of a node that was only partitioned keep running with their IP addresses."""
     world = World()
     world.put(ClusterSettings(metadata=ObjectMeta(name="cluster")))
@@ -276,7 +276,7 @@ def test_ranges_that_were_in_use_are_given_again_last_the_one_longest_unused_fir
     assert joins("n6") == "10.70.0.0/24"
 
 
-def test_nodes_get_a_second_range_when_the_settings_name_one_and_keep_the_first():
+def test_enabling_ipv6_adds_a_second_pod_cidr_to_nodes():
     world = World()
     world.put(node("n1"))
     world.settle(node_ipam.decide, ALL_NODES, "10.70.0.0/22")
@@ -290,7 +290,7 @@ def test_nodes_get_a_second_range_when_the_settings_name_one_and_keep_the_first(
     assert not world.step(node_ipam.decide, ALL_NODES, "10.70.0.0/22").writes
 
 
-def test_a_node_without_a_range_left_is_told_so():
+def test_exhausted_pod_cidr_is_reported_as_an_event():
     world = World()
     for name in ("n1", "n2"):
         world.put(node(name))
@@ -298,7 +298,7 @@ def test_a_node_without_a_range_left_is_told_so():
     assert [(note.regarding.metadata.name, note.reason) for note in plan.events] == [("n2", "CIDRNotAvailable")]
 
 
-def test_an_address_that_an_ipaddress_keeps_for_something_else_is_not_given():
+def test_address_reserved_by_a_foreign_ipaddress_is_not_allocated():
     world, first = World(), allocate(service(), [], RANGES).spec.cluster_ip
     parent = ParentReference(group="example.com", resource="gateways", name="north")
     world.put(IPAddress(metadata=ObjectMeta(name=first), spec=IPAddressSpec(parent_ref=parent)))

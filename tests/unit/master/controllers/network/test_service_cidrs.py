@@ -48,7 +48,7 @@ class Lab(World):
         return self.put(service_addresses.allocate(wanted, self.view, RANGES))
 
 
-def test_an_added_range_gives_addresses_when_asked_and_when_the_first_is_used_up():
+def test_added_range_is_used_on_request_or_when_the_primary_is_full():
     lab = Lab()
     lab.add("more", "10.97.0.0/30", "fd00:97::/112")
     lab.add("single", "10.98.0.1/32")
@@ -60,7 +60,7 @@ def test_an_added_range_gives_addresses_when_asked_and_when_the_first_is_used_up
         lab.serve("d")
 
 
-def test_a_deleted_range_stays_for_the_services_that_no_other_range_covers():
+def test_deleted_range_stays_while_a_service_depends_on_it():
     lab = Lab()
     lab.add("more", "10.97.0.0/24")
     web, far = lab.serve("web", "10.97.0.5"), lab.serve("far", "10.97.0.200")
@@ -94,7 +94,7 @@ def test_a_deleted_range_stays_for_the_services_that_no_other_range_covers():
         ("198.51.100.0/24", "198.51.100.9", "the address of a master"),
     ],
 )
-def test_a_range_that_overlaps_what_the_cluster_needs_gives_nothing_and_can_go(cidr, address, what):
+def test_overlapping_range_allocates_nothing_and_can_be_deleted(cidr, address, what):
     lab = Lab()
     lab.put(node("w1"))
     lab.serve("web")
@@ -110,7 +110,7 @@ def test_a_range_that_overlaps_what_the_cluster_needs_gives_nothing_and_can_go(c
     assert lab.state_of("more") == "gone"
 
 
-def test_a_range_waits_for_the_last_worker_of_the_released_version():
+def test_added_range_waits_until_all_workers_are_upgraded():
     lab = Lab()
     old = lab.change(lab.put(node("w1")), status={"node_info": NodeSystemInfo(kubelet_version="v0.1.0")})
     lab.add("more", "10.97.0.0/24")
@@ -121,7 +121,7 @@ def test_a_range_waits_for_the_last_worker_of_the_released_version():
     assert lab.state_of("more") == "True"
 
 
-def test_an_alias_cannot_bring_an_address_from_outside_of_all_ranges_along():
+def test_external_name_service_cannot_carry_over_an_out_of_range_address():
     lab = Lab()
     spec = ServiceSpec(type="ExternalName", external_name="example.com", cluster_ips=("192.0.2.9",))
     alias = lab.put(Service(metadata=ObjectMeta(name="web", namespace="default"), spec=spec))

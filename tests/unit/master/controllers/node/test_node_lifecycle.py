@@ -81,14 +81,14 @@ class Cluster(World):
         return self.set_ready(created)
 
 
-def test_a_node_that_beats_stays_ready():
+def test_node_with_heartbeats_stays_ready():
     cluster = Cluster("n1", "n2", "n3")
     revision = cluster.state.revision
     cluster.pass_time(60)
     assert cluster.state.revision == revision
 
 
-def test_a_silent_node_becomes_unknown_after_its_lease_and_its_pods_not_ready():
+def test_lease_expiry_marks_the_node_unknown_and_its_pods_not_ready():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead = {"n1"}
@@ -100,7 +100,7 @@ def test_a_silent_node_becomes_unknown_after_its_lease_and_its_pods_not_ready():
     assert not cluster.get(Pod, "a").is_ready
 
 
-def test_a_node_whose_worker_is_only_started_again_has_longer():
+def test_restarting_worker_gets_a_longer_lease():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead, cluster.expected = {"n1"}, {"n1": cluster.seconds + 3 * LEASE}
@@ -110,7 +110,7 @@ def test_a_node_whose_worker_is_only_started_again_has_longer():
     assert cluster.ready("n1") == "Unknown"
 
 
-def test_its_pods_are_gone_after_the_eviction_time_and_others_stay():
+def test_only_pods_of_the_silent_node_are_evicted_after_the_timeout():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.run_pod("b", "n2")
@@ -125,7 +125,7 @@ def test_its_pods_are_gone_after_the_eviction_time_and_others_stay():
 @pytest.mark.parametrize(
     ("phase", "reasons"), [("Running", ["DeletionByTaintManager"]), ("Succeeded", []), ("Failed", [])]
 )
-def test_a_pod_that_is_kept_for_its_job_says_that_it_went_with_its_node(phase, reasons):
+def test_evicted_pod_with_a_finalizer_gets_the_disruption_condition(phase, reasons):
     cluster = Cluster("n1", "n2", "n3")
     running = cluster.run_pod("a", "n1")
     cluster.put(with_metadata(cluster.change(running, status={"phase": phase}), finalizers=("batch/job",)))
@@ -135,7 +135,7 @@ def test_a_pod_that_is_kept_for_its_job_says_that_it_went_with_its_node(phase, r
     assert [each.reason for each in conditions if each.type == "DisruptionTarget"] == reasons
 
 
-def test_a_pod_that_was_being_deleted_goes_with_its_node():
+def test_terminating_pod_is_removed_when_its_node_is_lost():
     cluster = Cluster("n1", "n2", "n3")
     ending = cluster.run_pod("a", "n1")
     cluster.put(with_metadata(ending, deletion_timestamp=cluster.now.wall, deletion_grace_period_seconds=30))
@@ -145,7 +145,7 @@ def test_a_pod_that_was_being_deleted_goes_with_its_node():
 
 
 @pytest.mark.parametrize(("seconds", "operator"), [(20, "Exists"), (0, "Exists"), (None, "Exists")])
-def test_a_pod_says_how_long_it_tolerates_the_loss(seconds, operator):
+def test_toleration_sets_the_eviction_timeout(seconds, operator):
     cluster = Cluster("n1", "n2", "n3")
     toleration = Toleration(key=UNREACHABLE_TAINT, operator=operator, effect="NoExecute", toleration_seconds=seconds)
     cluster.run_pod("a", "n1", toleration)
@@ -160,7 +160,7 @@ def test_a_pod_says_how_long_it_tolerates_the_loss(seconds, operator):
     assert cluster.get(Pod, "a") is None
 
 
-def test_one_setting_changes_the_eviction_time_of_the_cluster():
+def test_cluster_setting_changes_the_eviction_timeout():
     cluster = Cluster("n1", "n2", "n3")
     cluster.judge = msgspec.structs.replace(cluster.judge, eviction_seconds=60)
     cluster.run_pod("a", "n1")
@@ -171,7 +171,7 @@ def test_one_setting_changes_the_eviction_time_of_the_cluster():
     assert cluster.get(Pod, "a") is None
 
 
-def test_a_node_that_comes_back_in_time_gets_its_pods_back_unharmed():
+def test_node_that_recovers_in_time_keeps_its_pods():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead = {"n1"}
@@ -183,7 +183,7 @@ def test_a_node_that_comes_back_in_time_gets_its_pods_back_unharmed():
     assert cluster.get(Pod, "a").is_ready
 
 
-def test_a_silent_node_whose_host_still_answers_keeps_its_pods_for_a_minute():
+def test_silent_node_whose_host_responds_keeps_its_pods_for_a_minute():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead, cluster.answering = {"n1"}, {"n1"}
@@ -207,7 +207,7 @@ def test_a_silent_node_whose_host_still_answers_keeps_its_pods_for_a_minute():
         ((Toleration(key=UNREACHABLE_TAINT, operator="Exists", effect="NoExecute", toleration_seconds=6),), 3, True, 6),
     ],
 )
-def test_default_tolerations_do_not_shorten_the_wait_for_a_host_that_answers(own, given_seconds, answers, seconds):
+def test_default_tolerations_do_not_shorten_the_wait_for_a_responding_host(own, given_seconds, answers, seconds):
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1", *with_default_tolerations(PodSpec(tolerations=own), given_seconds).tolerations)
     cluster.dead, cluster.answering = {"n1"}, {"n1"} if answers else set()
@@ -217,7 +217,7 @@ def test_default_tolerations_do_not_shorten_the_wait_for_a_host_that_answers(own
     assert cluster.get(Pod, "a") is None
 
 
-def test_a_host_that_answers_no_longer_has_lost_its_pods_after_a_lease():
+def test_pods_are_evicted_one_lease_after_the_host_stops_responding():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead, cluster.answering = {"n1"}, {"n1"}
@@ -230,7 +230,7 @@ def test_a_host_that_answers_no_longer_has_lost_its_pods_after_a_lease():
 
 
 @pytest.mark.parametrize(("owner", "booting"), [("", set()), ("ReplicaSet", {"n1"})])
-def test_pods_that_nobody_replaces_and_hosts_that_may_still_boot_are_waited_for_as_kubernetes_does(owner, booting):
+def test_bare_pods_and_booting_hosts_get_the_kubernetes_timeout(owner, booting):
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1", owner=owner)
     cluster.dead, cluster.booting = {"n1"}, booting
@@ -240,12 +240,12 @@ def test_pods_that_nobody_replaces_and_hosts_that_may_still_boot_are_waited_for_
     assert cluster.get(Pod, "a") is None
 
 
-def test_a_host_that_nobody_has_looked_for_yet_is_not_dead():
+def test_host_is_not_dead_before_it_has_been_probed():
     assert not is_dead(HostEvidence(unanswered_at=9.0), silent_since=10.0, now=30.0)
     assert is_dead(HostEvidence(unanswered_at=13.0), silent_since=10.0, now=30.0)
 
 
-def test_a_pod_whose_containers_are_not_ready_does_not_become_ready_with_its_node():
+def test_node_recovery_does_not_mark_unready_containers_ready():
     cluster = Cluster("n1", "n2", "n3")
     running = cluster.run_pod("a", "n1")
     cluster.dead = {"n1"}
@@ -274,7 +274,7 @@ def test_nothing_is_evicted_when_more_than_half_of_the_nodes_fall_silent_togethe
     assert left == {f"p-{name}" for name in (names[dead:] if evicted else names)}
 
 
-def test_when_most_of_the_silent_nodes_are_back_the_pods_of_the_last_one_are_evicted():
+def test_eviction_resumes_when_most_nodes_have_recovered():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead = {"n1", "n2"}
@@ -285,7 +285,7 @@ def test_when_most_of_the_silent_nodes_are_back_the_pods_of_the_last_one_are_evi
     assert cluster.get(Pod, "a") is None
 
 
-def test_nodes_that_fail_one_after_the_other_are_evicted_down_to_the_last():
+def test_sequential_failures_evict_from_all_nodes_but_the_last():
     cluster = Cluster("n1", "n2", "n3")
     for name in ("n1", "n2", "n3"):
         cluster.run_pod(f"p-{name}", name)
@@ -294,7 +294,7 @@ def test_nodes_that_fail_one_after_the_other_are_evicted_down_to_the_last():
     assert [each.metadata.name for each in cluster.list(Pod)] == ["p-n3"]
 
 
-def test_a_node_that_was_dead_before_does_not_count_for_a_new_leader_either():
+def test_new_leader_does_not_count_a_long_dead_node_as_a_mass_failure():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("b", "n2")
     cluster.dead = {"n1"}
@@ -305,7 +305,7 @@ def test_a_node_that_was_dead_before_does_not_count_for_a_new_leader_either():
     assert cluster.get(Pod, "b") is None
 
 
-def test_a_new_leader_does_not_take_its_own_grace_for_a_sign_of_life():
+def test_new_leader_does_not_mark_a_silent_node_ready():
     cluster = Cluster("n1", "n2", "n3")
     tolerant = Toleration(key=UNREACHABLE_TAINT, operator="Exists", toleration_seconds=600)
     cluster.run_pod("a", "n1", tolerant)
@@ -332,7 +332,7 @@ def test_a_new_leader_gives_every_node_a_full_lease():
     assert cluster.get(Pod, "a").is_ready
 
 
-def test_a_step_of_the_host_clock_moves_nothing():
+def test_clock_step_triggers_no_eviction():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead = {"n1"}
@@ -342,7 +342,7 @@ def test_a_step_of_the_host_clock_moves_nothing():
     assert plan.writes == ()
 
 
-def test_a_node_that_says_it_is_not_ready_is_tainted_and_its_pods_end_gracefully():
+def test_not_ready_node_is_tainted_and_its_pods_terminate_gracefully():
     cluster = Cluster("n1", "n2")
     cluster.run_pod("a", "n1")
     sick = tuple(
@@ -389,7 +389,7 @@ def test_nothing_is_evicted_while_all_or_most_nodes_are_unhealthy(states, kept):
     assert "".join(name[0].upper() for name in names if name in cluster.untouched_pods()) == kept
 
 
-def test_the_last_node_to_recover_from_a_mass_failure_gets_its_full_time():
+def test_eviction_timeout_restarts_after_a_mass_failure():
     cluster = Cluster("n1", "n2")
     cluster.run_pod("a", "n1")
     cluster.report("n1", Ready="False")
@@ -430,7 +430,7 @@ def test_a_node_with_a_slow_runtime_gets_no_new_pods_and_keeps_its_own():
 
 
 @pytest.mark.conformance("Pod Eviction, Toleration limits")
-def test_a_taint_of_the_user_evicts_who_does_not_tolerate_it():
+def test_user_taint_evicts_pods_that_do_not_tolerate_it():
     cluster = Cluster("n1", "n2")
     cluster.run_pod("a", "n1")
     cluster.run_pod("b", "n1", Toleration(key="repair", operator="Exists", toleration_seconds=30))
@@ -448,7 +448,7 @@ def test_a_taint_of_the_user_evicts_who_does_not_tolerate_it():
 
 
 @pytest.mark.conformance("Taint, Pod Eviction on taint removal")
-def test_a_taint_that_is_taken_away_in_time_evicts_nobody():
+def test_taint_removed_in_time_evicts_nothing():
     cluster = Cluster("n1", "n2")
     cluster.run_pod("a", "n1", Toleration(key="repair", operator="Exists", toleration_seconds=30))
     for taints, seconds in (((Taint(key="repair", effect="NoExecute"),), 20), ((), 60)):
@@ -457,7 +457,7 @@ def test_a_taint_that_is_taken_away_in_time_evicts_nobody():
     assert cluster.get(Pod, "a").metadata.deletion_timestamp is None
 
 
-def test_pods_of_a_deleted_node_end_after_a_lease():
+def test_pods_of_a_deleted_node_are_removed_after_a_lease():
     cluster = Cluster("n1", "n2")
     cluster.run_pod("a", "n1")
     cluster.pass_time(1)
@@ -468,7 +468,7 @@ def test_pods_of_a_deleted_node_end_after_a_lease():
     assert cluster.get(Pod, "a") is None
 
 
-def test_the_next_look_is_when_the_lease_would_end():
+def test_node_is_requeued_for_the_expiry_of_its_lease():
     cluster = Cluster("n1", "n2")
     cluster.pass_time(1)
     plan = node_lifecycle.decide(cluster.view, Key("Node", "", "n1"), cluster.now, cluster.judge)
@@ -499,7 +499,7 @@ def test_a_pod_of_a_stateful_set_keeps_its_name_until_its_silent_node_is_fenced(
     assert cluster.get(Pod, "db-0") is None
 
 
-def test_a_pod_of_a_stateful_set_goes_with_the_node_that_an_operator_deletes():
+def test_deleting_a_node_removes_its_stateful_set_pods():
     cluster = Cluster("n1", "n2", "n3")
     ordered_pod(cluster, "db-0", "n1")
     cluster.dead = {"n1"}
@@ -509,7 +509,7 @@ def test_a_pod_of_a_stateful_set_goes_with_the_node_that_an_operator_deletes():
     assert cluster.get(Pod, "db-0") is None
 
 
-def test_the_taint_of_a_fenced_node_that_answers_evicts_its_pods_with_their_grace():
+def test_fencing_a_live_node_evicts_its_pods_gracefully():
     cluster = Cluster("n1", "n2", "n3")
     ordered_pod(cluster, "db-0", "n1")
     taint = Taint(key=OUT_OF_SERVICE_TAINT, value="nodeshutdown", effect="NoExecute")

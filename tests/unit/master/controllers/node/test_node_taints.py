@@ -48,7 +48,7 @@ def test_conditions_become_taints(conditions: dict[str, str], taints: set[tuple[
     assert keys(node(MINE, **conditions)) == taints | {("gpu", "NoSchedule")}
 
 
-def test_a_taint_goes_with_its_condition_and_keeps_its_time_until_then() -> None:
+def test_taint_keeps_its_timestamp_until_its_condition_clears() -> None:
     pressed = node(MINE, Ready="True", MemoryPressure="True")
     tainted = msgspec.structs.replace(pressed, spec=NodeSpec(taints=desired_taints(pressed, EPOCH)))
     assert desired_taints(tainted, EPOCH.replace(year=2030)) == tainted.spec.taints

@@ -22,7 +22,7 @@ from tests.support.volumes.lifecycle import world
 from tests.support.volumes.objects import claim, node, volume
 
 
-async def test_a_pod_waits_for_its_driver_and_then_for_a_place_among_its_volumes(
+async def test_pod_waits_for_its_csi_driver_and_for_a_free_attachment_slot(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     driver = storage("CSIDriver", DRIVER, spec={"preventPodSchedulingIfMissing": True})
@@ -41,7 +41,7 @@ async def test_a_pod_waits_for_its_driver_and_then_for_a_place_among_its_volumes
         assert nodes_of(store) == {"x-q": "a"}
 
 
-async def test_a_pod_is_placed_when_its_driver_has_room_again(autojump_clock: trio.abc.Clock) -> None:
+async def test_pod_is_scheduled_when_storage_capacity_becomes_available(autojump_clock: trio.abc.Clock) -> None:
     waiting, _, more, _ = map(stored, of_case("too-little", [pod("p", "a"), *room(capacity="5Gi")]))
     async with scheduler(
         labelled_node("a", labels={"rack": "one"}), waiting, *map(stored, objects("too-little"))
@@ -62,7 +62,7 @@ def test_a_node_gets_a_csinode_that_it_owns() -> None:
     assert [each.uid for each in made.metadata.owner_references] == [owner.metadata.uid]
 
 
-def test_a_deleted_attributes_class_stays_until_no_claim_and_no_volume_names_it() -> None:
+def test_deleted_attributes_class_stays_while_it_is_referenced() -> None:
     world = World()
     fast = world.put(VolumeAttributesClass(metadata=ObjectMeta(name="fast"), driver_name="d", parameters={"a": "b"}))
     users = [
@@ -88,7 +88,7 @@ def test_a_claim_gets_only_a_volume_with_its_attributes_class() -> None:
     assert [volume_matching.smallest_match((plain, fast), each) for each in (asks, asks_fast)] == [plain, fast]
 
 
-def test_a_bound_claim_keeps_its_size_and_attributes_until_the_resizer_tells_others() -> None:
+def test_bound_claim_keeps_size_and_attributes_until_the_resizer_reports() -> None:
     asks, disk = claim(of=""), volume("disk")
     source = {"host_path": None, "csi": {"driver": "d", "volumeHandle": "1"}}
     slow = {"volume_attributes_class_name": "slow"}

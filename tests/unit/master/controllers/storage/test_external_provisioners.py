@@ -25,7 +25,7 @@ def their_class(mode: str, provisioner: str = PROVISIONER) -> StorageClass:
     return msgspec.structs.replace(local_class("theirs"), provisioner=provisioner, volume_binding_mode=mode)
 
 
-def test_a_claim_is_handed_to_its_provisioner_and_so_is_its_volume_at_the_end() -> None:
+def test_claim_is_provisioned_externally_and_its_volume_is_released() -> None:
     made = world(their_class("Immediate"), claim(of="theirs"))
     waiting = made.get(PersistentVolumeClaim, "data")
     assert waiting.metadata.annotations == ASKED
@@ -39,7 +39,7 @@ def test_a_claim_is_handed_to_its_provisioner_and_so_is_its_volume_at_the_end() 
     assert volumes(made)["new"].status.phase == "Released"
 
 
-def test_a_claim_that_waits_for_a_pod_is_handed_over_with_its_node() -> None:
+def test_delayed_claim_is_annotated_with_provisioner_and_selected_node() -> None:
     made = world(node("w1"), their_class("WaitForFirstConsumer"), claim(of="theirs"))
     assert made.get(PersistentVolumeClaim, "data").metadata.annotations == {}
     made.put(pod("web", "data", on="w1"))
@@ -48,6 +48,6 @@ def test_a_claim_that_waits_for_a_pod_is_handed_over_with_its_node() -> None:
 
 
 @pytest.mark.parametrize("provisioner", ["kubernetes.io/no-provisioner", storage.PROVISIONER])
-def test_other_claims_are_handed_to_nobody(provisioner: str) -> None:
+def test_built_in_provisioners_get_no_provisioner_annotation(provisioner: str) -> None:
     made = world(their_class("Immediate", provisioner), claim(of="theirs"))
     assert made.get(PersistentVolumeClaim, "data").metadata.annotations == {}

@@ -43,7 +43,7 @@ def selected(node_name: str, made: PersistentVolumeClaim) -> PersistentVolumeCla
     return with_metadata(made, annotations={storage.SELECTED_NODE: node_name})
 
 
-def test_every_cluster_has_the_class_local_as_the_default_one_and_makes_it_once() -> None:
+def test_local_default_storage_class_is_created_once() -> None:
     made = world()
     made.settle(LocalStorageClass.decide, Key("StorageClass", "", "local"))
     storage_class = made.view.get(StorageClass, "", "local")
@@ -56,7 +56,7 @@ def test_every_cluster_has_the_class_local_as_the_default_one_and_makes_it_once(
     assert made.view.get(StorageClass, "", "local").metadata.annotations == {}
 
 
-def test_a_claim_takes_the_smallest_volume_that_satisfies_it() -> None:
+def test_claim_binds_the_smallest_matching_volume() -> None:
     made = world(
         volume("large", "9Gi"),
         volume("fitting", "2Gi"),
@@ -85,7 +85,7 @@ def test_a_selector_narrows_the_choice() -> None:
     assert bound_to(made) == "b"
 
 
-def test_a_volume_reserved_for_a_claim_by_name_goes_to_no_other() -> None:
+def test_prebound_volume_binds_only_to_its_claim() -> None:
     reference = msgspec.structs.replace(volume("kept").spec, claim_ref=_reference("data"))
     made = world(msgspec.structs.replace(volume("kept"), spec=reference), claim("other", of=""), claim("data", of=""))
     bind(made)
@@ -98,7 +98,7 @@ def _reference(name: str) -> Any:
     return ObjectReference(kind="PersistentVolumeClaim", namespace="default", name=name)
 
 
-def test_a_claim_of_the_default_class_waits_for_its_first_pod_and_says_so() -> None:
+def test_claim_of_the_default_class_waits_for_its_first_consumer() -> None:
     made = world(local_class(), node("w1"), claim(of=None))
     plan = made.step(volume_binding.decide, ALL)
     assert notes(plan) == {"WaitForFirstConsumer"}
@@ -107,7 +107,7 @@ def test_a_claim_of_the_default_class_waits_for_its_first_pod_and_says_so() -> N
     assert bound_to(made) == ""
 
 
-def test_once_the_node_is_chosen_a_folder_there_is_made_and_pinned_to_it() -> None:
+def test_local_volume_is_provisioned_on_the_selected_node() -> None:
     made = world(local_class(), node("w1"), node("w2"), selected("w2", claim(size="3Gi")))
     bind(made)
     name = bound_to(made)
@@ -122,19 +122,19 @@ def test_once_the_node_is_chosen_a_folder_there_is_made_and_pinned_to_it() -> No
     assert set(stored_volume.metadata.finalizers) == {storage.NODE_FINALIZER, storage.PROTECTION}
 
 
-def test_a_pod_that_names_its_node_chooses_as_well() -> None:
+def test_pod_with_a_node_name_selects_the_node_for_its_claim() -> None:
     made = world(local_class(), node("w1"), node("w2"), claim(), pod("direct", "data", on="w1"))
     bind(made)
     assert storage.node_of(made.view.get(PersistentVolume, "", bound_to(made))) == "w1"
 
 
-def test_a_class_that_binds_at_once_makes_the_volume_where_most_room_is() -> None:
+def test_immediate_binding_picks_the_node_with_the_most_free_space() -> None:
     made = world(local_class(mode="Immediate"), node("w1", "5Gi"), node("w2", "8Gi"), claim())
     bind(made)
     assert storage.node_of(made.view.get(PersistentVolume, "", bound_to(made))) == "w2"
 
 
-def test_the_sum_of_what_is_promised_never_exceeds_the_disk() -> None:
+def test_provisioned_capacity_never_exceeds_the_disk() -> None:
     made = world(local_class(mode="Immediate"), node("w1", "5Gi"), *(claim(f"c{i}", "2Gi") for i in range(4)))
     plan = made.step(volume_binding.decide, ALL)
     bind(made)
@@ -142,7 +142,7 @@ def test_the_sum_of_what_is_promised_never_exceeds_the_disk() -> None:
     assert "ProvisioningFailed" in notes(plan)
 
 
-def test_a_volume_that_goes_makes_room_for_the_next() -> None:
+def test_deleting_a_volume_frees_capacity_for_the_next_claim() -> None:
     made = world(local_class(mode="Immediate"), node("w1", "3Gi"), claim("a", "2Gi"), claim("b", "2Gi"))
     bind(made)
     made.remove(made.view.get(PersistentVolume, "", bound_to(made, "a")))
@@ -151,14 +151,14 @@ def test_a_volume_that_goes_makes_room_for_the_next() -> None:
     assert bound_to(made, "b")
 
 
-def test_a_node_whose_version_keeps_no_volumes_gets_none() -> None:
+def test_node_without_volume_support_gets_no_volume() -> None:
     old = with_metadata(node("w1"), annotations={})
     made = world(local_class(mode="Immediate"), old, claim())
     bind(made)
     assert bound_to(made) == ""
 
 
-def test_a_bound_claim_that_asks_for_more_gets_it_while_the_disk_has_it() -> None:
+def test_bound_claim_expands_while_the_disk_has_capacity() -> None:
     made = world(local_class(mode="Immediate"), node("w1", "5Gi"), claim(size="1Gi"))
     bind(made)
     _ask(made, "4Gi")
@@ -195,14 +195,14 @@ def asking(**fields: Any) -> PersistentVolumeClaim:
         ([claim(volume="fast", of=""), volume("fast", of="fast")], "VolumeMismatch"),
     ],
 )
-def test_a_claim_that_gets_nothing_says_why(objects: list[Any], reason: str) -> None:
+def test_unbound_claim_gets_an_event_with_the_reason(objects: list[Any], reason: str) -> None:
     made = world(*objects)
     plan = made.step(volume_binding.decide, ALL)
     assert any(each.startswith(reason) for each in notes(plan))
     assert made.get(PersistentVolumeClaim, "data").status.phase == "Pending"
 
 
-def test_a_claim_whose_volume_was_taken_away_is_lost() -> None:
+def test_claim_becomes_lost_when_its_volume_is_deleted() -> None:
     made = world(volume("one"), claim(of=""))
     bind(made)
     made.remove(made.view.get(PersistentVolume, "", "one"))
@@ -210,7 +210,7 @@ def test_a_claim_whose_volume_was_taken_away_is_lost() -> None:
     assert made.get(PersistentVolumeClaim, "data").status.phase == "Lost"
 
 
-def test_a_claim_gets_a_volume_of_the_class_that_its_old_annotation_names() -> None:
+def test_legacy_storage_class_annotation_is_honoured() -> None:
     asked = with_metadata(claim(of=None), annotations={OLD_CLASS: "shared"})
     made = world(local_class(mode="Immediate"), node("w1"), asked, volume("other", of="local"))
     bind(made)

@@ -74,7 +74,7 @@ def ours(policy: str = "Delete") -> World:
     return made
 
 
-def test_a_folder_of_a_deleted_claim_goes_when_its_node_has_removed_it() -> None:
+def test_local_volume_is_deleted_after_its_node_removes_the_directory() -> None:
     made = ours()
     (left,) = volumes(made).values()
     assert left.metadata.deletion_timestamp is not None and left.metadata.finalizers == (storage.NODE_FINALIZER,)
@@ -90,7 +90,7 @@ def test_a_folder_of_a_deleted_claim_goes_when_its_node_has_removed_it() -> None
     assert volumes(made) == {}
 
 
-def test_with_policy_retain_volume_and_data_stay_until_the_volume_is_deleted_and_then_the_data() -> None:
+def test_retain_policy_keeps_the_volume_until_it_is_deleted() -> None:
     made = ours("Retain")
     (left,) = volumes(made).values()
     assert left.status.phase == "Released"
@@ -100,7 +100,7 @@ def test_with_policy_retain_volume_and_data_stay_until_the_volume_is_deleted_and
     assert volumes(made) == {}
 
 
-def test_a_volume_of_a_node_that_left_the_cluster_goes_without_it_and_says_so() -> None:
+def test_volume_of_a_removed_node_is_deleted_with_a_warning() -> None:
     made = ours()
     (left,) = volumes(made).values()
     made.remove(made.view.get(type(node("w1")), "", "w1"))
@@ -109,14 +109,14 @@ def test_a_volume_of_a_node_that_left_the_cluster_goes_without_it_and_says_so() 
     assert volumes(made) == {}
 
 
-def test_nobody_deletes_what_a_share_or_a_path_of_the_host_holds() -> None:
+def test_delete_policy_fails_for_a_static_volume() -> None:
     made = world(volume("one", policy="Delete"), claim(of=""))
     delete(made, made.get(PersistentVolumeClaim, "data"))
     settle(made)
     assert volumes(made)["one"].status.phase == "Failed"
 
 
-def test_who_moves_a_volume_and_falls_silent_holds_it_no_longer() -> None:
+def test_busy_annotation_of_an_abandoned_move_expires() -> None:
     made = world(volume("one"))
     until = (made.now.wall + dt.timedelta(seconds=30)).isoformat()
     made.put(with_metadata(volumes(made)["one"], annotations={storage.BUSY: f"{until} move"}))
@@ -128,7 +128,7 @@ def test_who_moves_a_volume_and_falls_silent_holds_it_no_longer() -> None:
     assert storage.BUSY not in volumes(made)["one"].metadata.annotations
 
 
-def test_a_finished_pod_and_a_gone_node_make_the_controller_look_again() -> None:
+def test_finished_pod_requeues_its_claim() -> None:
     made = world(volume("one"), claim(of=""), pod("user", "data", on="w1", phase="Running"))
     before = made.state.revision
     made.put(pod("user", "data", on="w1", phase="Succeeded"))

@@ -64,7 +64,7 @@ class Clockwork(World):
         self.look()
 
 
-def test_a_job_is_made_for_each_minute_that_is_due() -> None:
+def test_job_is_created_at_each_scheduled_time() -> None:
     clockwork = Clockwork()
     plan = clockwork.look()
     assert clockwork.jobs() == [] and plan.wake_at == EPOCH + timedelta(minutes=20)
@@ -89,7 +89,7 @@ def test_a_job_is_made_for_each_minute_that_is_due() -> None:
     assert clockwork.told == ["SuccessfulCreate", "SawCompletedJob"]
 
 
-def test_a_run_is_made_once_also_when_its_job_is_gone_and_the_clock_goes_back() -> None:
+def test_run_is_not_repeated_after_job_deletion_or_a_clock_step_back() -> None:
     clockwork = Clockwork()
     clockwork.at(20.5)
     clockwork.remove(*clockwork.list(Job))
@@ -100,7 +100,7 @@ def test_a_run_is_made_once_also_when_its_job_is_gone_and_the_clock_goes_back() 
     assert clockwork.jobs() == ["25"]
 
 
-def test_a_name_that_is_taken_is_left_to_whom_it_belongs() -> None:
+def test_existing_job_with_the_same_name_is_left_alone() -> None:
     clockwork = Clockwork()
     clockwork.put(Job(metadata=ObjectMeta(name=f"tick-{MINUTE + 20}", namespace="default")))
     clockwork.at(20)
@@ -119,7 +119,7 @@ def test_a_name_that_is_taken_is_left_to_whom_it_belongs() -> None:
         (600, 1002, ["1000"], ["SuccessfulCreate"]),
     ],
 )
-def test_of_missed_runs_the_newest_is_made_up_for(
+def test_only_the_newest_missed_run_is_started(
     deadline: int | None, minute: int, made: list[str], reasons: list[str]
 ) -> None:
     clockwork = Clockwork(startingDeadlineSeconds=deadline)
@@ -132,7 +132,7 @@ def test_of_missed_runs_the_newest_is_made_up_for(
     ("policy", "jobs", "after_the_end"),
     [("Allow", ["20", "25"], ["20", "25"]), ("Forbid", ["20"], ["20", "25"]), ("Replace", ["25"], ["25"])],
 )
-def test_what_happens_when_the_last_run_still_runs(policy: str, jobs: list[str], after_the_end: list[str]) -> None:
+def test_concurrency_policy_handles_overlapping_runs(policy: str, jobs: list[str], after_the_end: list[str]) -> None:
     clockwork = Clockwork(concurrencyPolicy=policy)
     clockwork.at(20)
     clockwork.at(25)
@@ -145,7 +145,7 @@ def test_what_happens_when_the_last_run_still_runs(policy: str, jobs: list[str],
     assert "MissingJob" not in clockwork.told
 
 
-def test_a_job_made_by_hand_from_the_template_is_no_run_but_is_kept_and_forgotten_like_one() -> None:
+def test_manual_job_is_not_active_but_counts_towards_the_history_limit() -> None:
     clockwork = Clockwork(concurrencyPolicy="Forbid", successfulJobsHistoryLimit=0)
     owner = owner_reference(clockwork.cron_job)
     metadata = ObjectMeta(
@@ -163,7 +163,7 @@ def test_a_job_made_by_hand_from_the_template_is_no_run_but_is_kept_and_forgotte
     assert clockwork.jobs() == ["20"]
 
 
-def test_so_many_finished_jobs_are_kept_as_it_says() -> None:
+def test_history_limits_prune_finished_jobs() -> None:
     clockwork = Clockwork(successfulJobsHistoryLimit=2, failedJobsHistoryLimit=1)
     for minute, outcome in ((20, "Complete"), (25, "Failed"), (30, "Complete"), (35, "Failed"), (40, "Complete")):
         clockwork.at(minute)
@@ -172,7 +172,7 @@ def test_so_many_finished_jobs_are_kept_as_it_says() -> None:
 
 
 @pytest.mark.conformance("CronJob Suspend")
-def test_a_suspended_cron_job_makes_nothing_and_then_makes_up_for_the_last_run() -> None:
+def test_suspended_cron_job_starts_the_last_missed_run_on_resume() -> None:
     clockwork = Clockwork(suspend=True)
     assert clockwork.at(33).wake_at is None
     assert clockwork.jobs() == []
@@ -181,7 +181,7 @@ def test_a_suspended_cron_job_makes_nothing_and_then_makes_up_for_the_last_run()
     assert clockwork.jobs() == ["30"]
 
 
-def test_times_are_those_of_the_time_zone() -> None:
+def test_schedule_uses_the_time_zone() -> None:
     clockwork = Clockwork(schedule="30 6 * * *", timeZone="Asia/Kolkata")
     assert clockwork.look().wake_at == EPOCH + timedelta(hours=1)
     clockwork.at(60)
@@ -189,14 +189,14 @@ def test_times_are_those_of_the_time_zone() -> None:
     assert "2026-01-01T06:30:00+05:30" in job.metadata.annotations.values()
 
 
-def test_a_time_zone_that_this_master_lacks_is_told() -> None:
+def test_unknown_time_zone_is_reported() -> None:
     clockwork = Clockwork()
     clockwork.change(clockwork.cron_job, spec={"time_zone": "Mars/Olympus"})
     assert clockwork.at(20).wake_at is None
     assert clockwork.told == ["InvalidSchedule"] and clockwork.jobs() == []
 
 
-def test_deadlines_beyond_the_calendar_never_pass() -> None:
+def test_huge_deadlines_never_expire() -> None:
     job = {"spec": {"template": TEMPLATE, "activeDeadlineSeconds": 2**62}}
     clockwork = Clockwork(startingDeadlineSeconds=2**62, jobTemplate=job)
     clockwork.at(20)
@@ -204,7 +204,7 @@ def test_deadlines_beyond_the_calendar_never_pass() -> None:
     assert deadline(clockwork.list(Job)[0]) > EPOCH + timedelta(days=60 * 365)
 
 
-def test_no_job_is_made_with_a_label_that_is_not_valid() -> None:
+def test_job_with_an_invalid_label_is_not_created() -> None:
     clockwork = Clockwork(jobTemplate={"metadata": {"labels": {"chart": "a-1+2"}}, "spec": {"template": TEMPLATE}})
     (event,) = clockwork.at(20).events
     assert not clockwork.jobs() and event.reason == "FailedCreate" and '"a-1+2"' in event.message

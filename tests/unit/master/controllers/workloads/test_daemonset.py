@@ -93,7 +93,7 @@ class Cluster(World):
 
 
 @pytest.mark.conformance("DaemonSet-Creation")
-def test_every_node_gets_one_pod_which_the_scheduler_can_only_put_there() -> None:
+def test_every_node_gets_one_pod_pinned_to_it() -> None:
     cluster = Cluster("n1", "n2", "n3")
     cluster.put(daemon_set())
     cluster.look()
@@ -111,7 +111,7 @@ def with_room(empty: Node) -> Node:
     return msgspec.structs.replace(empty, status=status)
 
 
-def test_a_node_that_comes_gets_a_pod_and_one_that_goes_takes_its_waiting_pod_along() -> None:
+def test_pods_follow_added_and_removed_nodes() -> None:
     cluster = Cluster("n1")
     cluster.put(daemon_set())
     cluster.look()
@@ -157,7 +157,7 @@ NO_NETWORK = (Taint(key="node.kubernetes.io/network-unavailable", effect="NoSche
         ({"node_name": "n2"}, {}, (), NodeFit.REMOVE),
     ],
 )
-def test_what_a_node_means_for_the_pod(
+def test_node_fit_depends_on_taints_labels_and_affinity(
     pod_spec: dict[str, Any], labels: dict[str, str], taints: tuple[Taint, ...], fit: NodeFit
 ) -> None:
     wanted = with_daemon_tolerations(daemon_set(pod_spec=pod_spec).spec.template).spec
@@ -170,9 +170,7 @@ def test_what_a_node_means_for_the_pod(
 
 
 @pytest.mark.parametrize(("taints", "left"), [(KEEPS_OFF, ["n1"]), (DRIVES_OUT, [])])
-def test_a_taint_keeps_the_next_pod_off_and_only_noexecute_ends_the_one_there(
-    taints: tuple[Taint, ...], left: list[str]
-) -> None:
+def test_only_no_execute_taints_evict_a_running_pod(taints: tuple[Taint, ...], left: list[str]) -> None:
     cluster = Cluster("n1")
     cluster.put(daemon_set())
     cluster.run_all()
@@ -183,7 +181,7 @@ def test_a_taint_keeps_the_next_pod_off_and_only_noexecute_ends_the_one_there(
 
 
 @pytest.mark.conformance("DaemonSet-NodeSelection")
-def test_a_changed_label_or_taint_of_a_node_wakes_every_set_and_its_status_none() -> None:
+def test_node_taint_change_requeues_the_set_but_status_change_does_not() -> None:
     cluster = Cluster("n1")
     cluster.put(daemon_set())
     for change, woken in (
@@ -198,7 +196,7 @@ def test_a_changed_label_or_taint_of_a_node_wakes_every_set_and_its_status_none(
 
 
 @pytest.mark.conformance("DaemonSet-FailedPodCreation")
-def test_a_pod_that_has_ended_is_replaced_after_a_pause() -> None:
+def test_failed_pod_is_replaced_after_a_backoff() -> None:
     cluster = Cluster("n1")
     cluster.put(daemon_set())
     cluster.run_all()
@@ -214,7 +212,7 @@ def test_a_pod_that_has_ended_is_replaced_after_a_pause() -> None:
 
 
 @pytest.mark.conformance("DaemonSet-Creation")
-def test_the_next_pod_of_a_node_waits_until_the_last_has_ended() -> None:
+def test_replacement_waits_until_the_old_pod_has_terminated() -> None:
     cluster = Cluster("n1")
     cluster.put(daemon_set())
     cluster.run_all()
@@ -227,7 +225,7 @@ def test_the_next_pod_of_a_node_waits_until_the_last_has_ended() -> None:
     assert cluster.list(Pod)[0].metadata.uid != first.metadata.uid
 
 
-def test_on_delete_updates_only_what_somebody_deletes() -> None:
+def test_on_delete_strategy_updates_only_deleted_pods() -> None:
     cluster = Cluster("n1", "n2")
     cluster.put(daemon_set(update_strategy=DaemonSetUpdateStrategy(type="OnDelete")))
     cluster.run_all()
@@ -240,7 +238,7 @@ def test_on_delete_updates_only_what_somebody_deletes() -> None:
     assert (cluster.status.updated_number_scheduled, cluster.status.desired_number_scheduled) == (1, 2)
 
 
-def test_a_broken_template_can_be_mended_at_once_everywhere() -> None:
+def test_unavailable_pods_are_all_updated_at_once() -> None:
     cluster = Cluster("n1", "n2", "n3")
     cluster.put(daemon_set("broken:1"))
     cluster.look()
@@ -251,7 +249,7 @@ def test_a_broken_template_can_be_mended_at_once_everywhere() -> None:
 
 @pytest.mark.conformance("ControllerRevision, resource lifecycle")
 @pytest.mark.conformance("DaemonSet-Rollback")
-def test_going_back_leaves_alone_the_pods_that_were_not_updated_yet() -> None:
+def test_rollback_keeps_pods_that_were_not_updated_yet() -> None:
     cluster = Cluster("n1", "n2", "n3")
     cluster.put(daemon_set())
     cluster.run_all()
@@ -268,7 +266,7 @@ def test_going_back_leaves_alone_the_pods_that_were_not_updated_yet() -> None:
     assert {name for name in before if before[name] != after[name]} == {changed}
 
 
-def test_revisions_are_kept_to_go_back_to_and_named_on_their_pods() -> None:
+def test_revisions_are_pruned_and_pods_carry_their_revision_hash() -> None:
     cluster = Cluster("n1")
     cluster.put(daemon_set(revision_history_limit=1))
     cluster.run_all()
@@ -288,7 +286,7 @@ def test_revisions_are_kept_to_go_back_to_and_named_on_their_pods() -> None:
     nodes=st.integers(1, 5),
     turns=st.lists(st.tuples(st.sampled_from(["start", "end", "update", "look"]), st.integers(0, 9)), max_size=40),
 )
-def test_an_update_keeps_its_bounds_whatever_pods_do(
+def test_rolling_update_always_respects_max_unavailable_and_max_surge(
     bounds: tuple[int | str, int | str], nodes: int, turns: list[tuple[str, int]]
 ) -> None:
     """The number of nodes with no available pod stays within maxUnavailable, and with two pods within maxSurge.

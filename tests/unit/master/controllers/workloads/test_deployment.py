@@ -73,7 +73,7 @@ def test_a_new_deployment_gets_one_replica_set_named_after_its_template():
     assert all(pod.metadata.labels["pod-template-hash"] == suffix for pod in world.list(Pod))
 
 
-def test_the_status_says_what_rollout_status_asks():
+def test_status_has_the_fields_that_rollout_status_needs():
     world = rolled_out(3)
     web = world.get(Deployment, "web")
     status = web.status
@@ -102,7 +102,7 @@ def test_a_new_image_replaces_all_pods_under_a_new_revision():
     assert {pod.spec.containers[0].image for pod in world.list(Pod)} == {"web:2"}
 
 
-def test_going_back_to_an_old_template_makes_its_replica_set_current_again():
+def test_rollback_reuses_the_old_replica_set():
     world = rolled_out(2)
     set_image(world, "web:2")
     work(world)
@@ -114,7 +114,7 @@ def test_going_back_to_an_old_template_makes_its_replica_set_current_again():
     assert current.metadata.annotations[revisions.REVISION_HISTORY] == "1"
 
 
-def test_the_reason_of_a_change_is_kept_with_its_revision():
+def test_change_cause_is_stored_with_its_revision():
     world = rolled_out(1)
     web = world.get(Deployment, "web")
     changed = with_metadata(web, annotations={**web.metadata.annotations, "kubernetes.io/change-cause": "new image"})
@@ -129,7 +129,7 @@ def test_the_reason_of_a_change_is_kept_with_its_revision():
 
 
 @pytest.mark.conformance("Deployment RevisionHistoryLimit")
-def test_no_more_idle_replica_sets_are_kept_than_the_history_limit():
+def test_history_limit_prunes_old_replica_sets():
     world = rolled_out(1, revision_history_limit=2)
     for version in range(2, 7):
         set_image(world, f"web:{version}")
@@ -209,7 +209,7 @@ def test_resizing_in_the_middle_of_a_rollout_keeps_the_proportions():
     assert all(after[image] > before[image] for image in before)
 
 
-def test_a_name_that_is_taken_by_a_stranger_leads_to_another_name():
+def test_name_collision_leads_to_another_replica_set_name():
     world = World()
     web = world.put(build.deployment(1))
     name = revisions.new_replica_set(web, 1, 1, 1).metadata.name
@@ -223,7 +223,7 @@ def test_a_name_that_is_taken_by_a_stranger_leads_to_another_name():
     assert {controller_of(each) is not None for each in world.list(ReplicaSet)} == {True, False}
 
 
-def test_a_template_that_was_copied_with_its_hash_is_still_one_template():
+def test_template_with_a_copied_hash_label_gets_one_replica_set():
     world = World()
     world.put(build.deployment(1, template=template(app="web", **{"pod-template-hash": "copied"})))
     work(world)
@@ -231,7 +231,7 @@ def test_a_template_that_was_copied_with_its_hash_is_still_one_template():
     assert world.get(Deployment, "web").status.collision_count is None
 
 
-def test_an_orphan_replica_set_is_adopted_and_a_stranger_released():
+def test_orphan_replica_set_is_adopted_and_a_mismatch_is_released():
     world = rolled_out(1)
     (only,) = world.list(ReplicaSet)
     world.put(with_metadata(only, owner_references=()))
@@ -244,7 +244,7 @@ def test_an_orphan_replica_set_is_adopted_and_a_stranger_released():
     assert len(world.list(ReplicaSet)) == 2
 
 
-def test_revisions_go_on_from_that_of_an_adopted_replica_set_in_64_bits():
+def test_revision_continues_from_an_adopted_replica_set_with_64_bits():
     world = World()
     revision = "deployment.kubernetes.io/revision"
     before = build.replica_set("before", 1)
@@ -254,7 +254,7 @@ def test_revisions_go_on_from_that_of_an_adopted_replica_set_in_64_bits():
     assert world.get(Deployment, "web").metadata.annotations[revision] == "3546343826724305833"
 
 
-def test_the_one_ready_pod_of_an_adopted_replica_set_stays_until_another_serves():
+def test_adopted_ready_pod_stays_until_its_replacement_is_available():
     world = World()
     adopted = world.put(with_metadata(build.replica_set("before", 1), labels={"app": "web"}))
     world.step(replicaset.decide, key(adopted), world.names)
@@ -279,7 +279,7 @@ def test_the_one_ready_pod_of_an_adopted_replica_set_stays_until_another_serves(
     assert sets(world) == {"web:1": 0, "missing:1": 0, "web:2": 1}
 
 
-def test_adopted_pods_count_towards_the_surge_from_the_first_step_on():
+def test_adopted_pods_count_towards_the_surge():
     world = World()
     world.put(with_metadata(build.replica_set("before", 3), labels={"app": "web"}))
     world.put(build.deployment(3, surge=1, unavailable=0, template=template("web:2")))
@@ -287,7 +287,7 @@ def test_adopted_pods_count_towards_the_surge_from_the_first_step_on():
     assert sets(world) == {"web:1": 3, "web:2": 1}
 
 
-def test_a_deployment_that_is_being_deleted_is_only_counted():
+def test_terminating_deployment_does_not_roll_out():
     world = rolled_out(2)
     marked = with_metadata(
         world.get(Deployment, "web"), deletion_timestamp=world.now.wall, finalizers=("foregroundDeletion",)
@@ -298,7 +298,7 @@ def test_a_deployment_that_is_being_deleted_is_only_counted():
     assert sets(world) == {"web:1": 2}
 
 
-def test_a_plan_made_for_an_old_spec_is_refused():
+def test_plan_for_a_stale_spec_conflicts():
     world = rolled_out(2)
     set_image(world, "web:2")
     plan = deployment.decide(world.view, WEB, world.now)
@@ -311,7 +311,7 @@ def test_a_plan_made_for_an_old_spec_is_refused():
 @pytest.mark.conformance("Deployment Rollover")
 @settings(max_examples=60, deadline=None)
 @given(st.data())
-def test_a_rolling_update_never_breaks_its_promises_whatever_pods_do(data):
+def test_rolling_update_always_respects_max_unavailable_and_max_surge(data):
     """Controllers reconcile in any order and any number of times. Pods change between these rounds."""
     replicas = data.draw(st.integers(1, 6))
     surge, unavailable = data.draw(st.integers(0, 3)), data.draw(st.integers(0, 3))
@@ -356,7 +356,7 @@ def look_of(world, who):
         world.step(replicaset.decide, key(each), world.names)
 
 
-def test_numbers_in_annotations_that_are_none_count_as_nothing():
+def test_non_numeric_annotations_are_ignored():
     world = World()
     world.put(build.deployment(replicas=2))
     look(world)

@@ -77,7 +77,7 @@ class Cluster(World):
         ({"min_available": 1, "selector": LabelSelector()}, 3, 3, 3, (2, 3, 1, 3)),
     ],
 )
-def test_what_a_budget_allows(
+def test_status_counts_allowed_disruptions(
     spec: dict[str, Any], pods: int, ready: int, replicas: int, expected: tuple[int, int, int, int]
 ) -> None:
     cluster = Cluster(pods, ready, replicas)
@@ -91,7 +91,7 @@ def test_what_a_budget_allows(
     assert status.observed_generation == 1
 
 
-def test_pods_without_a_workload_can_only_be_counted() -> None:
+def test_bare_pods_support_only_an_integer_min_available() -> None:
     cluster = World()
     for name in ("a", "b"):
         cluster.set_ready(cluster.put(pod(name, on="n1")))
@@ -101,7 +101,7 @@ def test_pods_without_a_workload_can_only_be_counted() -> None:
     )
 
 
-def test_a_share_of_pods_whose_owner_has_no_number_is_an_error_that_is_told() -> None:
+def test_owner_without_a_replica_count_is_reported_as_sync_failed() -> None:
     cluster = Cluster(0, 0)
     owner = cluster.put(budget("owner", selector=None))
     cluster.set_ready(cluster.put(pod("a", on="n1", owner_references=(owner_reference(owner),))))
@@ -116,7 +116,7 @@ def test_a_share_of_pods_whose_owner_has_no_number_is_an_error_that_is_told() ->
     assert cluster.step(decide, WEB).events == ()
 
 
-def test_who_said_that_he_deletes_a_pod_is_believed_for_two_minutes() -> None:
+def test_disrupted_pod_entry_expires_after_two_minutes() -> None:
     cluster = Cluster(3, 3)
     cluster.put(budget(min_available=1))
     cluster.change(cluster.get(PodDisruptionBudget, "web"), status={"disrupted_pods": {"web-0": cluster.now.wall}})
@@ -138,7 +138,9 @@ def test_who_said_that_he_deletes_a_pod_is_believed_for_two_minutes() -> None:
         ({"min_available": 2}, 2, {"phase": "Pending"}, True),
     ],
 )
-def test_which_ready_pod_may_go(spec: dict[str, Any], ready: int, change: dict[str, Any], may_go: bool) -> None:
+def test_eviction_depends_on_the_budget_and_the_pod_phase(
+    spec: dict[str, Any], ready: int, change: dict[str, Any], may_go: bool
+) -> None:
     cluster = Cluster(3, ready)
     cluster.put(budget(**spec))
     if change:
@@ -150,20 +152,20 @@ def test_which_ready_pod_may_go(spec: dict[str, Any], ready: int, change: dict[s
     ("policy", "ready", "may_go"),
     [(None, 2, True), (None, 1, False), ("IfHealthyBudget", 1, False), ("AlwaysAllow", 1, True)],
 )
-def test_a_pod_that_is_not_ready_goes_when_enough_are_or_always(policy: str | None, ready: int, may_go: bool) -> None:
+def test_unready_pod_eviction_follows_the_unhealthy_pod_policy(policy: str | None, ready: int, may_go: bool) -> None:
     cluster = Cluster(3, ready)
     cluster.put(budget(min_available=2, unhealthy_pod_eviction_policy=policy))
     assert cluster.evict(2) is may_go
 
 
-def test_every_budget_over_a_pod_counts() -> None:
+def test_every_matching_budget_must_allow_the_eviction() -> None:
     cluster = Cluster(3, 3)
     cluster.put(budget("lax", min_available=0))
     cluster.put(budget("strict", min_available=3))
     assert not cluster.evict(0)
 
 
-def test_a_pod_wakes_the_budgets_over_it_and_a_workload_all_of_its_namespace() -> None:
+def test_pod_requeues_matching_budgets_and_workload_requeues_all() -> None:
     cluster = Cluster(1, 0)
     cluster.put(budget(min_available=1))
     cluster.put(budget("other", selector=LabelSelector(match_labels={"app": "other"})))
@@ -180,9 +182,7 @@ def test_a_pod_wakes_the_budgets_over_it_and_a_workload_all_of_its_namespace() -
     spec=st.sampled_from([{"min_available": 2}, {"min_available": "60%"}, {"max_unavailable": 1}]),
     turns=st.lists(st.tuples(st.sampled_from(["evict", "ready", "unready", "look"]), st.integers(0, 4)), max_size=25),
 )
-def test_an_eviction_never_leaves_fewer_than_the_budget_wants(
-    spec: dict[str, Any], turns: list[tuple[str, int]]
-) -> None:
+def test_eviction_never_violates_the_budget(spec: dict[str, Any], turns: list[tuple[str, int]]) -> None:
     """The budget must hold whether or not the controller has reconciled between evictions."""
     cluster = Cluster(5, 5)
     cluster.put(budget(**spec))
@@ -202,7 +202,7 @@ def test_an_eviction_never_leaves_fewer_than_the_budget_wants(
             cluster.set_ready(cluster.pod(number), turn == "ready")
 
 
-def test_owners_in_a_circle_are_followed_once() -> None:
+def test_ownership_cycle_does_not_loop() -> None:
     cluster = Cluster(1, 1)
     below = cluster.get(ReplicaSet, "web")
     top = cluster.get(Deployment, "web")

@@ -19,7 +19,7 @@ from tests.support.controllers.job.cluster import ON_FAILURE, SUM, Cluster, is_t
 INDEXED = {"completionMode": "Indexed"}
 
 
-def test_a_job_runs_one_pod_to_its_end() -> None:
+def test_job_runs_one_pod_to_completion() -> None:
     cluster = Cluster()
     cluster.look()
     (made,) = cluster.pods()
@@ -38,7 +38,7 @@ def test_a_job_runs_one_pod_to_its_end() -> None:
 
 
 @pytest.mark.conformance("Jobs, active pods, graceful termination")
-def test_no_more_pods_run_than_still_have_to_succeed() -> None:
+def test_active_pods_never_exceed_the_remaining_completions() -> None:
     cluster = Cluster(completions=5, parallelism=3)
     seen = []
     while not cluster.conditions:
@@ -48,7 +48,7 @@ def test_no_more_pods_run_than_still_have_to_succeed() -> None:
     assert seen == [3, 3, 1] and cluster.numbers == (0, 5, 0)
 
 
-def test_without_completions_the_first_success_lets_the_others_come_to_their_end() -> None:
+def test_work_queue_job_starts_no_pods_after_the_first_success() -> None:
     cluster = Cluster(parallelism=3)
     cluster.look()
     first, second, third = cluster.pods()
@@ -91,7 +91,7 @@ def test_an_indexed_job_grows_and_shrinks() -> None:
     assert cluster.indexes() == [0] and cluster.numbers == (1, 0, 0)
 
 
-def test_failed_pods_are_made_again_with_growing_pauses_until_the_limit() -> None:
+def test_failed_pods_are_retried_with_backoff_until_the_limit() -> None:
     cluster = Cluster(backoffLimit=2)
     pauses = []
     cluster.look()
@@ -112,7 +112,7 @@ def test_failed_pods_are_made_again_with_growing_pauses_until_the_limit() -> Non
     assert cluster.job.status.completion_time is None
 
 
-def test_a_node_whose_clock_is_ahead_does_not_hold_up_a_retry() -> None:
+def test_node_clock_skew_does_not_delay_a_retry() -> None:
     cluster = Cluster()
     cluster.look()
     cluster.seconds += 3600
@@ -125,7 +125,7 @@ def test_a_node_whose_clock_is_ahead_does_not_hold_up_a_retry() -> None:
 
 
 @pytest.mark.conformance("Jobs, completion after task failure")
-def test_starts_of_containers_in_their_pod_count_against_the_limit() -> None:
+def test_container_restarts_count_towards_the_backoff_limit() -> None:
     cluster = Cluster(template=ON_FAILURE, backoffLimit=3)
     cluster.look()
     cluster.start()
@@ -136,7 +136,7 @@ def test_starts_of_containers_in_their_pod_count_against_the_limit() -> None:
         assert cluster.conditions == ended
 
 
-def test_a_job_that_takes_too_long_fails_with_all_its_pods() -> None:
+def test_active_deadline_fails_the_job_and_its_pods() -> None:
     cluster = Cluster(completions=2, parallelism=2, activeDeadlineSeconds=30)
     cluster.look()
     cluster.start()
@@ -153,7 +153,7 @@ def test_a_job_that_takes_too_long_fails_with_all_its_pods() -> None:
     assert cluster.conditions[-1] == ("Failed", "DeadlineExceeded") and not cluster.list(Pod)
 
 
-def test_a_suspended_job_has_no_pods_and_begins_anew() -> None:
+def test_suspend_deletes_pods_and_resume_resets_the_start_time() -> None:
     cluster = Cluster(parallelism=2, completions=2, suspend=True, activeDeadlineSeconds=100)
     cluster.look()
     assert cluster.conditions == [("Suspended", "JobSuspended")]
@@ -180,7 +180,7 @@ def test_a_suspended_job_has_no_pods_and_begins_anew() -> None:
     ]
 
 
-def test_fewer_at_once_end_those_that_cost_least_and_are_no_failures() -> None:
+def test_lowering_parallelism_deletes_unstarted_pods_without_failures() -> None:
     cluster = Cluster(completions=9, parallelism=3)
     cluster.look()
     kept = cluster.pods()[1]
@@ -191,7 +191,7 @@ def test_fewer_at_once_end_those_that_cost_least_and_are_no_failures() -> None:
 
 
 @pytest.mark.parametrize(("policy", "replaced_at_once"), [("TerminatingOrFailed", True), ("Failed", False)])
-def test_a_pod_that_is_ending_is_replaced_at_once_or_when_it_has_ended(policy: str, replaced_at_once: bool) -> None:
+def test_replacement_policy_decides_when_a_terminating_pod_is_replaced(policy: str, replaced_at_once: bool) -> None:
     cluster = Cluster(podReplacementPolicy=policy)
     cluster.look()
     cluster.start()
@@ -206,7 +206,7 @@ def test_a_pod_that_is_ending_is_replaced_at_once_or_when_it_has_ended(policy: s
     assert cluster.numbers == (1, 0, 1)
 
 
-def test_a_finished_job_goes_after_its_time_with_its_pods() -> None:
+def test_finished_job_is_deleted_after_its_ttl() -> None:
     cluster = Cluster(ttlSecondsAfterFinished=60)
     cluster.look()
     cluster.end()
@@ -217,7 +217,7 @@ def test_a_finished_job_goes_after_its_time_with_its_pods() -> None:
 
 
 @pytest.mark.conformance("Jobs, active pods, graceful termination")
-def test_pods_of_a_job_that_is_gone_are_let_go() -> None:
+def test_finalizers_are_removed_from_pods_of_a_deleted_job() -> None:
     cluster = Cluster()
     cluster.look()
     cluster.start()
@@ -238,7 +238,7 @@ def test_a_job_of_another_manager_is_left_alone() -> None:
     assert cluster.list(Pod) == []
 
 
-def test_a_job_that_is_being_deleted_counts_and_makes_nothing_new() -> None:
+def test_terminating_job_counts_pods_but_creates_none() -> None:
     cluster = Cluster(completions=2)
     cluster.look()
     (running,) = cluster.pods()
@@ -248,7 +248,7 @@ def test_a_job_that_is_being_deleted_counts_and_makes_nothing_new() -> None:
     assert cluster.pods() == [] and cluster.job.status.succeeded == 1
 
 
-def test_pods_that_the_selector_of_ones_own_matches_are_adopted_and_counted() -> None:
+def test_manual_selector_adopts_and_counts_matching_pods() -> None:
     template: dict[str, Any] = {**ON_FAILURE, "metadata": {"labels": {"app": "web"}}}
     cluster = Cluster(manualSelector=True, selector={"matchLabels": {"app": "web"}}, template=template)
     cluster.put(pod("mine"))
@@ -260,7 +260,7 @@ def test_pods_that_the_selector_of_ones_own_matches_are_adopted_and_counted() ->
 
 
 @pytest.mark.conformance("Jobs, orphan pods, re-adoption")
-def test_an_orphan_comes_back_and_a_pod_with_other_labels_is_let_go() -> None:
+def test_orphan_is_readopted_and_a_relabelled_pod_is_released() -> None:
     cluster = Cluster(completions=2, parallelism=2)
     cluster.look()
     first, second = cluster.pods()
@@ -274,7 +274,7 @@ def test_an_orphan_comes_back_and_a_pod_with_other_labels_is_let_go() -> None:
     assert cluster.numbers == (2, 0, 0) and len(cluster.list(Pod)) == 3
 
 
-def test_pods_that_may_not_be_made_are_tried_again_later() -> None:
+def test_rejected_pod_creation_is_retried_later() -> None:
     spec = {**ON_FAILURE["spec"], "priorityClassName": "high"}
     cluster = Cluster(template={"spec": spec})
     plan = cluster.look()
@@ -285,20 +285,20 @@ def test_pods_that_may_not_be_made_are_tried_again_later() -> None:
     assert len(cluster.pods()) == 1
 
 
-def test_a_thousand_pods_are_made_and_counted_in_a_few_steps() -> None:
+def test_thousand_pods_are_created_and_counted_in_a_few_steps() -> None:
     cluster = Cluster(**INDEXED, completions=1000, parallelism=1000)
     cluster.look()
     cluster.end()
     assert cluster.numbers == (0, 1000, 0) and cluster.job.status.completed_indexes == "0-999"
 
 
-def test_a_look_at_what_is_not_there_does_nothing() -> None:
+def test_reconciling_a_missing_object_does_nothing() -> None:
     cluster = Cluster()
     for absent in (Key("Job", "default", "other"), Key("Pod", "default", "other")):
         assert decide(cluster.view, absent, cluster.now, cluster.names).writes == ()
 
 
-def test_a_parallelism_typed_wrong_does_not_fill_the_store() -> None:
+def test_huge_parallelism_creates_a_limited_number_of_pending_pods() -> None:
     cluster = Cluster(parallelism=2_147_483_647)
     cluster.look()
     assert len(cluster.pods()) == 1_000, "no more than these wait for a node"

@@ -39,7 +39,7 @@ IGNORE_DISRUPTION = {"action": "Ignore", "onPodConditions": [{"type": "Disruptio
         ([rule("Count", "In", 42), rule("FailJob", "NotIn", 1)], 42, (), 1, None),  # the first matching rule wins
     ],
 )
-def test_a_policy_says_what_a_failure_means(
+def test_failure_policy_applies_the_first_matching_rule(
     rules: list[Any], code: int, conditions: tuple[PodCondition, ...], failed: int, reason: str | None
 ) -> None:
     cluster = Cluster(podFailurePolicy={"rules": rules})
@@ -53,7 +53,7 @@ def test_a_policy_says_what_a_failure_means(
         assert cluster.job.status.conditions[-1].message == message
 
 
-def test_the_policy_also_judges_pods_that_went_with_their_node() -> None:
+def test_failure_policy_applies_to_pods_lost_with_their_node() -> None:
     cluster = Cluster(podFailurePolicy={"rules": [IGNORE_DISRUPTION]})
     cluster.look()
     cluster.start()
@@ -67,7 +67,7 @@ def test_the_policy_also_judges_pods_that_went_with_their_node() -> None:
 @pytest.mark.conformance(
     "Ensure that all indexes are executed for an indexed job with backoffLimitPerIndex despite some failing"
 )
-def test_each_index_has_its_own_limit_and_its_own_pauses() -> None:
+def test_each_index_has_its_own_backoff_and_limit() -> None:
     cluster = Cluster(**INDEXED, completions=3, parallelism=3, backoffLimitPerIndex=1)
     cluster.look()
     first = cluster.pod(1)
@@ -88,7 +88,7 @@ def test_each_index_has_its_own_limit_and_its_own_pauses() -> None:
     assert cluster.conditions == [("FailureTarget", "FailedIndexes"), ("Failed", "FailedIndexes")]
 
 
-def test_indexes_that_wait_for_their_retry_do_not_hold_up_others() -> None:
+def test_index_in_backoff_does_not_block_other_indexes() -> None:
     cluster = Cluster(**INDEXED, completions=4, parallelism=1, backoffLimitPerIndex=3)
     cluster.look()
     cluster.end(code=1)
@@ -96,7 +96,7 @@ def test_indexes_that_wait_for_their_retry_do_not_hold_up_others() -> None:
 
 
 @pytest.mark.conformance("Mark indexes as failed when the FailIndex action is matched in podFailurePolicy")
-def test_a_policy_may_give_up_one_index_and_ignore_failures_of_another() -> None:
+def test_policy_can_fail_one_index_and_ignore_failures_of_another() -> None:
     rules = [rule("FailIndex", "In", 3), rule("Ignore", "In", 4)]
     cluster = Cluster(
         **INDEXED, completions=2, parallelism=2, backoffLimitPerIndex=1, podFailurePolicy={"rules": rules}
@@ -112,7 +112,7 @@ def test_a_policy_may_give_up_one_index_and_ignore_failures_of_another() -> None
 
 
 @pytest.mark.conformance("Terminate job execution when the maxFailedIndexes is exceeded")
-def test_too_many_failed_indexes_fail_the_job_and_end_its_pods() -> None:
+def test_max_failed_indexes_fails_the_job_and_deletes_its_pods() -> None:
     cluster = Cluster(**INDEXED, completions=5, parallelism=5, backoffLimitPerIndex=0, maxFailedIndexes=1)
     cluster.look()
     cluster.end(cluster.pod(0), cluster.pod(1), code=1)
@@ -136,7 +136,9 @@ def test_too_many_failed_indexes_fail_the_job_and_end_its_pods() -> None:
         ([{"succeededIndexes": "0-3"}], (0, 1, 2, 3), 0),
     ],
 )
-def test_some_indexes_may_be_enough(success: list[Any], indexes: tuple[int, ...], rule_number: int | None) -> None:
+def test_success_policy_completes_the_job_early(
+    success: list[Any], indexes: tuple[int, ...], rule_number: int | None
+) -> None:
     cluster = Cluster(**INDEXED, completions=4, parallelism=4, successPolicy={"rules": success})
     cluster.look()
     cluster.end(*(cluster.pod(index) for index in indexes))

@@ -89,7 +89,7 @@ class Life(Cluster):
     mode=st.sampled_from(("NonIndexed", "Indexed")),
     policy=st.sampled_from(("TerminatingOrFailed", "Failed")),
 )
-def test_each_pod_that_has_ended_is_counted_once(
+def test_each_finished_pod_is_counted_once(
     seed: int, completions: int, parallelism: int, mode: str, policy: str
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
@@ -116,7 +116,7 @@ def test_each_pod_that_has_ended_is_counted_once(
         assert not any(map(is_tracked, life.list(Pod)))
 
 
-def test_what_is_counted_and_the_counts_are_one_transaction_however_large_the_pods_are() -> None:
+def test_finalizer_removal_and_counters_are_atomic_even_for_large_pods() -> None:
     cluster = Cluster(completions=150, parallelism=150)
     cluster.look()
     large = {"large": "x" * (limits.OBJECT_BYTES - 5_000)}
@@ -132,7 +132,7 @@ def test_what_is_counted_and_the_counts_are_one_transaction_however_large_the_po
         )
 
 
-def test_a_pod_that_is_deleted_before_anybody_looked_is_counted_all_the_same() -> None:
+def test_pod_deleted_before_a_reconcile_is_still_counted() -> None:
     cluster = Cluster(completions=2)
     cluster.look()
     (done,) = cluster.pods()

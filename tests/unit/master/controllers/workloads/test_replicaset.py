@@ -51,7 +51,7 @@ def test_a_thousand_pods_are_created_in_a_few_transactions():
     assert [note.message for note in plan.events] == ["Created 1000 pods"]
 
 
-def test_a_number_typed_wrong_does_not_fill_the_store():
+def test_huge_replica_count_creates_a_limited_number_of_pending_pods():
     world = World()
     world.put(replica_set(replicas=2_147_483_647))
     settle(world)
@@ -89,7 +89,7 @@ def test_a_pod_that_finished_or_is_being_deleted_is_replaced():
     assert len(world.list(Pod)) == 4
 
 
-def test_pods_that_fail_at_once_are_made_again_with_growing_pauses():
+def test_failing_pods_are_recreated_with_backoff():
     world = World()
     world.put(replica_set(replicas=1))
     made_at = []
@@ -171,7 +171,7 @@ def test_a_set_that_is_being_deleted_creates_nothing(marked):
     assert len(world.list(Pod)) == (0 if marked else 2)
 
 
-def test_a_change_of_a_pod_wakes_its_owner_and_a_new_orphan_its_adopter():
+def test_owned_and_orphan_pod_changes_requeue_the_replica_set():
     world = World()
     world.put(replica_set(replicas=1))
     settle(world)
@@ -184,7 +184,7 @@ def test_a_change_of_a_pod_wakes_its_owner_and_a_new_orphan_its_adopter():
 
 @settings(max_examples=40, deadline=None)
 @given(st.data())
-def test_whatever_happens_to_pods_the_wanted_number_is_reached(data):
+def test_replica_count_converges_after_random_pod_events(data):
     world = World()
     world.put(replica_set(replicas=2))
     wanted = 2
@@ -213,7 +213,7 @@ def test_whatever_happens_to_pods_the_wanted_number_is_reached(data):
     assert world.get(ReplicaSet, "web").status.replicas == wanted
 
 
-def test_a_namespace_that_does_not_let_its_pods_in_is_said_and_asked_again():
+def test_pod_security_rejection_is_reported_and_retried():
     world = World()
     world.put(replica_set(replicas=1))
     namespace = world.get(Namespace, "default", "")
@@ -227,7 +227,7 @@ def test_a_namespace_that_does_not_let_its_pods_in_is_said_and_asked_again():
     assert len(world.list(Pod)) == 1
 
 
-def test_an_app_armor_annotation_counts_as_the_field_for_pod_security_too():
+def test_app_armor_annotation_is_checked_by_pod_security():
     world, pods = World(), template()
     key = f"container.apparmor.security.beta.kubernetes.io/{pods.spec.containers[0].name}"
     metadata = msgspec.structs.replace(pods.metadata, annotations={key: "unconfined"})
@@ -241,7 +241,7 @@ def test_an_app_armor_annotation_counts_as_the_field_for_pod_security_too():
     assert made.spec.containers[0].security_context.app_armor_profile.type == "Unconfined"
 
 
-def test_pods_are_made_with_the_pull_secrets_of_their_account_and_not_without_that_account():
+def test_pods_require_their_service_account_and_get_its_pull_secrets():
     world = World()
     pods = template()
     named = msgspec.structs.replace(pods, spec=msgspec.structs.replace(pods.spec, service_account_name="puller"))

@@ -15,7 +15,7 @@ OLD = Key("ReplicationController", "default", "old")
 
 
 @pytest.mark.conformance("Replication Controller, adopt matching pods")
-def test_pods_are_made_adopted_counted_and_taken_away() -> None:
+def test_pods_are_created_adopted_counted_and_deleted() -> None:
     world = World()
     orphan = world.put(pod("orphan"))
     spec = ReplicationControllerSpec(replicas=3, template=template())

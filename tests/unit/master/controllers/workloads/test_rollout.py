@@ -40,7 +40,7 @@ def _shares(draw):
 
 
 @given(_bounds, _shares(), st.lists(_shares(), max_size=4))
-def test_one_step_never_asks_for_more_than_the_surge_allows(bound, new, old):
+def test_step_never_exceeds_max_surge(bound, new, old):
     sizes = [share.replicas for share in old]
     grown = new_replicas(bound, new.replicas, sizes)
     if grown > new.replicas:
@@ -59,7 +59,7 @@ def test_one_step_never_takes_available_pods_below_the_minimum(bound, new, old):
 
 
 @given(_bounds, st.lists(_shares(), min_size=1, max_size=4))
-def test_a_rollout_can_always_go_on(bound, old):
+def test_rollout_always_makes_progress(bound, old):
     """If all desired pods are available, every step makes progress until only new pods are desired."""
     new, sizes = 0, [share.replicas for share in old]
     for _ in range(200):

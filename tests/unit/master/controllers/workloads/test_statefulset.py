@@ -84,7 +84,7 @@ class Cluster(World):
 
 
 @pytest.mark.conformance("StatefulSet, Scaling")
-def test_pods_start_one_after_the_other_each_when_those_before_it_are_ready() -> None:
+def test_each_pod_starts_after_its_predecessors_are_ready() -> None:
     cluster = Cluster()
     owner = cluster.put(stateful_set())
     cluster.look()
@@ -103,7 +103,7 @@ def test_pods_start_one_after_the_other_each_when_those_before_it_are_ready() ->
 
 
 @pytest.mark.conformance("StatefulSet, Burst Scaling")
-def test_parallel_pods_start_at_once_and_numbers_may_begin_elsewhere() -> None:
+def test_parallel_pods_start_together_from_the_start_ordinal() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(pod_management_policy="Parallel", ordinals=StatefulSetOrdinals(start=5)))
     cluster.look()
@@ -111,7 +111,7 @@ def test_parallel_pods_start_at_once_and_numbers_may_begin_elsewhere() -> None:
 
 
 @pytest.mark.conformance("StatefulSet, Scaling")
-def test_pods_end_one_after_the_other_from_the_highest_number() -> None:
+def test_scale_down_deletes_one_pod_at_a_time_from_the_highest_ordinal() -> None:
     cluster = Cluster()
     cluster.put(stateful_set())
     cluster.run_all()
@@ -126,7 +126,7 @@ def test_pods_end_one_after_the_other_from_the_highest_number() -> None:
 
 
 @pytest.mark.conformance("StatefulSet, Scaling")
-def test_a_set_neither_grows_nor_shrinks_while_its_pods_are_not_ready() -> None:
+def test_scaling_waits_for_pods_to_be_ready() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(1))
     cluster.run_all()
@@ -143,7 +143,7 @@ def test_a_set_neither_grows_nor_shrinks_while_its_pods_are_not_ready() -> None:
     assert [cluster.end_what_is_leaving() for _ in range(3)] == [["db-2"], ["db-1"], ["db-0"]]
 
 
-def test_pods_that_keep_crashing_do_not_hold_up_a_scale_down() -> None:
+def test_crashing_pods_do_not_block_a_scale_down() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(2))
     cluster.run_all()
@@ -154,7 +154,7 @@ def test_pods_that_keep_crashing_do_not_hold_up_a_scale_down() -> None:
 
 
 @pytest.mark.conformance("StatefulSet, Burst Scaling")
-def test_parallel_pods_end_at_once_though_none_is_ready() -> None:
+def test_parallel_scale_down_does_not_wait_for_readiness() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(pod_management_policy="Parallel"))
     cluster.run_all()
@@ -164,7 +164,7 @@ def test_parallel_pods_end_at_once_though_none_is_ready() -> None:
     assert cluster.end_what_is_leaving() == ["db-0", "db-1", "db-2"]
 
 
-def test_a_name_is_not_given_again_while_its_pod_is_still_ending() -> None:
+def test_pod_name_is_not_reused_while_the_pod_is_terminating() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(1))
     cluster.run_all()
@@ -177,7 +177,7 @@ def test_a_name_is_not_given_again_while_its_pod_is_still_ending() -> None:
 
 
 @pytest.mark.conformance("StatefulSet, Recreate Failed Pod")
-def test_a_pod_that_finished_is_made_again_under_its_name() -> None:
+def test_failed_pod_is_recreated_with_the_same_name() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(2))
     cluster.run_all()
@@ -189,7 +189,7 @@ def test_a_pod_that_finished_is_made_again_under_its_name() -> None:
 
 
 @pytest.mark.conformance("StatefulSet, Rolling Update")
-def test_an_update_goes_from_the_highest_number_down_one_pod_at_a_time() -> None:
+def test_update_replaces_one_pod_at_a_time_from_the_highest_ordinal() -> None:
     cluster = Cluster()
     cluster.put(stateful_set())
     cluster.run_all()
@@ -237,7 +237,7 @@ def test_an_update_does_not_wait_for_a_pod_that_keeps_crashing() -> None:
     assert cluster.end_what_is_leaving() == ["db-1"]
 
 
-def test_a_rollback_does_not_wait_for_a_pod_of_the_update_that_is_given_up() -> None:
+def test_rollback_does_not_wait_for_an_unready_pod_of_the_abandoned_revision() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(update_strategy=rolling(partition=1)))
     cluster.run_all()
@@ -249,7 +249,7 @@ def test_a_rollback_does_not_wait_for_a_pod_of_the_update_that_is_given_up() -> 
     assert cluster.end_what_is_leaving() == ["db-1"]
 
 
-def test_a_revision_keeps_the_cause_of_its_change() -> None:
+def test_revision_stores_the_change_cause() -> None:
     cluster = Cluster()
     cluster.put(with_metadata(stateful_set(), annotations={"kubernetes.io/change-cause": "version 1"}))
     cluster.look()
@@ -258,7 +258,7 @@ def test_a_revision_keeps_the_cause_of_its_change() -> None:
 
 
 @pytest.mark.conformance("StatefulSet, Rolling Update with Partition")
-def test_pods_below_the_partition_keep_their_template_even_when_they_are_made_anew() -> None:
+def test_pods_below_the_partition_are_recreated_with_the_old_template() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(update_strategy=rolling(partition=2)))
     cluster.run_all()
@@ -273,7 +273,7 @@ def test_pods_below_the_partition_keep_their_template_even_when_they_are_made_an
     assert set(cluster.images().values()) == {"web:2"}
 
 
-def test_on_delete_updates_only_what_somebody_deletes() -> None:
+def test_on_delete_strategy_updates_only_deleted_pods() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(2, update_strategy=StatefulSetUpdateStrategy(type="OnDelete")))
     cluster.run_all()
@@ -285,7 +285,7 @@ def test_on_delete_updates_only_what_somebody_deletes() -> None:
     assert cluster.images() == {"db-0": "web:1", "db-1": "web:2"}
 
 
-def test_a_pod_that_never_gets_ready_is_replaced_when_its_template_is_mended() -> None:
+def test_stuck_pod_is_replaced_when_the_template_is_fixed() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(2, template=template("broken:1")))
     cluster.look()
@@ -295,7 +295,7 @@ def test_a_pod_that_never_gets_ready_is_replaced_when_its_template_is_mended() -
 
 
 @pytest.mark.conformance("StatefulSet, Rolling Update")
-def test_going_back_reuses_the_revision_and_history_is_bounded() -> None:
+def test_rollback_reuses_the_revision_and_history_is_limited() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(1, revision_history_limit=1))
     cluster.run_all()
@@ -314,7 +314,7 @@ def claimed(**spec: Any) -> StatefulSet:
     return stateful_set(2, volume_claim_templates=(claim,), **spec)
 
 
-def test_every_number_has_a_claim_that_outlives_its_pod() -> None:
+def test_every_ordinal_has_a_claim_that_outlives_its_pod() -> None:
     cluster = Cluster()
     cluster.put(claimed())
     cluster.run_all()
@@ -330,7 +330,7 @@ def test_every_number_has_a_claim_that_outlives_its_pod() -> None:
     assert not any(claim.metadata.owner_references for claim in cluster.list(PersistentVolumeClaim))
 
 
-def test_claims_go_with_what_the_retention_policy_names() -> None:
+def test_retention_policy_sets_the_owners_of_claims() -> None:
     cluster = Cluster()
     policy = StatefulSetPersistentVolumeClaimRetentionPolicy(when_deleted="Delete", when_scaled="Delete")
     owner = cluster.put(claimed(persistent_volume_claim_retention_policy=policy))
@@ -349,7 +349,7 @@ def test_claims_go_with_what_the_retention_policy_names() -> None:
 
 @settings(max_examples=60, deadline=None)
 @given(st.data())
-def test_whatever_happens_at_most_max_unavailable_pods_are_missing_during_an_update(data: st.DataObject) -> None:
+def test_rolling_update_always_respects_max_unavailable(data: st.DataObject) -> None:
     replicas = data.draw(st.integers(1, 6))
     budget = data.draw(st.integers(1, 3))
     policy = data.draw(st.sampled_from(("OrderedReady", "Parallel")))
@@ -373,14 +373,14 @@ def test_whatever_happens_at_most_max_unavailable_pods_are_missing_during_an_upd
 
 
 @pytest.mark.parametrize("spec", [{}, {"pod_management_policy": "Parallel"}])
-def test_a_set_at_rest_writes_nothing(spec: dict[str, Any]) -> None:
+def test_converged_set_causes_no_writes(spec: dict[str, Any]) -> None:
     cluster = Cluster()
     cluster.put(stateful_set(**spec))
     cluster.run_all()
     assert cluster.step(decide, DB).writes == ()
 
 
-def test_a_very_large_set_is_made_step_by_step() -> None:
+def test_huge_set_is_created_in_limited_batches() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(replicas=2_000_000_000, pod_management_policy="Parallel"))
     cluster.step(decide, DB)
@@ -391,7 +391,7 @@ def test_a_very_large_set_is_made_step_by_step() -> None:
     assert len(cluster.names_now()) == 1_000, "no more than these wait for a node"
 
 
-def test_a_template_cut_out_of_an_object_with_its_managers_is_no_trouble() -> None:
+def test_template_with_managed_fields_is_accepted() -> None:
     managed = ManagedFieldsEntry(manager="kubectl", fields_v1=msgspec.Raw(b'{"f:spec":{}}'))
     copied = msgspec.structs.replace(template(), metadata=ObjectMeta(labels={"app": "web"}, managed_fields=(managed,)))
     cluster = Cluster()
@@ -400,7 +400,7 @@ def test_a_template_cut_out_of_an_object_with_its_managers_is_no_trouble() -> No
     assert cluster.names_now() == ["db-0"]
 
 
-def test_of_two_claim_templates_with_one_name_the_last_counts() -> None:
+def test_last_claim_template_wins_on_duplicate_names() -> None:
     twice = tuple(PersistentVolumeClaim(metadata=ObjectMeta(name="data", labels={"is": each})) for each in "ab")
     cluster = Cluster()
     cluster.put(stateful_set(1, volume_claim_templates=twice))
@@ -409,7 +409,7 @@ def test_of_two_claim_templates_with_one_name_the_last_counts() -> None:
     assert cluster.get(Pod, "db-0")
 
 
-def test_no_pod_is_made_with_a_finalizer_that_is_not_valid() -> None:
+def test_pod_with_an_invalid_finalizer_is_not_created() -> None:
     cluster = Cluster()
     owner = cluster.put(stateful_set(1))
     cluster.change(owner, spec={"template": with_metadata(owner.spec.template, finalizers=("/a",))})

@@ -35,19 +35,19 @@ def orders(*objects: Any, settings: AcmeSettings = ACME) -> list[CertificateOrde
     return certificate_orders.due_orders(view_of(switched_on(), A, *objects), settings, NOW)
 
 
-def test_a_secret_that_is_missing_is_ordered_with_all_its_hosts() -> None:
+def test_missing_secret_is_ordered_for_all_its_hosts() -> None:
     assert orders(WEB) == [WANTED]
 
 
-def test_without_an_authority_nothing_is() -> None:
+def test_nothing_is_ordered_without_an_acme_directory() -> None:
     assert orders(WEB, settings=AcmeSettings()) == []
 
 
-def test_somebody_elses_secret_is_never_touched() -> None:
+def test_foreign_secret_is_never_replaced() -> None:
     assert orders(WEB, tls("t")) == []
 
 
-def test_ours_is_renewed_when_its_time_has_come_or_what_is_wanted_has_changed() -> None:
+def test_certificate_is_renewed_when_due_or_when_hosts_or_directory_change() -> None:
     assert orders(WEB, ours()) == []
     assert orders(WEB, ours(days=0)) == [WANTED]
     assert orders(WEB, ours(hosts="h.com,other.com")) == [WANTED]
@@ -71,5 +71,5 @@ def test_wildcards_entries_without_hosts_and_other_classes_are_left_out() -> Non
     )
 
 
-def test_a_certificate_is_renewed_when_two_thirds_of_its_life_are_over() -> None:
+def test_certificate_is_renewed_after_two_thirds_of_its_lifetime() -> None:
     assert certificate_orders.renewal_time(NOW, NOW + dt.timedelta(days=90)) == NOW + dt.timedelta(days=60)

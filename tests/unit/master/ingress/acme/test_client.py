@@ -31,7 +31,7 @@ async def test_a_certificate_for_all_hosts_is_obtained(autojump_clock: MockClock
     assert names.get_values_for_type(x509.DNSName) == list(HOSTS)
 
 
-async def test_refused_nonces_are_repeated_but_not_for_ever(autojump_clock: MockClock) -> None:
+async def test_bad_nonce_is_retried_a_limited_number_of_times(autojump_clock: MockClock) -> None:
     authority = Authority()
     authority.refuse_nonces = 3
     assert await client(authority).obtain(HOSTS, new_key_pem(), authority.publish) == b"CHAIN"
@@ -41,14 +41,14 @@ async def test_refused_nonces_are_repeated_but_not_for_ever(autojump_clock: Mock
         await client(authority).obtain(HOSTS, new_key_pem(), authority.publish)
 
 
-async def test_an_authority_that_finds_nobody_is_quoted(autojump_clock: MockClock) -> None:
+async def test_failed_challenge_error_quotes_the_ca(autojump_clock: MockClock) -> None:
     authority = Authority()
     authority.invalid = True
     with pytest.raises(AcmeError, match=r"nobody answers for a\.example\.com"):
         await client(authority).obtain(HOSTS, new_key_pem(), authority.publish)
 
 
-async def test_what_is_no_directory_is_told(autojump_clock: MockClock) -> None:
+async def test_invalid_directory_raises_a_protocol_error(autojump_clock: MockClock) -> None:
     async def web(*_: Any, **__: Any) -> WebResponse:
         return WebResponse(200, {}, b"<html>")
 
@@ -58,7 +58,7 @@ async def test_what_is_no_directory_is_told(autojump_clock: MockClock) -> None:
         )
 
 
-def test_the_thumbprint_is_that_of_the_specification() -> None:
+def test_thumbprint_follows_rfc_7638() -> None:
     """RFC 7638 hashes the members of an EC key in alphabetical order, without whitespace."""
     key = AccountKey(new_key_pem())
     canonical = json.dumps(dict(sorted(key.jwk.items())), separators=(",", ":"))

@@ -78,9 +78,7 @@ async def world(nursery: trio.Nursery) -> World:
     return World(nursery)
 
 
-async def test_an_order_is_tried_again_soon_after_its_name_got_another_address(
-    autojump_clock: trio.abc.Clock, world: World
-) -> None:
+async def test_order_is_retried_soon_after_a_dns_change(autojump_clock: trio.abc.Clock, world: World) -> None:
     world.invalid, world.addresses = True, ["127.0.0.8"]
     await trio.sleep(10 * HOUR)
     attempts, world.invalid = len(world.orders), False
@@ -91,9 +89,7 @@ async def test_an_order_is_tried_again_soon_after_its_name_got_another_address(
     assert world.secret is not None
 
 
-async def test_a_name_whose_address_always_changes_does_not_flood_the_authority(
-    autojump_clock: trio.abc.Clock, world: World
-) -> None:
+async def test_constant_dns_changes_do_not_flood_the_ca(autojump_clock: trio.abc.Clock, world: World) -> None:
     world.invalid = True
     for minute in range(240):
         world.addresses = [f"127.0.0.{minute}"]
@@ -109,7 +105,7 @@ async def test_a_name_whose_address_always_changes_does_not_flood_the_authority(
     ],
     ids=["seconds", "date"],
 )
-async def test_an_authority_is_left_alone_for_as_long_as_it_asks(
+async def test_retry_after_header_is_honoured(
     autojump_clock: trio.abc.Clock, world: World, headers: dict[str, str]
 ) -> None:
     world.refusal = WebResponse(503, headers, b"<html>")
@@ -121,7 +117,7 @@ async def test_an_authority_is_left_alone_for_as_long_as_it_asks(
     assert world.secret is not None
 
 
-async def test_a_certificate_is_renewed_when_the_authority_says_so(
+async def test_certificate_is_renewed_in_the_window_that_the_ca_suggests(
     autojump_clock: trio.abc.Clock, world: World
 ) -> None:
     world.window_days = (60, 62)

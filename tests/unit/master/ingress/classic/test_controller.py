@@ -51,7 +51,7 @@ def test_nothing_is_done_while_ingress_is_off() -> None:
     assert plan(WEB, A, *NODES) == Plan()
 
 
-def test_switched_on_there_is_a_class_a_configuration_and_a_proxy_on_every_node() -> None:
+def test_enabling_ingress_creates_class_configuration_and_proxies() -> None:
     made = plan(settings(), WEB, A, *NODES)
     (own,) = created(made, IngressClass)
     assert own.spec.controller == "orchestr8.io/ingress"
@@ -72,12 +72,12 @@ def test_another_default_class_stays_the_default() -> None:
     assert own.metadata.annotations == {}
 
 
-def test_only_nodes_with_the_labels_serve_and_others_stop() -> None:
+def test_node_selector_restricts_the_proxies() -> None:
     made = plan(settings(nodeSelector={"edge": "yes"}), running("w2"), *NODES)
     assert [pod.spec.node_name for pod in created(made, Pod)] == ["w1"] and removed(made) == ["ingress-w2"]
 
 
-def test_a_node_that_is_gone_or_a_proxy_that_failed_is_cleared_away() -> None:
+def test_failed_proxy_and_proxy_of_a_removed_node_are_deleted() -> None:
     failed = running("w1")
     failed["status"]["phase"] = "Failed"
     assert removed(plan(settings(), failed, running("w3"), *NODES)) == ["ingress-w1", "ingress-w3"]
@@ -91,14 +91,14 @@ def test_proxies_with_an_old_template_are_replaced_one_after_the_other() -> None
     assert removed(made) == []
 
 
-def test_an_ingress_tells_the_addresses_of_the_nodes_whose_proxy_is_ready() -> None:
+def test_ingress_status_lists_nodes_with_a_ready_proxy() -> None:
     made = plan(settings(), WEB, A, running("w1"), running("w2", ready=False), *NODES)
     (status,) = [write.obj for write in made.writes if isinstance(write, UpdateStatus)]
     assert isinstance(status, Ingress) and status.status.load_balancer is not None
     assert [place.ip for place in status.status.load_balancer.ingress] == ["10.0.0.1"]
 
 
-def test_what_is_as_it_should_be_is_left_alone() -> None:
+def test_converged_state_causes_no_writes() -> None:
     first = plan(settings(), WEB, A, running("w1"), running("w2"), *NODES)
     there = [codec.to_builtins(write.obj) for write in first.writes]
     objects = [each for each in there if each["kind"] != "Ingress"]
@@ -106,7 +106,7 @@ def test_what_is_as_it_should_be_is_left_alone() -> None:
     assert plan(settings(), web, A, running("w1"), running("w2"), *NODES, *objects) == Plan()
 
 
-def test_a_change_of_the_rules_is_one_update_of_the_configuration_and_problems_are_told_with_it() -> None:
+def test_rule_change_updates_the_configuration_once_and_reports_problems() -> None:
     first = plan(settings(), WEB, A, running("w1"), running("w2"), *NODES)
     objects = [codec.to_builtins(write.obj) for write in first.writes if write.obj.kind != "Ingress"]
     changed = ingress("web", ("h.com", "Prefix", "/", "gone:80"))
@@ -116,7 +116,7 @@ def test_a_change_of_the_rules_is_one_update_of_the_configuration_and_problems_a
     assert [note.message for note in made.events] == ["service shop/gone does not exist"]
 
 
-def test_switched_off_again_everything_goes_but_the_ingresses() -> None:
+def test_disabling_ingress_deletes_proxies_and_configuration() -> None:
     first = plan(settings(), WEB, A, running("w1"), running("w2"), *NODES)
     there = [codec.to_builtins(write.obj) for write in first.writes]
     made = plan(*there, A, running("w1"), running("w2"), *NODES)
@@ -125,7 +125,7 @@ def test_switched_off_again_everything_goes_but_the_ingresses() -> None:
     assert msgspec.to_builtins(status.status) == {"loadBalancer": {}}
 
 
-def test_a_complaint_is_told_once_and_also_when_the_configuration_stays_the_same() -> None:
+def test_warning_is_reported_once_without_a_reload() -> None:
     there = [settings(), A, running("w1"), running("w2"), *NODES]
     snippet = {"nginx.ingress.kubernetes.io/server-snippet": "return 404;"}
     annotated = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=snippet)
@@ -137,7 +137,7 @@ def test_a_complaint_is_told_once_and_also_when_the_configuration_stays_the_same
     assert plan(*there, annotated, codec.to_builtins(after)).events == ()
 
 
-def test_a_node_without_haproxy_keeps_its_caddy_until_it_has_the_package_and_status_says_so() -> None:
+def test_node_without_haproxy_keeps_caddy_and_is_reported() -> None:
     old = [running(name, make=caddy_pod) for name in ("w1", "w2")]
     assert old[0]["metadata"]["annotations"] == {"orchestr8.io/ingress-template": "527b9e68ad0e"}, "as it always was"
     lacking = [node(name, f"10.0.0.{name[1]}", haproxy=False) for name in ("w1", "w2")]
@@ -156,7 +156,7 @@ def test_a_node_without_haproxy_keeps_its_caddy_until_it_has_the_package_and_sta
     assert removed(done) == ["orchestr8-ingress"]
 
 
-def test_caddy_does_not_serve_to_all_what_other_nodes_guard() -> None:
+def test_caddy_does_not_expose_routes_that_haproxy_nodes_protect() -> None:
     guard = {"nginx.ingress.kubernetes.io/whitelist-source-range": "10.0.0.0/8"}
     guarded = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=guard)
 
@@ -167,7 +167,7 @@ def test_caddy_does_not_serve_to_all_what_other_nodes_guard() -> None:
     assert is_dialled(lacking) and not is_dialled(lacking, *NODES)
 
 
-def test_endpoints_wake_it_only_where_the_proxy_dials_them() -> None:
+def test_endpoint_changes_matter_only_when_the_proxy_connects_to_pods() -> None:
     def wakes(*objects: dict[str, Any]) -> bool:
         change = Change(1, Key("EndpointSlice", "shop", "any-name"), None, None)
         return bool(list(controller.affected(change, view_of(*objects))))

@@ -11,7 +11,7 @@ from tests.support.scheduler.devices import claim, exactly, stored
 GPUS, DISKS = (f"{name}.deviceclass.resource.k8s.io/devices" for name in ("gpus", "disks"))
 
 
-def test_a_claim_counts_with_the_most_that_it_can_get_of_each_class() -> None:
+def test_claim_is_charged_its_maximum_for_each_device_class() -> None:
     world = World()
     ways = [{"deviceClassName": name, "count": count} for name, count in (("gpus", 4), ("gpus", 1), ("disks", 1))]
     world.put(stored(claim("a", exactly("x", "gpus", count=2), {"name": "y", "firstAvailable": ways})))

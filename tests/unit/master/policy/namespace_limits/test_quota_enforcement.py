@@ -48,13 +48,13 @@ QUOTA = Key("ResourceQuota", "default", "quota")
         ),
     ],
 )
-def test_what_a_quota_says_to_a_new_object(bounds: ResourceQuota, new: Any, message: str) -> None:
+def test_quota_accepts_or_rejects_a_new_object(bounds: ResourceQuota, new: Any, message: str) -> None:
     world = World()
     world.put(bounds)
     assert QuotaCharges(world.view).charge(None, new) == message
 
 
-def test_all_quotas_that_are_spent_are_named() -> None:
+def test_all_exceeded_quotas_are_named() -> None:
     world = World()
     for name in ("a", "b"):
         world.put(with_metadata(quota("pods", most="0"), name=name))
@@ -62,7 +62,7 @@ def test_all_quotas_that_are_spent_are_named() -> None:
     assert refusal.startswith("[exceeded quota: a,") and ", exceeded quota: b," in refusal
 
 
-def test_only_what_grows_is_charged() -> None:
+def test_only_increases_are_charged() -> None:
     world = World()
     world.put(quota("services", "services.nodeports", most="1"))
     plain = world.put(made("Service", spec={"ports": [{"port": 80}]}))
@@ -74,7 +74,7 @@ def test_only_what_grows_is_charged() -> None:
     assert "requested: services.nodeports=2" in QuotaCharges(world.view).charge(plain, two)
 
 
-def test_what_has_gone_makes_room_before_the_controller_has_looked() -> None:
+def test_deletion_frees_quota_before_the_controller_reconciles() -> None:
     world = World()
     world.put(quota("pods", most="1"))
     first = world.put(pod())
@@ -102,7 +102,7 @@ def _write(world: World, view: View, subject: Key, plan: Plan) -> None:
         max_size=30,
     )
 )
-def test_use_never_exceeds_a_quota_however_old_what_masters_know(turns: list[tuple[str, int, int]]) -> None:
+def test_usage_never_exceeds_the_quota_despite_stale_views(turns: list[tuple[str, int, int]]) -> None:
     world = World()
     world.put(quota("pods", "requests.cpu", most="3"))
     world.settle(resource_quotas.decide, QUOTA)

@@ -52,7 +52,7 @@ GOLD = "gold.storageclass.storage.k8s.io"
         (made("Deployment"), {"count/deployments.apps": "1"}),
     ],
 )
-def test_what_an_object_takes(obj: Any, expected: dict[str, str]) -> None:
+def test_usage_is_computed_for_each_kind_of_object(obj: Any, expected: dict[str, str]) -> None:
     assert formatted_usage(obj, *expected, "count/jobs.batch", "configmaps") == expected
 
 
@@ -80,14 +80,12 @@ def selector(operator: str, *values: str) -> dict[str, Any]:
         ({"scopes": ["BestEffort"], **selector("Exists")}, pod(priorityClassName="low"), pod()),
     ],
 )
-def test_a_quota_with_scopes_counts_only_the_pods_that_it_means(
-    spec: dict[str, Any], matching: Any, other: Any
-) -> None:
+def test_scoped_quota_counts_only_matching_pods(spec: dict[str, Any], matching: Any, other: Any) -> None:
     assert formatted_usage(matching, "pods", **spec) == {"pods": "1"}
     assert formatted_usage(other, "pods", **spec) == {}
 
 
-def test_a_pod_that_should_have_gone_does_not_keep_its_successor_from_coming() -> None:
+def test_pod_past_its_grace_period_is_not_counted() -> None:
     world = World()
     now = world.now.wall
     world.put(with_metadata(pod(), deletion_timestamp=now, deletion_grace_period_seconds=30))

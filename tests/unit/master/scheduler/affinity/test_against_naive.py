@@ -118,7 +118,7 @@ def made_of(nodes: list[tuple[bool, str]], pods: list[dict[str, Any]]) -> tuple[
 
 @settings(max_examples=150, deadline=None)
 @given(nodes_strategy, pods_strategy, st.data())
-def test_the_nodes_that_fit_are_those_of_the_definition(
+def test_feasible_nodes_match_the_naive_definition(
     some: list[tuple[bool, str]], asked: list[dict[str, Any]], data: st.DataObject
 ) -> None:
     """Check after each change too, because cached counts must follow pods that move, are removed or are relabelled."""
@@ -150,7 +150,7 @@ def test_the_nodes_that_fit_are_those_of_the_definition(
 
 @settings(max_examples=100, deadline=None)
 @given(nodes_strategy, pods_strategy)
-def test_every_pod_of_a_round_goes_where_it_may_and_in_the_end_none_is_left_that_could(
+def test_placements_are_valid_and_no_schedulable_pod_is_left(
     some: list[tuple[bool, str]], asked: list[dict[str, Any]]
 ) -> None:
     nodes, pods = made_of(some, asked)

@@ -90,18 +90,18 @@ V1, V2 = {"app": "web", "hash": "1"}, {"app": "web", "hash": "2"}
         ({"spread": [even(ZONE, node_affinity_policy="Ignore")], "selector": {HOST: "a"}}, [web("w", "a")], "c"),
     ],
 )
-def test_where_other_pods_let_it_go(asked: dict[str, Any], there: list[Pod], expected: str) -> None:
+def test_required_constraints_filter_the_nodes(asked: dict[str, Any], there: list[Pod], expected: str) -> None:
     assert fitting(asking("new", **asked), *there) == expected
 
 
 @pytest.mark.parametrize(("policy", "expected"), [(None, "c"), ("Ignore", "c"), ("Honor", "abc")])
-def test_nodes_with_taints_make_up_domains_unless_told_otherwise(policy: str | None, expected: str) -> None:
+def test_tainted_nodes_count_as_domains_unless_the_policy_is_honor(policy: str | None, expected: str) -> None:
     nodes = [host("a", "x"), host("b", "x"), host("c", "y", taints=[Taint(key="t", effect="NoSchedule")])]
     new = asking("new", spread=[even(ZONE, node_taints_policy=policy)])
     assert fitting(new, web("w", "a"), nodes=nodes) == expected
 
 
-def test_pods_that_are_leaving_count_for_affinity_and_not_for_spreading() -> None:
+def test_terminating_pods_count_for_affinity_but_not_for_spread() -> None:
     there = web("w", "a")
     there = msgspec.structs.replace(there, metadata=msgspec.structs.replace(there.metadata, deletion_timestamp=NOON))
     assert fitting(asking("new", apart=[to(ZONE)]), there) == "c"
@@ -112,7 +112,7 @@ def placed(made: SchedulerCache) -> dict[str, str]:
     return {binding.pod.name: binding.node_name for binding in schedule(waiting(made), made).placements}
 
 
-def test_pods_of_one_round_count_for_each_other() -> None:
+def test_placements_within_a_cycle_affect_each_other() -> None:
     three = [asking(f"p{i}", owner="rs", apart=[to(HOST)]) for i in range(4)]
     assert sorted(placed(cluster(HOSTS[:3], three)).values()) == ["a", "b", "c"]
     group = [asking(f"p{i}", owner="rs", near=[to(ZONE)]) for i in range(6)]
@@ -121,7 +121,7 @@ def test_pods_of_one_round_count_for_each_other() -> None:
     assert set(placed(cluster(HOSTS[:3], [loner, asking("p")])).values()) in ({"a", "c"}, {"b", "c"})
 
 
-def test_a_spread_over_zones_holds_through_a_round() -> None:
+def test_zone_spread_holds_within_a_cycle() -> None:
     placements = placed(cluster(HOSTS[:3], [asking(f"p{i}", owner="rs", spread=[even(ZONE)]) for i in range(8)]))
     assert sorted(placements.values()) == ["a", "a", "b", "b", "c", "c", "c", "c"]
 
@@ -142,7 +142,7 @@ def test_preferences_decide_between_nodes_that_fit(asked: dict[str, Any], there:
     assert placed(cluster(HOSTS[:3], [asking("new", **asked), *there])) == {"new": expected}
 
 
-def test_preferences_stop_nobody() -> None:
+def test_preferences_never_block_scheduling() -> None:
     pods = [asking(f"p{i}", dislikes=[(100, to(HOST))], spread=[even("none", must=False)]) for i in range(5)]
     assert len(placed(cluster(HOSTS[:3], pods))) == 5
 
@@ -173,7 +173,9 @@ def test_preferences_stop_nobody() -> None:
         ),
     ],
 )
-def test_every_refusal_says_why(asked: dict[str, Any], there: list[Pod], summary: str, detail: str) -> None:
+def test_every_rejection_has_a_reason_and_a_remedy(
+    asked: dict[str, Any], there: list[Pod], summary: str, detail: str
+) -> None:
     new, only = asking("new", **asked), host("a", "x")
     made = cluster([only], [new, *there])
     ((_, refusal),) = schedule(waiting(made), made).unschedulable
@@ -187,7 +189,7 @@ def test_every_refusal_says_why(asked: dict[str, Any], there: list[Pod], summary
     assert detail in format_table(explanation, NOON)
 
 
-def test_who_waits_for_others_is_tried_again_when_they_change() -> None:
+def test_pod_changes_trigger_a_retry_of_pods_with_affinity() -> None:
     near = asking("near", labels=OTHER, near=[to(HOST, namespace_selector=labelled(tier="1"))])
     made = cluster(HOSTS, [near])
     assert made.put_pod(web("w", "a")) == ClusterEvent.NONE  # no term has been evaluated yet
@@ -202,20 +204,20 @@ def test_who_waits_for_others_is_tried_again_when_they_change() -> None:
     assert placed(made) == {"near": "a"}
 
 
-def test_who_asks_for_nothing_among_those_who_ask_for_nothing_has_no_judge() -> None:
+def test_no_evaluator_is_built_without_constraints() -> None:
     made = cluster(HOSTS, [pod("p"), pod("q", on="a")])
     assert not made.affinity.has_constraints
     assert [made.affinity_evaluator(facts) for facts in waiting(made)] == [None]
 
 
-def test_pods_of_lower_priority_that_stand_in_the_way_leave() -> None:
+def test_lower_priority_pod_is_preempted_to_satisfy_anti_affinity() -> None:
     there = [web("w", "a", phase="Running"), web("d", "a", labels=OTHER, phase="Running")]
     made = cluster([host("a")], [asking("new", apart=[to(HOST)], priority=10), *there])
     (nomination,) = schedule(waiting(made), made).nominations
     assert [victim.name for victim in nomination.victims] == ["w"]
 
 
-def test_nobody_is_pushed_away_for_a_pod_that_needs_him() -> None:
+def test_pod_required_by_affinity_is_not_preempted() -> None:
     there = [web("w", "a", cpu="4", phase="Running")]
     made = cluster([host("a")], [asking("new", labels=OTHER, cpu="1", near=[to(HOST)], priority=10), *there])
     assert schedule(waiting(made), made).nominations == ()

@@ -9,7 +9,7 @@ from tests.support.scheduler.cluster import node
 from tests.support.scheduler.loop import get, nodes_of, scheduled, scheduler
 
 
-async def test_a_pod_follows_the_one_that_it_must_be_near(autojump_clock: trio.abc.Clock) -> None:
+async def test_pending_pod_is_scheduled_once_its_affinity_target_is(autojump_clock: trio.abc.Clock) -> None:
     nodes = [node(name, labels={HOST: name}) for name in ("a", "b", "c")]
     async with scheduler(*nodes, asking("web", near=[to(HOST, "db")], age=9)) as store:
         await trio.sleep(1)
@@ -20,7 +20,7 @@ async def test_a_pod_follows_the_one_that_it_must_be_near(autojump_clock: trio.a
         assert len(set(nodes_of(store).values())) == 1
 
 
-async def test_a_pod_comes_when_the_one_that_keeps_it_away_is_labelled_anew(autojump_clock: trio.abc.Clock) -> None:
+async def test_pending_pod_is_scheduled_when_the_conflicting_pod_is_relabelled(autojump_clock: trio.abc.Clock) -> None:
     async with scheduler(node("a", labels={HOST: "a"}), asking("old", on="a")) as store:
         store.put(asking("new", apart=[to(HOST)]))
         await trio.sleep(1)

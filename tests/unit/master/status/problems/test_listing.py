@@ -110,7 +110,7 @@ REFUSED = event("StatefulSet", "FailedCreate", f"Error creating: {QUOTA}")
         ),
     ],
 )
-def test_a_problem_is_told_with_whom_it_hurts_since_when_and_the_remedy(objects: list[Object], line: str) -> None:
+def test_problem_line_has_subject_cause_duration_and_remedy(objects: list[Object], line: str) -> None:
     (found,) = lines(*objects)
     assert found.startswith(line)
 
@@ -129,11 +129,11 @@ def test_a_problem_is_told_with_whom_it_hurts_since_when_and_the_remedy(objects:
         [made("PersistentVolumeClaim"), event("PersistentVolumeClaim", "WaitForFirstConsumer", "waiting")],
     ],
 )
-def test_what_has_passed_or_is_as_it_should_be_is_none(objects: list[Object]) -> None:
+def test_resolved_or_healthy_state_reports_no_problem(objects: list[Object]) -> None:
     assert lines(*objects) == []
 
 
-def test_ingresses_that_do_not_fit_into_the_proxies_configuration_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oversized_proxy_configuration_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     switched_on = made("ClusterSettings", "cluster", spec={"ingress": {"enabled": True}})
     assert lines(switched_on) == []
     monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", 100)
@@ -144,7 +144,7 @@ def test_ingresses_that_do_not_fit_into_the_proxies_configuration_are_told(monke
 @pytest.mark.parametrize(
     ("age_days", "told"), [(70, []), (80, ["expires on 2026-12-04"]), (91, ["expired on 2026-11-23"])]
 )
-def test_the_certificate_of_an_ingress_is_told_before_it_ends(age_days: int, told: list[str]) -> None:
+def test_ingress_certificate_is_reported_before_it_expires(age_days: int, told: list[str]) -> None:
     key, issued = ca.new_key(), NOW - dt.timedelta(days=age_days)
     chain = certificates.issue(ca.create(issued), key.public_key(), certificates.master("web", ["a.lab"]), issued)
     data = {"tls.crt": base64.b64encode(chain).decode(), "tls.key": base64.b64encode(ca.key_to_pem(key)).decode()}
@@ -160,13 +160,13 @@ def test_the_certificate_of_an_ingress_is_told_before_it_ends(age_days: int, tol
     )
 
 
-def test_a_silent_node_hurts_the_pods_that_run_on_it() -> None:
+def test_silent_node_problem_counts_its_pods() -> None:
     pods = [made("Pod", name, spec={"nodeName": on}) for name, on in (("a", "w1"), ("b", "w1"), ("c", "w2"))]
     problem = state_problems(holding(node(condition("Ready", "Unknown")), *pods), NOW)[0]
     assert (problem.reason, problem.pods, problem.severity) == ("NodeNotReady", 2, FAILURE)
 
 
-def test_what_a_node_reports_and_what_doctor_measures_there_is_one_problem_in_the_same_words() -> None:
+def test_node_report_and_doctor_finding_merge_into_one_problem() -> None:
     measured = no_forwarding("w1")
     message = f"ufw: an older node's words\n{as_message(measured.cause, measured.remedy)}"
     reported = node(condition("Ready", "True"), condition("HostFitsPods", "False", message=message))
@@ -176,7 +176,7 @@ def test_what_a_node_reports_and_what_doctor_measures_there_is_one_problem_in_th
     assert merged([measured], [older, same]) == [measured, older]
 
 
-def test_metrics_count_all_and_name_a_bounded_number_in_a_form_that_prometheus_reads() -> None:
+def test_metrics_count_all_problems_and_label_a_limited_number() -> None:
     many = [Problem(reason="Odd", cause="c", hurts=f'pod "\\\n{n}', remedy="r") for n in range(PROBLEMS_SHOWN + 5)]
     write_problems(series := Exposition(""), [no_forwarding("w1"), *many])
     named, counts = text_string_to_metric_families(series.text().decode())

@@ -89,7 +89,7 @@ def troubled_status(now, first_seen):
     return json.loads(json.dumps(cluster_status(raft, MEMBERS, ALL_THERE, view, None, now, measured, first_seen)))
 
 
-def test_each_trouble_is_listed_with_all_its_parts_and_the_same_everywhere():
+def test_each_problem_is_complete_and_identical_in_every_output():
     first_seen = {each["id"]: NOW for each in troubled_status(NOW, {})["problems"]}
     now = NOW + dt.timedelta(minutes=5)
     status = troubled_status(now, first_seen)
@@ -108,7 +108,7 @@ def test_each_trouble_is_listed_with_all_its_parts_and_the_same_everywhere():
     ]
 
 
-def test_a_missing_master_or_quorum_is_dated_by_its_silence_even_if_nobody_has_asked():
+def test_missing_master_or_quorum_is_dated_from_the_last_contact():
     for raft, progress in (
         (LEADER, ALL_THERE | {"m3": FollowerProgress(0, False, 600.0)}),
         (dataclasses.replace(LEADER, connected=(), last_contact_seconds=600.0), None),
@@ -117,7 +117,7 @@ def test_a_missing_master_or_quorum_is_dated_by_its_silence_even_if_nobody_has_a
         assert ", for 10 m. Next" in line
 
 
-async def test_a_nodes_clock_is_judged_by_the_time_of_its_usage(autojump_clock):
+async def test_node_clock_skew_is_detected_from_usage_timestamps(autojump_clock):
     clock = Clock(NOW.timestamp())
 
     async def no_other_master(_method):
@@ -131,7 +131,7 @@ async def test_a_nodes_clock_is_judged_by_the_time_of_its_usage(autojump_clock):
     assert [await wrong(seconds) for seconds in (-600, -90, 0, 30)] == [[("w2",)], [], [], [("w2",)]]
 
 
-async def test_all_masters_list_what_one_knows_and_many_readers_share_one_computation(autojump_clock):
+async def test_all_masters_list_the_same_problems_and_readers_share_one_result(autojump_clock):
     async def nearly_full():
         return DiskSpace(100 << 30, 1 << 30)
 

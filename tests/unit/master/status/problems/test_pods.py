@@ -131,14 +131,14 @@ JUST_RUNNING = ContainerState(running=ContainerStateRunning(started_at=NOON))
         ),
     ],
 )
-def test_each_reason_has_its_words_and_a_next_step(ill: Pod, cause: str, remedy: str) -> None:
+def test_each_reason_has_a_cause_and_a_remedy(ill: Pod, cause: str, remedy: str) -> None:
     problem = problem_of(ill, [noted("Unhealthy", "Readiness probe failed: 503", "web")], NOON)
     assert problem is not None
     assert cause in problem.cause and remedy in problem.remedy
     assert problem.hurts == "pod default/web"
 
 
-def test_what_runs_has_ended_well_or_is_just_starting_is_no_problem() -> None:
+def test_running_succeeded_and_starting_pods_are_not_problems() -> None:
     ready = (PodCondition(type="Ready", status="True"),)
     well = ContainerStatus(name="web", state=RUNNING, ready=True, restart_count=3, last_state=ended(1))
     assert problem_of(placed(well, phase="Running", conditions=ready), (), NOON) is None
@@ -151,7 +151,7 @@ def test_what_runs_has_ended_well_or_is_just_starting_is_no_problem() -> None:
     assert problem_of(placed(waiting("ContainerCreating", "Pulling image: 40 of 90 MB")), (), NOON) is None
 
 
-def test_why_tells_what_a_placed_pod_does_and_never_that_it_would_fit() -> None:
+def test_why_explains_the_state_of_a_bound_pod_instead_of_its_fit() -> None:
     ill = placed(waiting("ImagePullBackOff", "manifest unknown"))
     explanation = cluster.explain_pod(ill, problem_of(ill, (), NOON), "2 of 2 nodes would fit now", NOON)
     assert explanation.startswith("Pod web is not running on node w1, for 5 m: container web: failed to pull the image")
@@ -160,7 +160,7 @@ def test_why_tells_what_a_placed_pod_does_and_never_that_it_would_fit() -> None:
     assert cluster.explain_pod(pulling, None, "", NOON) == "Pod web is starting on node w1: Pulling image: 40 of 90 MB"
 
 
-def test_status_tells_a_workload_once_and_not_what_passes_soon() -> None:
+def test_problems_are_grouped_by_workload_and_transient_ones_are_hidden() -> None:
     store = FakeStore()
     above = OwnerReference(kind="Deployment", name="web", uid="d", controller=True)
     store.put(ReplicaSet(metadata=ObjectMeta(name="web-1", namespace="default", uid="r", owner_references=(above,))))

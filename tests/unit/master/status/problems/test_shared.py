@@ -27,7 +27,7 @@ from tests.support.problems.shared import grant, problem, waiting_pod
         ("image shop/team/web:1", ("image", "", "shop/team/web:1")),
     ],
 )
-def test_the_subject_is_what_is_hurt(hurts, subject):
+def test_subject_is_parsed_from_the_affected_object(hurts, subject):
     assert problem(hurts).subject == ProblemSubject(*subject)
 
 
@@ -55,7 +55,7 @@ def test_hosts_that_run_different_versions_are_named():
     assert found.cause.startswith("hosts run different versions: 0.1.0 on w1; 0.2.0 on m1")
 
 
-def test_a_loaded_image_that_nothing_names_is_told_after_a_month():
+def test_unused_loaded_image_is_reported_after_a_month():
     blobs = [{"digest": f"sha256:{'a' * 64}", "sizeBytes": 7_000_000}]
     image = made("LoadedImage", spec={"names": ["docker.io/library/web:1"], "blobs": blobs})
     later = NOW + dt.timedelta(days=31)
@@ -66,7 +66,7 @@ def test_a_loaded_image_that_nothing_names_is_told_after_a_month():
         assert remedies == ["orchestr8 image remove docker.io/library/web:1"] * is_told
 
 
-async def test_each_user_gets_the_problems_of_what_he_may_read():
+async def test_users_see_only_problems_of_objects_that_they_may_read():
     listed = [
         problem("node w1"),
         problem("deployment default/web", pods=2),

@@ -38,7 +38,7 @@ SCRATCH = pod(volumes=(Volume(name="v", empty_dir=EmptyDirVolumeSource(size_limi
         ),
     ],
 )
-def test_whoever_uses_more_than_its_limit_is_named(
+def test_message_names_the_exceeded_storage_limit(
     wanted: Pod, containers: dict[str, int], volumes: dict[str, int], why: str
 ) -> None:
     used = {name: amount * MIB for name, amount in containers.items()}
@@ -47,12 +47,12 @@ def test_whoever_uses_more_than_its_limit_is_named(
     assert message.endswith(why) and bool(message) == bool(why)
 
 
-def test_a_pod_without_limits_is_not_even_looked_at() -> None:
+def test_pod_without_disk_limits_is_not_checked() -> None:
     in_memory = Volume(name="v", empty_dir=EmptyDirVolumeSource(size_limit="5Mi", medium="Memory"))
     assert not is_limited(pod(volumes=(in_memory,)))
 
 
-async def test_a_pod_that_breaks_its_limit_is_evicted_and_its_neighbour_is_not(autojump_clock: MockClock) -> None:
+async def test_only_the_pod_over_its_limit_is_evicted(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("greedy", containers=(limited("main", 10),)))
         w.cluster.put(pod("modest", containers=(limited("main", 10),)))

@@ -35,7 +35,7 @@ def reason(w: World, uid: str) -> tuple[str | None, str | None]:
     return status.phase, status.reason
 
 
-async def test_the_pod_that_uses_most_beyond_its_request_is_ended_and_no_other(autojump_clock: MockClock) -> None:
+async def test_only_the_pod_furthest_over_its_request_is_evicted(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("modest", containers=(container(resources=asking("100Mi")),)))
         w.cluster.put(pod("greedy", containers=(container(),)))
@@ -63,7 +63,7 @@ async def test_the_pod_that_uses_most_beyond_its_request_is_ended_and_no_other(a
         await w.cluster.until(lambda: w.cluster.condition("MemoryPressure") == "False")
 
 
-async def test_pods_do_not_get_what_is_kept_for_the_system(autojump_clock: MockClock) -> None:
+async def test_pod_is_evicted_when_pods_use_reserved_memory(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(settings(system_reserved={"memory": "3Gi"}))
         w.cluster.put(pod("greedy"))
@@ -80,7 +80,7 @@ async def test_pods_do_not_get_what_is_kept_for_the_system(autojump_clock: MockC
         assert w.cluster.phase("uid-small") == "Running"
 
 
-async def test_an_evicted_pod_stays_ended_over_a_restart_without_masters(autojump_clock: MockClock) -> None:
+async def test_evicted_pod_stays_failed_after_restart_without_masters(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("greedy"))
         await running(w, "greedy")
@@ -97,7 +97,7 @@ async def test_an_evicted_pod_stays_ended_over_a_restart_without_masters(autojum
         await w.cluster.until(lambda: w.cluster.phase("uid-greedy") == "Failed")
 
 
-async def test_an_evicted_pod_is_gone_when_it_is_deleted(autojump_clock: MockClock) -> None:
+async def test_evicted_pod_can_be_deleted(autojump_clock: MockClock) -> None:
     async with world() as w:
         greedy = pod("greedy")
         w.cluster.put(greedy)
@@ -108,7 +108,7 @@ async def test_an_evicted_pod_is_gone_when_it_is_deleted(autojump_clock: MockClo
         await w.cluster.until(lambda: "uid-greedy" in w.cluster.finished)
 
 
-async def test_one_pod_after_the_other_until_there_is_enough(autojump_clock: MockClock) -> None:
+async def test_pods_are_evicted_one_by_one_until_pressure_ends(autojump_clock: MockClock) -> None:
     async with world() as w:
         for index in range(4):
             w.cluster.put(pod(f"p{index}", priority=index))
@@ -120,7 +120,7 @@ async def test_one_pod_after_the_other_until_there_is_enough(autojump_clock: Moc
         assert [w.cluster.phase(f"uid-p{index}") for index in range(4)] == ["Failed", "Failed", "Running", "Running"]
 
 
-async def test_a_soft_threshold_leaves_the_pod_its_grace(autojump_clock: MockClock) -> None:
+async def test_soft_eviction_honours_the_pods_grace_period(autojump_clock: MockClock) -> None:
     soft = {"memory.available": "4Gi"}
     grace = {"memory.available": "20s"}
     async with world() as w:
@@ -136,7 +136,7 @@ async def test_a_soft_threshold_leaves_the_pod_its_grace(autojump_clock: MockClo
         assert 30 <= trio.current_time() - began < 40, "20 s of the threshold, then 10 s of the pod"
 
 
-async def test_under_memory_pressure_only_best_effort_pods_are_turned_away(autojump_clock: MockClock) -> None:
+async def test_memory_pressure_rejects_only_best_effort_pods(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.host.memory_used_bytes = 8 * GIB
         await w.cluster.until(lambda: w.cluster.condition("MemoryPressure") == "True")
@@ -153,7 +153,7 @@ async def test_under_memory_pressure_only_best_effort_pods_are_turned_away(autoj
         assert await w.containers("uid-effortless") == []
 
 
-async def test_a_restart_under_pressure_turns_no_running_pod_away(autojump_clock: MockClock) -> None:
+async def test_restart_under_pressure_rejects_no_running_pod(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("web"))
         await running(w, "web")
@@ -167,7 +167,7 @@ async def test_a_restart_under_pressure_turns_no_running_pod_away(autojump_clock
         assert w.cluster.phase("uid-web") == "Running" and len(await w.running("uid-web")) == 1
 
 
-async def test_a_full_disk_ends_the_pod_that_wrote_most(autojump_clock: MockClock) -> None:
+async def test_disk_pressure_evicts_the_pod_that_wrote_most(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("reader"))
         w.cluster.put(pod("writer"))
@@ -183,7 +183,7 @@ async def test_a_full_disk_ends_the_pod_that_wrote_most(autojump_clock: MockCloc
         assert w.cluster.phase("uid-reader") == "Running"
 
 
-async def test_a_disk_that_has_room_again_takes_pods_within_a_minute(autojump_clock: MockClock) -> None:
+async def test_node_admits_pods_soon_after_disk_space_is_freed(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.host.storage_available_bytes = 0
         await w.cluster.until(lambda: w.cluster.condition("DiskPressure") == "True")
@@ -195,7 +195,7 @@ async def test_a_disk_that_has_room_again_takes_pods_within_a_minute(autojump_cl
         await running(w, "new")
 
 
-async def test_what_is_allocatable_follows_the_settings(autojump_clock: MockClock) -> None:
+async def test_allocatable_follows_the_settings(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: bool(w.cluster.node_status.allocatable))
         w.cluster.put(settings(system_reserved={"cpu": "2"}))
@@ -203,7 +203,9 @@ async def test_what_is_allocatable_follows_the_settings(autojump_clock: MockCloc
         assert w.cluster.node_status.capacity["cpu"] == "4"
 
 
-async def test_unused_images_go_before_pods_do(autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unused_images_are_removed_before_pods_are_evicted(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     freed: list[int] = []
     async with world(agent=False) as w:
 
@@ -222,7 +224,7 @@ async def test_unused_images_go_before_pods_do(autojump_clock: MockClock, monkey
         assert w.cluster.phase("uid-writer") == "Running" and sum(freed) == 15 * GIB - 3 * GIB
 
 
-async def test_a_silent_runtime_holds_evictions_up_and_ends_nothing_else(autojump_clock: MockClock) -> None:
+async def test_eviction_waits_for_an_unavailable_runtime(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("greedy"))
         await running(w, "greedy")

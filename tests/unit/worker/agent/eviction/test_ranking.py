@@ -82,12 +82,12 @@ def names(condition: str, *candidates: Candidate) -> list[str]:
         ),
     ],
 )
-def test_pods_are_ended_in_kubernetes_order(condition: str, candidates: list[Candidate], order: list[str]) -> None:
+def test_eviction_order_matches_kubernetes(condition: str, candidates: list[Candidate], order: list[str]) -> None:
     assert names(condition, *candidates) == order
     assert names(condition, *reversed(candidates)) == order
 
 
-def test_the_message_says_what_is_short_and_who_uses_more_than_it_asked_for() -> None:
+def test_message_names_the_resource_and_containers_over_their_request() -> None:
     threshold = Threshold(signal="memory.available", amount="100Mi", hard=True)
     short = Shortage(threshold=threshold, level=SignalLevel(8192 * MIB, 50 * MIB), missing=50 * MIB)
     assert message(short, candidate("p", 30 * MIB, memory="10Mi")) == (
@@ -101,7 +101,7 @@ def test_the_message_says_what_is_short_and_who_uses_more_than_it_asked_for() ->
     ("signal", "text"),
     [("nodefs.inodesFree", "inodes. Threshold quantity: 50, available: 7."), ("pid.available", "pids. Threshold")],
 )
-def test_counts_are_no_bytes(signal: str, text: str) -> None:
+def test_inode_and_pid_counts_are_not_formatted_as_bytes(signal: str, text: str) -> None:
     short = Shortage(threshold=Threshold(signal=signal, amount="50", hard=True), level=SignalLevel(1000, 7), missing=43)
     assert f"low on resource: {text}" in message(short, candidate("p", 3))
 
@@ -123,7 +123,7 @@ TOLERATES = [{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists",
         ({PIDS, MEMORY}, pod("burstable", requests={"memory": "1Mi"}), False),
     ],
 )
-def test_who_is_let_in_under_pressure(conditions: set[str], candidate: Pod, admitted: bool) -> None:
+def test_pod_admission_under_pressure(conditions: set[str], candidate: Pod, admitted: bool) -> None:
     refusal = refusal_reason(candidate, frozenset(conditions))
     assert (refusal == "") == admitted
     if not admitted:

@@ -76,25 +76,27 @@ def signals(state: Pressure) -> list[str]:
         (measured(memory=0, pids=0), {MEMORY, PIDS}, ["memory.available", "pid.available"]),
     ],
 )
-def test_the_defaults_are_kubernetes(measurement: HostMeasurement, conditions: set[str], short: list[str]) -> None:
+def test_default_thresholds_match_kubernetes(
+    measurement: HostMeasurement, conditions: set[str], short: list[str]
+) -> None:
     state = after((0, measurement))
     assert state.conditions == conditions
     assert signals(state) == short
 
 
-def test_a_large_disk_need_not_be_empty_to_a_tenth_by_default() -> None:
+def test_large_disk_needs_less_than_ten_percent_free_by_default() -> None:
     large = disk(20 * GIB, total_bytes=4096 * GIB)
     assert after((0, measured(node=large, images=large))).conditions == set()
     asked = NodeSettings(eviction_hard={"nodefs.available": "10%"})
     assert after((0, measured(node=large, images=large)), settings=asked).conditions == {DISK}
 
 
-def test_a_file_system_that_counts_no_inodes_is_never_short_of_them() -> None:
+def test_file_system_without_inodes_has_no_inode_pressure() -> None:
     without = FileSystem(total_bytes=GIB, available_bytes=GIB, inodes=0, inodes_free=0)
     assert after((0, measured(node=without, images=without))).conditions == set()
 
 
-def test_a_signal_can_be_switched_off_and_another_amount_given() -> None:
+def test_threshold_can_be_disabled_or_overridden() -> None:
     off = NodeSettings(eviction_hard={"memory.available": "0"})
     assert after((0, measured(memory=0)), settings=off).conditions == set()
     more = NodeSettings(eviction_hard={"memory.available": "50%"})
@@ -106,7 +108,7 @@ def test_a_signal_can_be_switched_off_and_another_amount_given() -> None:
 SOFT = NodeSettings(eviction_soft={"memory.available": "1Gi"}, eviction_soft_grace_period={"memory.available": "1m30s"})
 
 
-def test_a_soft_threshold_raises_the_condition_at_once_and_is_acted_on_after_its_grace() -> None:
+def test_soft_threshold_sets_condition_at_once_and_evicts_after_grace() -> None:
     low = measured(memory=GIB - 1)
     assert after((0, low), settings=SOFT).conditions == {MEMORY}
     assert signals(after((0, low), (89, low), settings=SOFT)) == []
@@ -122,7 +124,7 @@ def test_a_condition_stays_for_the_transition_period() -> None:
     assert after((0, low), (200, low), (400, fine)).conditions == {MEMORY}
 
 
-def test_more_than_the_threshold_is_reclaimed_where_a_minimum_is_asked() -> None:
+def test_minimum_reclaim_frees_more_than_the_threshold() -> None:
     settings = NodeSettings(eviction_minimum_reclaim={"memory.available": "500Mi"})
     low, little, enough = measured(memory=50 * MIB), measured(memory=500 * MIB), measured(memory=600 * MIB)
     (short,) = after((0, low), settings=settings).shortages
@@ -141,7 +143,7 @@ def test_more_than_the_threshold_is_reclaimed_where_a_minimum_is_asked() -> None
         (7 * GIB + 1, NodeSettings(eviction_hard={"memory.available": "10%"}), [ALLOCATABLE]),
     ],
 )
-def test_pods_may_use_what_is_allocatable_and_no_more(pods: int, settings: NodeSettings, short: list[str]) -> None:
+def test_usage_above_allocatable_causes_memory_pressure(pods: int, settings: NodeSettings, short: list[str]) -> None:
     """The limit applies even though the host has 4 GiB left."""
     level = allocatable_level(settings, 8 * GIB, 7 * GIB, pods)
     state = advance(

@@ -26,7 +26,7 @@ def files(tmp_path: Path) -> Iterator[HostFiles]:
     memory.rmdir()
 
 
-def test_what_is_saved_is_read_back_and_only_root_may_read_it(files: HostFiles, tmp_path: Path) -> None:
+def test_saved_file_round_trips_and_has_mode_0600(files: HostFiles, tmp_path: Path) -> None:
     assert files.load("assignments") is None
     files.save("assignments", b"one")
     files.save("assignments", b"two")
@@ -34,7 +34,7 @@ def test_what_is_saved_is_read_back_and_only_root_may_read_it(files: HostFiles, 
     assert (tmp_path / "state" / "assignments").stat().st_mode & 0o777 == 0o600
 
 
-def test_the_disk_does_not_tell_secrets_without_the_key(files: HostFiles, tmp_path: Path) -> None:
+def test_encrypted_file_is_unreadable_without_the_key(files: HostFiles, tmp_path: Path) -> None:
     saved = tmp_path / "state" / "assignments"
     for generation in (1, 2):
         files.save_encrypted("assignments", b"hunter2", generation)
@@ -46,7 +46,7 @@ def test_the_disk_does_not_tell_secrets_without_the_key(files: HostFiles, tmp_pa
         without.load("assignments")
 
 
-def test_files_of_a_volume_change_all_at_once_and_old_ones_go(files: HostFiles) -> None:
+def test_volume_files_update_atomically_and_old_ones_are_removed(files: HostFiles) -> None:
     first = {"a": VolumeFile(b"1", 0o644), "sub/b": VolumeFile(b"2", 0o400)}
     folder = Path(files.write_files("uid", "conf", first, False))
     assert (folder / "a").read_bytes() == b"1" and (folder / "sub/b").stat().st_mode & 0o777 == 0o400
@@ -64,7 +64,7 @@ def test_secrets_live_in_memory(files: HostFiles) -> None:
     assert folder.startswith("/dev/shm/")
 
 
-def test_everything_of_a_pod_is_removed(files: HostFiles) -> None:
+def test_remove_pod_deletes_all_its_files(files: HostFiles) -> None:
     files.empty_dir("uid", "scratch", False, 0)
     files.write_files("uid", "key", {"token": VolumeFile(b"x", 0o400)}, True)
     files.write_pod_file("uid", "hosts", b"127.0.0.1 localhost\n")
@@ -74,7 +74,7 @@ def test_everything_of_a_pod_is_removed(files: HostFiles) -> None:
     assert files.pods_with_files() == frozenset()
 
 
-def test_an_empty_folder_keeps_what_is_in_it(files: HostFiles) -> None:
+def test_empty_dir_keeps_its_contents(files: HostFiles) -> None:
     folder = Path(files.empty_dir("uid", "scratch", False, 0))
     (folder / "kept").write_text("x")
     assert files.empty_dir("uid", "scratch", False, 0) == str(folder) and (folder / "kept").exists()

@@ -38,7 +38,7 @@ def frames(sent: bytes) -> list[tuple[int, int, int, bytes]]:
 
 
 @pytest.mark.parametrize("service", ["", "my.Service", "s" * 300])
-def test_the_request_is_one_call_with_its_service(service: str) -> None:
+def test_request_is_one_call_that_names_the_service(service: str) -> None:
     sent = grpc_health.request("10.0.0.1:50051", service)
     preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
     assert sent.startswith(preface)
@@ -60,7 +60,7 @@ def test_the_request_is_one_call_with_its_service(service: str) -> None:
     ],
 )
 @pytest.mark.parametrize("size", [1, 7, 1000])
-def test_the_message_of_the_answer_decides_however_it_is_cut(answer: bytes, problem: str, size: int) -> None:
+def test_response_is_parsed_with_any_chunk_size(answer: bytes, problem: str, size: int) -> None:
     reader, replies = grpc_health.HealthResponse(), b""
     pieces = [answer[start : start + size] for start in range(0, len(answer), size)]
     for piece in pieces:
@@ -73,13 +73,13 @@ def test_the_message_of_the_answer_decides_however_it_is_cut(answer: bytes, prob
 
 
 @pytest.mark.parametrize("answer", [GOAWAY, b"HTTP/1.1 400 Bad Request\r\n", b""])
-def test_what_is_no_grpc_is_a_bad_answer(answer: bytes) -> None:
+def test_non_grpc_response_is_rejected(answer: bytes) -> None:
     with pytest.raises(grpc_health.BadGrpcResponse):
         grpc_health.HealthResponse().feed(answer)
 
 
 @pytest.mark.parametrize(("status", "problem"), [(1, ""), (2, "NOT_SERVING")])
-async def test_a_server_is_asked_and_its_settings_are_acknowledged(status: int, problem: str) -> None:
+async def test_check_queries_the_server_and_acknowledges_its_settings(status: int, problem: str) -> None:
     client, server = trio.testing.memory_stream_pair()
     heard = bytearray()
 
@@ -96,7 +96,7 @@ async def test_a_server_is_asked_and_its_settings_are_acknowledged(status: int, 
     assert heard.startswith(b"PRI") and heard.endswith(SETTINGS_ACK)
 
 
-def test_an_answer_without_end_is_not_kept() -> None:
+def test_oversized_response_is_rejected() -> None:
     answer = grpc_health.HealthResponse()
     head, rest = b"\x00\xff\xff\xff\xff", bytes(16_000)
     with pytest.raises(grpc_health.BadGrpcResponse):

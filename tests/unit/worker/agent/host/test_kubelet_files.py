@@ -33,7 +33,7 @@ VERSION_1 = {
 
 
 @pytest.mark.parametrize("files", [VERSION_1, VERSION_2])
-def test_both_versions_of_control_groups_say_the_same(files: dict[str, str], tmp_path: Path) -> None:
+def test_cgroup_v1_and_v2_give_the_same_counters(files: dict[str, str], tmp_path: Path) -> None:
     for name, text in {**files, "sys/dev/block/8:0/uevent": "MAJOR=8\nDEVNAME=sda\n"}.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
@@ -54,7 +54,7 @@ def test_both_versions_of_control_groups_say_the_same(files: dict[str, str], tmp
     assert group_counts(8, tmp_path) == GroupCounts()
 
 
-def test_only_files_and_folders_below_the_folder_are_opened(tmp_path: Path) -> None:
+def test_only_files_and_directories_under_the_root_are_opened(tmp_path: Path) -> None:
     logs, secret = tmp_path / "log", tmp_path / "log-secret"
     (logs / "web").mkdir(parents=True)
     (logs / "web" / "a.log").write_text("line")

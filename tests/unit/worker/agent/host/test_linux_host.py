@@ -47,13 +47,13 @@ def dig(folder: str) -> None:
     os.close(here)
 
 
-async def test_no_depth_of_folders_keeps_a_pod_on_the_disk(host: LinuxHost) -> None:
+async def test_pod_with_deeply_nested_directories_is_removed(host: LinuxHost) -> None:
     dig(await host.empty_dir("uid", "scratch", False, 0))
     await host.remove_pod("uid")
     assert await host.pods_with_files() == frozenset()
 
 
-async def test_no_depth_of_folders_keeps_a_volume_on_the_disk(host: LinuxHost) -> None:
+async def test_volume_with_deeply_nested_directories_is_removed(host: LinuxHost) -> None:
     dig(await host.volumes.ensure_directory("data", make=True))
     with pytest.raises(VolumeFailed):
         await host.volumes.apply_fs_group(
@@ -66,14 +66,14 @@ async def test_no_depth_of_folders_keeps_a_volume_on_the_disk(host: LinuxHost) -
 @pytest.mark.parametrize(
     "path", ["a\0b", "d/" * DEEPER_THAN_PYTHON_CALLS + "file", "n" * 300], ids=["nul", "deep", "long"]
 )
-async def test_a_path_that_no_file_can_have_fails_the_volume(host: LinuxHost, path: str) -> None:
+async def test_invalid_file_path_fails_the_volume(host: LinuxHost, path: str) -> None:
     with pytest.raises(VolumeFailed):
         await host.write_files("uid", "conf", {path: VolumeFile(b"", 0o644)}, False)
     with pytest.raises(VolumeFailed):
         await host.volumes.mount_sub_path("uid", "part", await host.empty_dir("uid", "scratch", False, 0), path + "\0")
 
 
-async def test_what_a_pod_writes_into_its_hosts_file_is_not_read(host: LinuxHost) -> None:
+async def test_hosts_file_is_replaced_without_being_read(host: LinuxHost) -> None:
     hosts = Path(await host.write_pod_file("uid", "hosts", b"127.0.0.1 localhost\n"))
     os.truncate(hosts, 1 << 42)
     await host.write_pod_file("uid", "hosts", b"127.0.0.1 localhost\n")
@@ -99,20 +99,20 @@ async def ask(host: LinuxHost, answer: bytes, **fields: object) -> tuple[tuple[i
     return response, heard
 
 
-async def test_a_probe_of_a_server_that_changes_the_protocol_ends(host: LinuxHost) -> None:
+async def test_probe_finishes_on_101_switching_protocols(host: LinuxHost) -> None:
     answer = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: chat\r\nConnection: Upgrade\r\n\r\n"
     (status, _), _ = await ask(host, answer, headers=(("Upgrade", "chat"),))
     assert status == 101
 
 
-async def test_a_probe_may_ask_for_words_of_any_language(host: LinuxHost) -> None:
+async def test_probe_supports_non_ascii_paths_and_headers(host: LinuxHost) -> None:
     response, heard = await ask(host, SERVED, path="/größe x?a=%20b", headers=(("X-Wort", "schön"),))
     assert response == (200, "ok")
     assert heard.startswith(b"GET /gr%C3%B6%C3%9Fe%20x?a=%20b HTTP/1.1\r\n") and "schön".encode() in heard
 
 
 @pytest.mark.parametrize("name", ["a..b", "n" * 70, "a\0b", "\u2028"])
-async def test_a_probe_of_what_is_no_host_name_fails(host: LinuxHost, name: str) -> None:
+async def test_probe_of_an_invalid_host_name_fails(host: LinuxHost, name: str) -> None:
     with pytest.raises(ProbeFailed):
         await host.http_get(HttpRequest(scheme="http", host=name, port=80, path="/"))
     with pytest.raises(ProbeFailed):
@@ -131,11 +131,11 @@ async def test_a_probe_of_what_is_no_host_name_fails(host: LinuxHost, name: str)
         ("PermitRootLogin no\nPortability 5\n", set()),
     ],
 )
-def test_where_ssh_listens(text: str, expected: set[int]) -> None:
+def test_ssh_ports_are_parsed_from_sshd_config(text: str, expected: set[int]) -> None:
     assert linux.ssh_ports_in([text]) == expected
 
 
-def test_files_beside_the_main_one_count(tmp_path: Path) -> None:
+def test_ssh_ports_include_drop_in_files(tmp_path: Path) -> None:
     assert linux.configured_ssh_ports(tmp_path) == frozenset()
     (tmp_path / "sshd_config.d").mkdir()
     (tmp_path / "sshd_config").write_text("Port 22\n")

@@ -34,7 +34,7 @@ def version_2(root: Path) -> None:
 
 
 @pytest.mark.parametrize("groups", [version_1, version_2])
-def test_a_host_inside_a_limit_measures_against_it(
+def test_measurements_respect_the_hosts_cgroup_limits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, groups: object
 ) -> None:
     assert callable(groups)
@@ -51,7 +51,7 @@ def test_a_host_inside_a_limit_measures_against_it(
     assert measure.memory_total() == 64 * MIB
 
 
-def test_a_host_whose_groups_tell_nothing_is_measured_by_the_kernel_alone(
+def test_measurements_fall_back_to_the_kernel_without_cgroup_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cgroups, "ROOT", tmp_path)

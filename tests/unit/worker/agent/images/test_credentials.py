@@ -45,17 +45,17 @@ def given(login: PullCredentials) -> dict[str, str]:
         ("other.lab", "registry.lab/web", False),
     ],
 )
-def test_a_key_of_a_pull_secret_fits_the_images_that_it_names(key: str, name: str, fits: bool) -> None:
+def test_pull_secret_key_matches_the_images_it_names(key: str, name: str, fits: bool) -> None:
     known = registries.registry_logins([config_json(**{key: given(ANN)})])
     assert registries.logins(known, name) == ((ANN,) if fits else ())
 
 
-def test_the_key_that_says_most_is_tried_first() -> None:
+def test_most_specific_key_is_tried_first() -> None:
     known = registries.registry_logins([config_json(**{"registry.lab": given(ANN), "registry.lab/team": given(BOB)})])
     assert registries.logins(known, "registry.lab/team/web") == (BOB, ANN)
 
 
-def test_the_older_form_and_plain_fields_are_read_as_well() -> None:
+def test_legacy_dockercfg_and_plain_fields_are_supported() -> None:
     data = {".dockercfg": json.dumps({"registry.lab": {"username": "bob", "password": "b"}}).encode()}
     old = Secret(metadata=ObjectMeta(name="s"), type=DOCKER_CFG_SECRET, data=data)
     assert registries.logins(registries.registry_logins([old]), "registry.lab/web") == (BOB,)
@@ -64,12 +64,12 @@ def test_the_older_form_and_plain_fields_are_read_as_well() -> None:
 @pytest.mark.parametrize(
     "data", [b"", b"[]", b"{", b'{"auths": 3}', b'{"auths": {"r.lab": 3}}', b'{"auths": {"r": {}}}', b'{"\xff": 1}']
 )
-def test_a_secret_that_cannot_be_read_gives_nothing(data: bytes) -> None:
+def test_malformed_secret_yields_no_credentials(data: bytes) -> None:
     broken = Secret(metadata=ObjectMeta(name="s"), type=DOCKER_CONFIG_JSON_SECRET, data={".dockerconfigjson": data})
     assert registries.registry_logins([broken]) == ()
 
 
-def test_a_login_does_not_show_its_password_when_it_is_printed() -> None:
+def test_repr_of_credentials_hides_the_password() -> None:
     assert "a:b" not in repr(ANN)
 
 
@@ -79,7 +79,7 @@ PRIVATE = RegistrySettings(
 )
 
 
-def test_mirrors_are_asked_in_order_and_the_registry_itself_at_last() -> None:
+def test_mirrors_are_tried_in_order_before_the_registry() -> None:
     assert registries.pull_names(parse("web"), [HUB, PRIVATE]) == (
         "one.lab/hub/library/web",
         "two.lab:5000/library/web",
@@ -103,13 +103,13 @@ def test_every_spelling_of_docker_hub_finds_its_mirror(prefix: str, image: str, 
     assert registries.pull_names(parse(image), [RegistrySettings(prefix=prefix, mirrors=("mirror.lab",))])[0] == asked
 
 
-def test_the_longest_prefix_counts_and_ends_at_a_border() -> None:
+def test_longest_prefix_wins_and_matches_whole_path_segments() -> None:
     part = RegistrySettings(prefix="docker.io/team", mirrors=("three.lab",))
     assert registries.pull_names(parse("team/web"), [HUB, part])[0] == "three.lab/web"
     assert registries.pull_names(parse("teams/web"), [HUB, part])[0] == "one.lab/hub/teams/web"
 
 
-def test_a_password_goes_to_the_registry_it_was_given_for_and_to_no_mirror_of_it() -> None:
+def test_credentials_are_used_only_for_their_own_registry() -> None:
     held = Secret(
         metadata=ObjectMeta(name="one", namespace="kube-system"),
         type=BASIC_AUTH_SECRET,
@@ -125,7 +125,7 @@ def test_a_password_goes_to_the_registry_it_was_given_for_and_to_no_mirror_of_it
     assert registries.cluster_logins("docker.io/library/web", [HUB, PRIVATE], secret) == ()
 
 
-def test_trust_is_gathered_by_host() -> None:
+def test_trust_settings_are_merged_by_host() -> None:
     more = RegistrySettings(prefix="one.lab/deep", ca_bundle="MORE")
     assert registries.trust([HUB, PRIVATE, more]) == RegistryTrust(
         authorities={"one.lab": "PEM\nMORE\n"}, insecure=("one.lab",)

@@ -35,7 +35,7 @@ def settings(**spec: Any) -> ClusterSettings:
     return msgspec.structs.replace(DEFAULTS, spec=ClusterSettingsSpec(**spec))
 
 
-async def test_many_pods_of_one_image_cost_one_pull_and_all_tell_its_size(autojump_clock: MockClock) -> None:
+async def test_pods_share_one_pull_and_all_report_the_image_size(autojump_clock: MockClock) -> None:
     async with world() as w:
         for i in range(5):
             w.cluster.put(web(f"p{i}"))
@@ -45,7 +45,7 @@ async def test_many_pods_of_one_image_cost_one_pull_and_all_tell_its_size(autoju
         assert len(messages) == 5 and all("Image size: 1000000 bytes." in text for text in messages)
 
 
-async def test_an_image_that_goes_while_it_is_looked_for_is_looked_for_again(autojump_clock: MockClock) -> None:
+async def test_image_removed_during_lookup_is_looked_up_again(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         store = w.runtime.images
         store.add(WEB)
@@ -58,7 +58,7 @@ async def test_an_image_that_goes_while_it_is_looked_for_is_looked_for_again(aut
         assert await images.find(WEB) is None
 
 
-async def test_an_image_that_is_here_is_not_pulled_unless_the_policy_is_always(autojump_clock: MockClock) -> None:
+async def test_cached_image_is_pulled_only_with_policy_always(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.images.add(WEB)
         w.cluster.put(web("cached"))
@@ -69,7 +69,7 @@ async def test_an_image_that_is_here_is_not_pulled_unless_the_policy_is_always(a
         assert w.runtime.images.pulled == [(WEB, None)]
 
 
-async def test_the_cache_gives_a_pod_without_the_secret_nothing_when_its_policy_is_always(
+async def test_policy_always_denies_cached_image_without_the_secret(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -83,7 +83,7 @@ async def test_the_cache_gives_a_pod_without_the_secret_nothing_when_its_policy_
         assert not await w.containers("uid-without")
 
 
-async def test_what_a_pull_secret_brought_is_only_for_pods_with_one_also_after_a_restart(
+async def test_private_image_requires_its_secret_even_after_restart(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -107,7 +107,7 @@ async def test_what_a_pull_secret_brought_is_only_for_pods_with_one_also_after_a
         assert w.runtime.images.pulled.count((WEB, ANN)) == 1
 
 
-async def test_a_pod_goes_on_with_its_private_image_when_its_secret_is_gone(autojump_clock: MockClock) -> None:
+async def test_pod_keeps_its_private_image_after_the_secret_is_deleted(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.images.logins[WEB] = ANN
         w.cluster.put(pull_secret())
@@ -123,7 +123,9 @@ async def test_a_pod_goes_on_with_its_private_image_when_its_secret_is_gone(auto
 
 
 @pytest.mark.parametrize("here_before", [False, True])
-async def test_a_public_image_is_everybodys_whoever_pulled_it(here_before: bool, autojump_clock: MockClock) -> None:
+async def test_public_image_pulled_with_a_secret_is_usable_by_all_pods(
+    here_before: bool, autojump_clock: MockClock
+) -> None:
     async with world() as w:
         if here_before:
             w.runtime.images.add(WEB)
@@ -146,28 +148,28 @@ async def test_credentials_of_pull_secrets_are_not_saved_on_the_nodes_disk(autoj
             assert auth not in data and base64.b64encode(secret) not in data and b"secret" not in data
 
 
-async def test_a_missing_pull_secret_is_told(autojump_clock: MockClock) -> None:
+async def test_missing_pull_secret_is_reported(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(web("p", secret="nowhere"))
         await w.cluster.until(lambda: w.cluster.ready("uid-p"))
         assert "FailedToRetrieveImagePullSecret" in [reason for reason, _ in w.cluster.events]
 
 
-async def test_a_name_that_is_none_is_told_without_asking_anybody(autojump_clock: MockClock) -> None:
+async def test_invalid_image_name_is_reported_without_a_pull(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(web("p", image="No:Name"))
         await w.cluster.until(lambda: w.cluster.waiting("uid-p") == "InvalidImageName")
         assert w.runtime.images.pulled == []
 
 
-async def test_never_does_not_pull(autojump_clock: MockClock) -> None:
+async def test_policy_never_does_not_pull(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(web("p", policy="Never"))
         await w.cluster.until(lambda: w.cluster.waiting("uid-p") == "ErrImageNeverPull")
         assert w.runtime.images.pulled == []
 
 
-async def test_a_pull_that_stands_still_is_ended_while_others_go_on(autojump_clock: MockClock) -> None:
+async def test_stalled_pull_times_out_while_others_continue(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(settings(images=ImageSettings(pull_progress_deadline_seconds=30)))
         w.runtime.images.stalled.add(WEB)
@@ -179,7 +181,7 @@ async def test_a_pull_that_stands_still_is_ended_while_others_go_on(autojump_clo
         assert "sent nothing for 30 s after 1/3 layers" in message(w, "uid-stalled")
 
 
-async def test_a_pull_that_takes_long_tells_in_ever_rarer_events_how_far_it_is(
+async def test_slow_pull_reports_progress_at_growing_intervals(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with world() as w:
@@ -200,7 +202,7 @@ async def test_a_pull_that_takes_long_tells_in_ever_rarer_events_how_far_it_is(
         assert len(later) == len(set(later)) == 2
 
 
-async def test_no_more_pulls_than_set_run_at_once(autojump_clock: MockClock) -> None:
+async def test_parallel_pulls_are_limited(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(settings(images=ImageSettings(parallel_pulls=1, pull_progress_deadline_seconds=30)))
         w.runtime.images.stalled.add(WEB)
@@ -212,7 +214,7 @@ async def test_no_more_pulls_than_set_run_at_once(autojump_clock: MockClock) -> 
         await w.cluster.until(lambda: w.cluster.ready("uid-second"))
 
 
-async def test_a_pull_goes_on_for_the_others_when_the_pod_that_began_it_is_deleted(autojump_clock: MockClock) -> None:
+async def test_shared_pull_continues_when_its_first_pod_is_deleted(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.images.stalled.add(WEB)
         first = web("first")
@@ -225,7 +227,7 @@ async def test_a_pull_goes_on_for_the_others_when_the_pod_that_began_it_is_delet
         assert w.cluster.waiting("uid-second") == "ContainerCreating" and len(w.runtime.images.pulled) == 1
 
 
-async def test_a_mirror_is_asked_first_and_its_image_gets_the_registrys_name(autojump_clock: MockClock) -> None:
+async def test_mirror_is_tried_first_and_image_gets_the_registry_name(autojump_clock: MockClock) -> None:
     async with world() as w:
         mirrored = RegistrySettings(prefix="r.lab", mirrors=("down.lab", "up.lab/cache"))
         w.cluster.put(settings(registries=(mirrored, RegistrySettings(prefix="up.lab", insecure=True))))
@@ -238,7 +240,7 @@ async def test_a_mirror_is_asked_first_and_its_image_gets_the_registrys_name(aut
         await w.cluster.until(lambda: w.runtime.images.trusted.insecure == ())
 
 
-async def test_unused_images_go_when_the_disk_is_full_and_are_remembered_over_a_restart(
+async def test_full_disk_removes_unused_images_pulled_before_a_restart(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:

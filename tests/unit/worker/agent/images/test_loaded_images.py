@@ -77,7 +77,7 @@ def with_nodes(w: World) -> Nodes:
     return nodes
 
 
-async def test_each_part_is_fetched_once_and_the_runtime_gets_the_whole_image(autojump_clock: MockClock) -> None:
+async def test_each_blob_is_fetched_once_and_the_image_is_loaded(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         nodes = with_nodes(w)
         w.cluster.put(loaded())
@@ -93,7 +93,7 @@ async def test_each_part_is_fetched_once_and_the_runtime_gets_the_whole_image(au
         assert index["manifests"][0]["annotations"]["org.opencontainers.image.ref.name"] == NAME
 
 
-async def test_an_image_without_a_manifest_is_told_as_failed(autojump_clock: MockClock) -> None:
+async def test_image_without_a_manifest_is_reported_as_failed(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         nodes = with_nodes(w)
         image, blob = loaded(), ImageBlob(digest=digest(LAYER), size_bytes=len(LAYER))
@@ -103,7 +103,7 @@ async def test_an_image_without_a_manifest_is_told_as_failed(autojump_clock: Moc
         assert "not a manifest" in nodes.told[-1].message
 
 
-async def test_masters_that_show_an_older_status_are_told_the_same_bytes_again(autojump_clock: MockClock) -> None:
+async def test_status_is_resent_when_masters_show_a_stale_one(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         nodes = with_nodes(w)
         w.cluster.put(loaded())
@@ -115,7 +115,7 @@ async def test_masters_that_show_an_older_status_are_told_the_same_bytes_again(a
         assert nodes.told[-1].bytes_received == sum(map(len, PARTS.values()))
 
 
-async def test_a_part_that_was_cut_off_goes_on_where_it_was(autojump_clock: MockClock) -> None:
+async def test_interrupted_blob_transfer_resumes(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         nodes = with_nodes(w)
         nodes.cut_after = 2
@@ -126,7 +126,7 @@ async def test_a_part_that_was_cut_off_goes_on_where_it_was(autojump_clock: Mock
         assert nodes.told[-1].bytes_received == sum(map(len, PARTS.values()))
 
 
-async def test_a_pod_waits_for_an_image_that_is_on_its_way_and_asks_no_registry(autojump_clock: MockClock) -> None:
+async def test_pod_waits_for_a_loading_image_without_pulling(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         nodes = with_nodes(w)
         nodes.cut_after = 3  # a few seconds each
@@ -152,7 +152,7 @@ async def test_after_a_restart_nothing_is_sent_or_loaded_again(autojump_clock: M
         assert len(nodes.sent) == len(PARTS) and len(w.runtime.images.loaded) == 1
 
 
-async def test_an_image_goes_only_when_a_master_says_that_it_was_removed(autojump_clock: MockClock) -> None:
+async def test_image_is_removed_only_after_a_master_confirms(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         nodes = with_nodes(w)
         w.cluster.put(loaded())
@@ -167,7 +167,7 @@ async def test_an_image_goes_only_when_a_master_says_that_it_was_removed(autojum
         await w.cluster.until(lambda: NAME not in w.runtime.images.here and not w.host.blobs.wholes)
 
 
-async def test_parts_that_an_operator_is_about_to_load_again_outlive_the_image_that_had_them(
+async def test_blobs_being_uploaded_again_survive_removal_of_their_image(
     autojump_clock: MockClock,
 ) -> None:
     async with world(agent=False) as w:
@@ -186,7 +186,7 @@ async def test_parts_that_an_operator_is_about_to_load_again_outlive_the_image_t
         await w.cluster.until(lambda: set(w.host.blobs.wholes) == {digest(LAYER)})
 
 
-async def test_a_full_disk_does_not_cost_an_image_that_was_loaded(autojump_clock: MockClock) -> None:
+async def test_full_disk_does_not_remove_a_loaded_image(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         with_nodes(w)
         w.host.saved["images"] = b'{"format":1,"images":{"same":{"names":["localhost/by-hand:1"],"last_used":0}}}'
@@ -200,7 +200,7 @@ async def test_a_full_disk_does_not_cost_an_image_that_was_loaded(autojump_clock
         assert NAME in w.runtime.images.here
 
 
-async def test_a_name_without_library_is_the_same_image_for_pods_and_renames(autojump_clock: MockClock) -> None:
+async def test_names_with_and_without_library_are_the_same_image(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         nodes = with_nodes(w)
         w.runtime.images.registry = {}

@@ -32,45 +32,45 @@ def removed(
     return [victim.names[0] for victim in pull_records.images_to_remove(known, images, settings, disk, OLD)[0]]
 
 
-def test_a_full_disk_costs_the_images_that_were_unused_the_longest_and_no_more_than_needed() -> None:
+def test_full_disk_removes_just_enough_least_recently_used_images() -> None:
     images = [image("a"), image("b"), image("c")]
     assert removed(pulled("a", "b", "c"), images) == ["r.lab/a:1", "r.lab/b:1"]  # 900 - 60 - 60 < 800
     assert removed(pulled("a", "b", "c"), images, disk=ROOMY) == []
 
 
-def test_a_node_under_pressure_gets_what_it_needs_although_the_disk_is_below_its_thresholds() -> None:
+def test_disk_pressure_frees_space_below_the_gc_threshold() -> None:
     images, known = [image("a"), image("b"), image("c")], pulled("a", "b", "c")
     victims, missing = pull_records.images_to_remove(known, images, SETTINGS, ROOMY, OLD, 70)
     assert [victim.names[0] for victim in victims] == ["r.lab/a:1", "r.lab/b:1"] and missing == 0
     assert pull_records.images_to_remove(known, images, SETTINGS, ROOMY, OLD, 1_000)[1] == 1_000 - 3 * 60
 
 
-def test_an_image_in_use_or_used_just_now_stays() -> None:
+def test_image_in_use_or_recently_used_is_kept() -> None:
     known = pulled("a", "b").touched("r.lab/b:1", OLD - 5)
     assert removed(known, [image("a", used=True), image("b")]) == []
 
 
-def test_an_image_loaded_by_hand_stays_even_when_a_pod_pulls_it_again() -> None:
+def test_manually_loaded_image_is_kept_even_if_pulled_again() -> None:
     by_hand = image("a")
     known = PullRecords().with_pulled(by_hand, "r.lab/a:1", {by_hand.id}, 0.0)
     assert known.images == {}
     assert removed(known, [by_hand]) == []
 
 
-def test_an_image_of_ours_stays_when_somebody_gave_it_another_name() -> None:
+def test_pulled_image_is_kept_if_a_user_tagged_it() -> None:
     tagged = image("a", names=("r.lab/a:1", "localhost/mine:1"))
     assert removed(pulled("a"), [tagged]) == []
     digests = image("a", names=("r.lab/a:1", f"r.lab/a@sha256:{'0' * 64}"))
     assert removed(pulled("a"), [digests]) == ["r.lab/a:1"]
 
 
-def test_age_removes_what_was_unused_too_long_whatever_the_disk() -> None:
+def test_long_unused_image_is_removed_regardless_of_disk_usage() -> None:
     settings = msgspec.structs.replace(SETTINGS, maximum_unused_seconds=500)
     known = pulled("a", "b").touched("r.lab/b:1", OLD - 100)
     assert removed(known, [image("a"), image("b")], settings, ROOMY) == ["r.lab/a:1"]
 
 
-def test_what_is_missing_to_the_low_threshold_is_told() -> None:
+def test_shortfall_to_the_low_threshold_is_returned() -> None:
     _, missing = pull_records.images_to_remove(pulled("a"), [image("a")], SETTINGS, FULL, OLD)
     assert missing == 40
 
@@ -81,17 +81,17 @@ def test_an_image_counts_as_used_until_it_is_seen_unused() -> None:
     assert known.images["id-a"].last_used == 900.0
 
 
-def test_an_image_that_is_gone_is_forgotten_and_an_unreadable_file_forgets_all() -> None:
+def test_missing_images_and_corrupt_records_are_forgotten() -> None:
     assert pulled("a").after_listing([], 1.0).images == {}
     assert pull_records.load(b"{") == pull_records.load(None) == PullRecords()
 
 
-def test_an_image_whose_pull_ended_during_a_listing_is_still_removed_later() -> None:
+def test_image_pulled_during_a_listing_stays_removable() -> None:
     known = PullRecords().with_pulled(image("a"), "r.lab/a:1", (), 10.0).after_listing([], 9.0)
     assert removed(known, [image("a")], SETTINGS, FULL) == ["r.lab/a:1"]
 
 
-def test_a_private_image_is_not_had_by_its_digest_under_another_name_and_its_record_goes_with_it() -> None:
+def test_private_image_is_denied_under_another_name_until_removed() -> None:
     both = Image(id="1", names=("r.lab/private:1", "r.lab/public:1"), size_bytes=1)
     records = PullRecords().opened_by(both, "r.lab/private", ["login"], 10.0)
     admitted = [
@@ -102,7 +102,7 @@ def test_a_private_image_is_not_had_by_its_digest_under_another_name_and_its_rec
     assert records.after_listing([], 11.0) == PullRecords()
 
 
-def test_an_image_that_an_earlier_release_recorded_without_library_stays_private_and_removable() -> None:
+def test_legacy_record_without_library_stays_private_and_removable() -> None:
     here = image("nginx", names=("docker.io/library/nginx:1",))
     earlier = PullRecords().with_pulled(here, "docker.io/nginx:1", (), 0.0)
     records = pull_records.load(pull_records.dump(earlier.opened_by(here, "docker.io/nginx", ("ns/a/1",), 0.0)))

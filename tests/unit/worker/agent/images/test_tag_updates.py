@@ -28,12 +28,12 @@ def _assignments(check=True):
     )
 
 
-def test_only_tags_of_registries_are_asked_for_and_only_on_request():
+def test_only_registry_tags_are_checked_and_only_if_enabled():
     assert [each.exact for each in tags_to_check(_assignments())] == [WEB]
     assert tags_to_check(_assignments(check=False)) == {}
 
 
-async def test_when_it_asks_and_what_it_reports(autojump_clock, nursery):
+async def test_check_schedule_and_reported_digests(autojump_clock, nursery):
     asked = []
 
     async def verb(_name):

@@ -68,7 +68,7 @@ def master() -> Iterator[Master]:
         yield made
 
 
-def test_a_thread_speaks_for_a_loop_that_is_held_up_until_it_speaks_itself(master: Master) -> None:
+def test_thread_sends_heartbeats_while_the_loop_is_blocked(master: Master) -> None:
     node = identity(AUTHORITY, certificates.node("w1"))
     beat = Heartbeat(master.address.get(timeout=10), "boot", 7)
     with HeartbeatThread(TlsNetwork(client=tls_contexts.rpc_client(node.ca_pem, node)), PERIOD_SECONDS) as thread:
@@ -79,7 +79,7 @@ def test_a_thread_speaks_for_a_loop_that_is_held_up_until_it_speaks_itself(maste
         assert master.left.get(timeout=10) == "w1"
 
 
-def test_a_loop_that_never_comes_back_falls_silent_by_itself(master: Master) -> None:
+def test_thread_stops_heartbeats_when_the_loop_stays_stuck(master: Master) -> None:
     node = identity(AUTHORITY, certificates.node("w1"))
     beat = Heartbeat(master.address.get(timeout=10), "boot", 7)
     with HeartbeatThread(TlsNetwork(client=tls_contexts.rpc_client(node.ca_pem, node)), PERIOD_SECONDS) as thread:
@@ -88,7 +88,7 @@ def test_a_loop_that_never_comes_back_falls_silent_by_itself(master: Master) -> 
         assert master.left.get(timeout=10) == "w1"
 
 
-async def test_the_thread_knows_the_last_heartbeat_of_a_master_that_takes_them_apart(autojump_clock: MockClock) -> None:
+async def test_thread_is_used_only_if_the_master_supports_separate_heartbeats(autojump_clock: MockClock) -> None:
     """An older master would mistake the thread's connection for the worker's session."""
     async with world(masters=("m1",)) as w:
         master = w.masters["m1"]

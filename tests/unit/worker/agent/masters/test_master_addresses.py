@@ -18,7 +18,7 @@ def tried(book: MasterAddresses) -> set[str]:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_all_masters_may_move_one_after_another_while_the_worker_is_up_or_down(seed: int) -> None:
+def test_worker_tracks_masters_that_move_one_by_one(seed: int) -> None:
     known, masters = book("a:1", "b:1", "c:1", seed=seed), ["a:1", "b:1", "c:1"]
     for place in range(3):
         masters[place] = masters[place].replace(":1", ":2")
@@ -28,7 +28,7 @@ def test_all_masters_may_move_one_after_another_while_the_worker_is_up_or_down(s
     assert tried(known) >= {"a:2", "b:2", "c:2"}
 
 
-def test_what_the_settings_name_is_tried_for_ever() -> None:
+def test_configured_addresses_are_always_tried() -> None:
     known = book("a:1")
     known.update(["b:1", "c:1"])
     assert tried(known) == {"a:1", "b:1", "c:1"}
@@ -36,7 +36,7 @@ def test_what_the_settings_name_is_tried_for_ever() -> None:
     assert tried(known) == {"a:1", "b:1"}
 
 
-def test_the_master_in_use_stays_first_until_it_is_passed_over() -> None:
+def test_current_master_stays_first_until_moved_last() -> None:
     known = book("a:1", "b:1")
     here = known.current
     known.update(["x:1", "y:1"])
@@ -48,17 +48,17 @@ def test_the_master_in_use_stays_first_until_it_is_passed_over() -> None:
 
 
 @pytest.mark.parametrize("said", [None, [], {}, 7, [None, 3], [""], ["a" * 300]])
-def test_nonsense_is_no_news(said: object) -> None:
+def test_invalid_address_list_is_ignored(said: object) -> None:
     known = book("a:1")
     assert not known.update(said) and tried(known) == {"a:1"}
 
 
-def test_the_same_again_is_no_news() -> None:
+def test_same_addresses_are_not_a_change() -> None:
     known = book("a:1")
     assert known.update(["a:1", "b:1"])
     assert not known.update(["b:1", "a:1"])
 
 
 @pytest.mark.parametrize("data", [None, b"", b"{", b"\xff", b'{"a": 1}'])
-def test_a_file_that_cannot_be_read_leaves_the_settings(data: bytes | None) -> None:
+def test_corrupt_file_yields_no_learned_addresses(data: bytes | None) -> None:
     assert load_addresses(data) == ()

@@ -52,7 +52,7 @@ async def test_capacity_counts_cpu_memory_storage_pods_and_huge_pages() -> None:
     }
 
 
-async def test_allocatable_leaves_the_reserve_the_thresholds_and_huge_pages() -> None:
+async def test_allocatable_excludes_reserve_thresholds_and_huge_pages() -> None:
     settings = NodeSettings(
         system_reserved={"cpu": "500m", "memory": "1Gi", "ephemeral-storage": "10Gi"},
         eviction_hard={"memory.available": "512Mi", "nodefs.available": "20%"},
@@ -71,12 +71,12 @@ async def test_the_hosts_own_configuration_wins_over_the_clusters_settings() -> 
     assert resources["cpu"] == "4" and resources["memory"] == "7Gi"
 
 
-async def test_a_reserve_beyond_the_host_leaves_nothing() -> None:
+async def test_reserve_above_capacity_leaves_zero_allocatable() -> None:
     resources = allocatable(await facts(), SETTINGS, NodeSettings(system_reserved={"cpu": "99", "memory": "99Gi"}))
     assert (resources["cpu"], resources["memory"]) == ("0", "0")
 
 
-async def test_the_kernel_limits_all_pods_to_the_capacity_without_reserve_and_huge_pages() -> None:
+async def test_limit_of_all_pods_excludes_reserve_and_huge_pages() -> None:
     settings = NodeSettings(system_reserved={"cpu": "500m", "memory": "1Gi"}, eviction_hard={"memory.available": "1Gi"})
     limits = all_pods_limits(await facts(huge_pages={"2Mi": 512 * MIB}), SETTINGS, settings)
     assert limits == ResourceLimits(memory_bytes=6 * GIB + 512 * MIB, cpu_shares=3584)

@@ -58,7 +58,7 @@ async def test_allocatable_is_capacity_less_what_is_reserved() -> None:
     assert status.node_info is not None and status.node_info.container_runtime_version == "podman://4.3.1"
 
 
-async def test_conditions_turn_with_the_host_and_keep_their_time_otherwise() -> None:
+async def test_transition_times_change_only_with_the_condition() -> None:
     facts = await known()
     first = status_of(facts)
     assert {condition.type: condition.status for condition in first.conditions} == {
@@ -76,7 +76,7 @@ async def test_conditions_turn_with_the_host_and_keep_their_time_otherwise() -> 
     assert second["MemoryPressure"].last_transition_time == later and second["Ready"].last_transition_time == NOW
 
 
-async def test_a_silent_runtime_makes_the_node_not_ready() -> None:
+async def test_unresponsive_runtime_makes_the_node_not_ready() -> None:
     status = status_of(await known(), problem=RuntimeProblem("podman is not responding", is_down=True))
     ready = next(condition for condition in status.conditions if condition.type == "Ready")
     assert (ready.status, ready.message) == ("False", "podman is not responding")

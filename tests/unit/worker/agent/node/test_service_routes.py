@@ -8,7 +8,7 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.node.service_routes import single_routes
 
 
-def test_only_cluster_ips_outside_of_the_ranges_are_routed_and_never_that_of_a_host():
+def test_only_out_of_range_cluster_ips_that_no_host_owns_are_routed():
     held = (("10.96.0.9", "fd00:96::9"), ("10.97.0.9", "fd00:97:0::9"), ("None",), ("192.0.2.1",))
     specs = [ServiceSpec(cluster_ips=each) for each in held]
     specs.append(ServiceSpec(type="ExternalName", cluster_ips=("198.51.100.1",)))

@@ -44,7 +44,7 @@ def test_pods_are_stopped_by_priority(settings: NodeSettings, expected: list[Shu
     assert shutdown_classes(pods, settings) == expected
 
 
-def test_a_period_of_nothing_switches_it_off() -> None:
+def test_zero_grace_period_disables_graceful_shutdown() -> None:
     off = NodeSettings(shutdown_grace_period="0s")
     assert not enabled(off) and total_seconds(off) == 0
     assert enabled(NodeSettings()) and 30 < total_seconds(NodeSettings()) < 60
@@ -74,7 +74,7 @@ def ready_reason(w: World) -> tuple[str, str | None]:
     return condition.status, condition.reason
 
 
-async def test_pods_come_back_after_the_boot_with_uid_and_address_and_one_restart_more(
+async def test_pods_restart_after_boot_with_the_same_uid_and_ip(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -91,7 +91,7 @@ async def test_pods_come_back_after_the_boot_with_uid_and_address_and_one_restar
         assert ready_reason(w)[0] == "True"
 
 
-async def test_regular_pods_stop_before_critical_ones_and_within_a_pod_sidecars_last(
+async def test_shutdown_stops_containers_then_sidecars_then_critical_pods(
     autojump_clock: MockClock,
 ) -> None:
     sidecar = container("proxy", OBEDIENT, restart_policy="Always")
@@ -108,7 +108,7 @@ async def test_regular_pods_stop_before_critical_ones_and_within_a_pod_sidecars_
         assert main < proxy < dns
 
 
-async def test_a_shutdown_takes_no_longer_than_its_classes_have(autojump_clock: MockClock) -> None:
+async def test_shutdown_is_bounded_by_the_grace_periods(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(settings(shutdown_grace_period="8s", shutdown_grace_period_critical_pods="3s"))
         for name, priority in (("a", 0), ("b", 7), ("c", CRITICAL)):
@@ -121,7 +121,7 @@ async def test_a_shutdown_takes_no_longer_than_its_classes_have(autojump_clock: 
             assert await w.running(f"uid-{name}") == []
 
 
-async def test_a_job_that_was_told_to_end_by_the_shutdown_is_not_done(autojump_clock: MockClock) -> None:
+async def test_job_terminated_by_shutdown_does_not_count_as_succeeded(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("job", containers=(container(script=OBEDIENT),), restart_policy="OnFailure"))
         await running(w, "job")
@@ -145,7 +145,7 @@ async def test_no_pod_starts_while_the_host_shuts_down(autojump_clock: MockClock
         await running(w, "slow", "late")
 
 
-async def test_a_plain_restart_stops_nothing(autojump_clock: MockClock) -> None:
+async def test_agent_restart_stops_no_pod(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod("web"))
         await running(w, "web")

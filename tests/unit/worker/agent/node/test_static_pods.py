@@ -27,7 +27,7 @@ def manifest(name: str = "web", container: Any = None, **spec: Any) -> bytes:
     return json.dumps(document).encode()
 
 
-def test_a_pod_is_known_by_what_its_file_says_and_by_its_node() -> None:
+def test_uid_depends_on_manifest_content_and_node() -> None:
     as_yaml = (
         b"# ours\nkind: Pod\napiVersion: v1\nspec: {containers: [{image: 'web:1', name: main}]}\nmetadata: {name: web}"
     )
@@ -61,15 +61,13 @@ def test_a_pod_is_known_by_what_its_file_says_and_by_its_node() -> None:
     ],
     ids=lambda each: each if isinstance(each, str) else "",
 )
-def test_a_wrong_file_is_named_and_spoils_no_other(data: bytes, words: str) -> None:
+def test_invalid_file_is_reported_and_others_still_load(data: bytes, words: str) -> None:
     pods, problems = parse_static_pods({"a.yaml": manifest(), "b.yaml": data}, "w1")
     assert [pod.metadata.name for pod in pods.values()] == ["web-w1"]
     assert problems.keys() == {"b.yaml"} and words in problems["b.yaml"]
 
 
-async def test_a_static_pod_starts_and_ends_while_no_master_answers(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_static_pod_starts_and_stops_without_masters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(world, "AgentSettings", partial(AgentSettings, static_pod_dir=str(tmp_path)))
     monkeypatch.setattr(static_pods, "_POLL_SECONDS", 0.05)
     data = manifest(container={"image": world.IMAGE, "command": list(world.container().command)})

@@ -16,7 +16,7 @@ from tests.support.agent.world import pod
 NOW = 30_000_000  # minutes since the epoch
 
 
-def test_a_point_has_the_mean_of_the_cpu_and_the_peak_of_the_memory():
+def test_point_holds_mean_cpu_and_peak_memory():
     ring = Ring.of_columns(2)
     for minute, cores, gib in ((NOW, 1.0, 1), (NOW, 2.0, 3), (NOW, 3.0, 2), (NOW + 1, 4.0, 1)):
         ring.add(minute, cores, gib * GIB)
@@ -31,7 +31,7 @@ def test_small_and_large_amounts_are_nearly_exact(cores, amount):
     assert ring.read(NOW, 1, 1) == [[pytest.approx(cores, rel=1e-3)], [pytest.approx(amount, rel=1e-3)]]
 
 
-def test_a_ring_never_shows_a_value_at_another_minute_than_its_own():
+def test_ring_returns_each_value_only_at_its_own_minute():
     rng, ring, minute, model = random.Random(1), Ring.of_columns(2), NOW, {}
     for number in range(60):
         minute += rng.choice((1, 1, 2, 700, 1439, 1440, 1441, 5_000, -1, -30, -3_000))
@@ -44,7 +44,7 @@ async def test_a_day_of_a_pod_takes_at_most_12_kb_of_memory_and_disk_together():
     assert 6_000 < await pod_bytes() <= POD_BYTES
 
 
-async def test_the_ring_of_a_pod_goes_with_it_and_a_damaged_file_is_an_empty_history():
+async def test_history_is_dropped_with_its_pod_and_corrupt_file_is_ignored():
     host, assigned = FakeHost(), [Assignments(objects={("Pod", "default", "web"): pod()})]
     host.saved[FILE] = b"not what was saved"
     history = UsageHistory(host, Clock(0.0), lambda: assigned[0])

@@ -73,16 +73,16 @@ def needing(operator: str, *values: str) -> Affinity:
         (pod(affinity=needing("NotIn", "ssd")), [], "NodeAffinity"),
     ],
 )
-def test_a_new_pod_is_judged_as_by_the_kubelet(new: Pod, others: list[Pod], reason: str) -> None:
+def test_admission_matches_the_kubelet(new: Pod, others: list[Pod], reason: str) -> None:
     assert refusal(new, others, OFFERED, NODE)[0] == reason
 
 
-def test_masters_that_do_not_tell_a_node_its_labels_leave_them_to_the_scheduler() -> None:
+def test_node_selector_is_skipped_if_masters_send_no_labels() -> None:
     unlabelled = Node(metadata=ObjectMeta(name="w1", labels={"topology.kubernetes.io/zone": "a"}))
     assert refusal(pod(node_selector={"disk": "hdd"}), [], OFFERED, unlabelled) == ("", "")
 
 
-async def test_a_pod_whose_host_port_is_taken_fails_and_leaves_the_other_alone(autojump_clock: MockClock) -> None:
+async def test_host_port_conflict_fails_only_the_new_pod(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(listening("first", 8080))
         await w.cluster.until(lambda: w.cluster.ready("uid-first"))
@@ -94,7 +94,7 @@ async def test_a_pod_whose_host_port_is_taken_fails_and_leaves_the_other_alone(a
         assert not await w.containers("uid-second") and w.cluster.ready("uid-first")
 
 
-async def test_who_runs_already_stays_and_what_has_ended_leaves_room(autojump_clock: MockClock) -> None:
+async def test_running_pods_stay_admitted_and_deleted_pods_free_capacity(autojump_clock: MockClock) -> None:
     async with world() as w:
         first = asking("first", cpu="2")
         w.cluster.put(first)

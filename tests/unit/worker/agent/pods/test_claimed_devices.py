@@ -54,17 +54,17 @@ def test_a_container_gets_the_devices_of_the_requests_that_it_names(asking: Cont
         (allocated(pool="elsewhere"), "supports only the devices of"),
     ],
 )
-def test_no_container_starts_while_a_claim_of_its_pod_cannot_be_had(assignments: Assignments, why: str) -> None:
+def test_unusable_claim_blocks_all_containers_of_the_pod(assignments: Assignments, why: str) -> None:
     with pytest.raises(ConfigMissing, match=why):
         claimed_devices(USER, container(), assignments, "n")
 
 
-async def test_a_unit_of_a_claim_is_passed_over_before_a_container_has_it() -> None:
+async def test_allocated_device_is_skipped_before_any_container_uses_it() -> None:
     kept = set(allocated_device_names(allocated(adminAccess=True), "n"))
     assert (await devices()).take("q", "main", {TTY: 1}, instead_of=(), allocated=kept) == {TTY: ("/dev/ttyB",)}
 
 
-async def test_only_users_of_the_same_claim_share_a_device_also_after_a_restart() -> None:
+async def test_only_users_of_one_claim_share_a_device_even_after_restart() -> None:
     before, known = await devices(), await devices()
     assert before.take_claimed("p", "main", [ClaimedDevice(A, "c")]) == ("/dev/ttyA",)
     known.adopt("p", "main", before.labels("p", "main"))
@@ -79,6 +79,6 @@ async def test_only_users_of_the_same_claim_share_a_device_also_after_a_restart(
     assert known.take_claimed("r", "main", [ClaimedDevice(A, "d")]) == ("/dev/ttyA",)
 
 
-async def test_a_claimed_device_that_is_gone_is_named() -> None:
+async def test_error_names_a_missing_claimed_device() -> None:
     with pytest.raises(ConfigMissing, match="unplugged is no longer on this node"):
         (await devices()).take_claimed("p", "main", [ClaimedDevice("unplugged", "c")])

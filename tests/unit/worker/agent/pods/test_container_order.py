@@ -34,7 +34,7 @@ def created(wanted: Pod, observed_pod: ObservedPod) -> list[str]:
     return [step.container for step in steps(wanted, observed_pod) if isinstance(step, CreateContainer)]
 
 
-def test_a_sidecar_lets_the_next_init_container_go_when_it_has_started() -> None:
+def test_next_init_container_waits_for_the_sidecar_to_start() -> None:
     assert created(WITH_SIDECARS, seen()) == ["first"]
     assert created(WITH_SIDECARS, seen(state("first"))) == []
     assert created(WITH_SIDECARS, seen(state("first"), started=("first",))) == ["init"]
@@ -44,7 +44,7 @@ def test_a_sidecar_lets_the_next_init_container_go_when_it_has_started() -> None
 
 
 @pytest.mark.parametrize(("policy", "code"), [("Always", 1), ("OnFailure", 0), ("Never", 0), ("Never", 9)])
-def test_a_sidecar_is_started_again_whatever_the_pods_policy(policy: str, code: int) -> None:
+def test_sidecar_restarts_regardless_of_restart_policy(policy: str, code: int) -> None:
     wanted = msgspec.structs.replace(
         WITH_SIDECARS, spec=msgspec.structs.replace(WITH_SIDECARS.spec, restart_policy=policy)
     )
@@ -64,7 +64,7 @@ def test_main_containers_are_stopped_first_then_sidecars_in_reverse_order() -> N
     assert stopped == [["main"], ["last"], ["first"]]
 
 
-def test_a_sidecars_hook_runs_with_the_others_and_its_signal_waits_for_its_turn() -> None:
+def test_sidecar_pre_stop_hook_runs_at_once_but_sigterm_waits() -> None:
     hook = Lifecycle(pre_stop=LifecycleHandler(exec=ExecAction(command=("true",))))
     wanted = pod(init_containers=(container("first", restart_policy="Always", lifecycle=hook),))
     desired, running = DesiredPod(pod=wanted, stop_deadline=130.0), seen(state("first"), state("main"))
@@ -73,7 +73,7 @@ def test_a_sidecars_hook_runs_with_the_others_and_its_signal_waits_for_its_turn(
     assert [step.container for step in decide(desired, hooked, {}, 100.0).steps] == ["main"]
 
 
-def test_a_pod_whose_main_containers_have_ended_stops_its_sidecars_and_then_has_ended() -> None:
+def test_pod_finishes_after_its_sidecars_are_stopped() -> None:
     wanted = pod(init_containers=(FIRST,), restart_policy="Never", termination_grace_period_seconds=5)
     done = seen(state("first"), state("main", phase="exited", code=0))
     (step,) = steps(wanted, done)
@@ -83,7 +83,7 @@ def test_a_pod_whose_main_containers_have_ended_stops_its_sidecars_and_then_has_
     assert container_order.terminal_phase(wanted, killed) == "Succeeded" and steps(wanted, killed) == []
 
 
-def test_init_containers_run_again_in_a_sandbox_that_was_started_again() -> None:
+def test_init_containers_rerun_after_a_sandbox_restart() -> None:
     ended = (state("init", phase="exited", code=0), state("main", phase="exited", code=-1))
     wanted, observed_pod = pod(init_containers=(container("init"),)), seen(*ended)
     assert created(wanted, observed_pod) == ["main"]
@@ -91,7 +91,7 @@ def test_init_containers_run_again_in_a_sandbox_that_was_started_again() -> None
     assert steps(wanted, restarted) == [CreateContainer(container="init", attempt=1)]
 
 
-def test_a_pod_that_is_ended_by_its_node_stops_and_stays_failed() -> None:
+def test_pod_terminated_by_the_node_stays_failed() -> None:
     ending = PodEnding(reason="DeadlineExceeded", message="too long", deadline=110.0)
     running = msgspec.structs.replace(seen(state("main")), ending=ending)
     assert steps(pod(), running) == [StopContainer(container="main", container_id="main-0", deadline=110.0)]
@@ -127,7 +127,7 @@ async def test_a_sidecar_counts_for_readiness_and_ends_after_the_job(autojump_cl
         assert await w.running("uid-web") == []
 
 
-async def test_containers_follow_their_sidecars_at_once_with_nobody_to_wake_them(autojump_clock: MockClock) -> None:
+async def test_containers_start_promptly_after_sidecars_without_masters(autojump_clock: MockClock) -> None:
     async with world() as w:
         inits = (container("a", restart_policy="Always"), container("b", restart_policy="Always"))
         w.cluster.put(pod(init_containers=inits))
@@ -139,7 +139,7 @@ async def test_containers_follow_their_sidecars_at_once_with_nobody_to_wake_them
                 await trio.sleep(0.1)
 
 
-async def test_a_pod_is_failed_at_its_deadline_and_also_by_an_agent_that_was_started_meanwhile(
+async def test_active_deadline_is_enforced_across_an_agent_restart(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -166,7 +166,7 @@ async def test_a_pod_is_failed_at_its_deadline_and_also_by_an_agent_that_was_sta
         ("File", 0, b"x" * 5000, "x" * 4096),
     ],
 )
-async def test_a_container_leaves_a_message_in_its_file_or_else_its_log(
+async def test_termination_message_comes_from_file_or_log(
     policy: str, code: int, file: bytes, said: str | None, autojump_clock: MockClock
 ) -> None:
     async with world() as w:

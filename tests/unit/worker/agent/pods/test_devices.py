@@ -14,7 +14,7 @@ from tests.support.agent.devices import FOUND, GADGETS, devices
 from tests.support.agent.world import Cluster, container, pod, world
 
 
-def test_settings_name_files_and_how_many_may_share_one() -> None:
+def test_settings_parse_device_paths_and_share_counts() -> None:
     assert device_patterns({"example.com/a": ["/dev/tty*", "/dev/fuse=3"]}) == {
         "example.com/a": (DevicePattern("/dev/tty*"), DevicePattern("/dev/fuse", 3))
     }
@@ -31,12 +31,12 @@ def test_settings_name_files_and_how_many_may_share_one() -> None:
         {"a.b/c": ["/dev/fuse=many"]},
     ],
 )
-def test_settings_that_cannot_be_read_are_named(settings: dict[str, list[str]]) -> None:
+def test_invalid_device_settings_are_rejected(settings: dict[str, list[str]]) -> None:
     with pytest.raises(ConfigError, match=r"worker\.devices"):
         device_patterns(settings)
 
 
-def test_files_shares_and_cdi_devices_are_units() -> None:
+def test_inventory_lists_files_shares_and_cdi_devices() -> None:
     asked = device_patterns({"a.b/tty": ["/dev/tty*"], "a.b/fuse": ["/dev/fuse=2"], "a.b/none": ["/dev/none"]})
     units, complaints = inventory(asked, FOUND)
     assert units == {
@@ -52,13 +52,13 @@ def test_files_shares_and_cdi_devices_are_units() -> None:
 
 
 @pytest.mark.parametrize("content", [b"{", b"[]", b"kind: 5", b"\xff\xfe", b"kind: a"])
-def test_a_cdi_file_that_cannot_be_read_is_told_and_hides_no_other(content: bytes) -> None:
+def test_invalid_cdi_file_is_reported_and_others_still_load(content: bytes) -> None:
     units, complaints = inventory({}, HostDevices(cdi={"/etc/cdi/bad.json": content, "/etc/cdi/g.yaml": GADGETS}))
     assert list(units) == ["example.com/gadget"]
     assert len(complaints) == 1 and complaints[0].startswith("/etc/cdi/bad.json: ")
 
 
-def test_graphics_cards_are_found_unless_cdi_knows_them_better() -> None:
+def test_gpus_are_discovered_and_cdi_takes_precedence() -> None:
     cards = (Gpu("0x1002", ("/dev/kfd", "/dev/dri/renderD128")), Gpu("0x8086", ("/dev/dri/renderD129",)))
     units, _ = inventory({}, HostDevices(gpus=(*cards, Gpu("0x10de", ("/dev/dri/renderD130",)))))
     assert units == {
@@ -69,7 +69,7 @@ def test_graphics_cards_are_found_unless_cdi_knows_them_better() -> None:
     assert known == {"amd.com/gpu": (DeviceUnit("0", ("amd.com/gpu=0",)),)}
 
 
-async def test_a_unit_belongs_to_one_container_and_stays_its_own_when_it_is_started_again() -> None:
+async def test_device_is_exclusive_and_kept_across_container_restarts() -> None:
     known = await devices()
     first = known.take("p", "main", {"a.b/tty": 1}, instead_of=())
     assert known.take("q", "main", {"a.b/tty": 1}, instead_of=()) != first
@@ -80,13 +80,13 @@ async def test_a_unit_belongs_to_one_container_and_stays_its_own_when_it_is_star
     assert known.take("r", "main", {"a.b/tty": 1}, instead_of=())
 
 
-async def test_what_an_init_container_had_is_free_for_those_behind_it() -> None:
+async def test_init_container_devices_are_reused_by_later_containers() -> None:
     known = await devices()
     known.take("p", "init", {"a.b/tty": 2}, instead_of=())
     assert len(known.take("p", "main", {"a.b/tty": 2}, instead_of=("init",))["a.b/tty"]) == 2
 
 
-async def test_the_node_offers_its_devices_and_a_restarted_agent_knows_who_has_them(autojump_clock: MockClock) -> None:
+async def test_devices_are_advertised_and_allocations_survive_agent_restart(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         w.host.found = FOUND
         await w.start_agent()

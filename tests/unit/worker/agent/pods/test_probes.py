@@ -27,7 +27,7 @@ from tests.support.agent.world import container
 
 
 @given(st.lists(st.booleans(), max_size=30), st.integers(1, 4), st.integers(1, 4))
-def test_a_verdict_turns_after_so_many_results_in_a_row(results: list[bool], rise: int, fall: int) -> None:
+def test_outcome_changes_after_threshold_consecutive_results(results: list[bool], rise: int, fall: int) -> None:
     probe, tally = Probe(success_threshold=rise, failure_threshold=fall), ProbeCounts()
     for index, result in enumerate(results):
         before, tally = tally, count_result(tally, probe, result)
@@ -72,7 +72,7 @@ async def test_an_http_probe_gets_status_and_body(host: LinuxHost) -> None:
 
 
 @pytest.mark.parametrize("answer", [b"", b"garbage\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx"])
-async def test_an_answer_that_is_no_http_is_a_failed_probe(answer: bytes, host: LinuxHost) -> None:
+async def test_invalid_http_response_fails_the_probe(answer: bytes, host: LinuxHost) -> None:
     async with answering(answer) as port:
         with pytest.raises(ProbeFailed):
             await host.http_get(HttpRequest(scheme="http", host="127.0.0.1", port=port, path="/"))
@@ -99,13 +99,13 @@ async def test_a_redirect_is_followed_on_the_same_host_only(to_host: str, status
         ("//127.0.0.1:x", "cannot follow"),
     ],
 )
-async def test_a_redirect_that_leads_nowhere_is_a_failed_probe(location: str, why: str, host: LinuxHost) -> None:
+async def test_looping_or_invalid_redirect_fails_the_probe(location: str, why: str, host: LinuxHost) -> None:
     async with answering(redirect(location)) as port:
         with pytest.raises(ProbeFailed, match=why):
             await host.http_get(HttpRequest(scheme="http", host="127.0.0.1", port=port, path="/"))
 
 
-async def test_an_https_probe_loads_no_authorities(host: LinuxHost, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_https_probe_loads_no_ca_certificates(host: LinuxHost, monkeypatch: pytest.MonkeyPatch) -> None:
     loaded: list[object] = []
     for method in ("load_default_certs", "load_verify_locations", "set_default_verify_paths"):
         monkeypatch.setattr(ssl.SSLContext, method, lambda *arguments: loaded.append(arguments))
@@ -115,7 +115,7 @@ async def test_an_https_probe_loads_no_authorities(host: LinuxHost, monkeypatch:
     assert loaded == []
 
 
-async def test_a_probe_of_an_undeclared_port_is_told_once_and_kills_nothing(autojump_clock: MockClock) -> None:
+async def test_undeclared_probe_port_is_reported_once_and_kills_nothing(autojump_clock: MockClock) -> None:
     wanted = container(liveness_probe=Probe(failure_threshold=1))
     states: list[ProbeState] = []
     told: list[str] = []

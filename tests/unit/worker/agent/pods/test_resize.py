@@ -56,7 +56,7 @@ def resized(wanted: Pod, resources: ResourceRequirements) -> Pod:
         (size("100m", "1Gi"), [{"cpu": 9000, "memory": 0}], ""),  # a decrease always fits
     ],
 )
-def test_what_is_asked_for_is_set_aside_where_there_is_room(
+def test_resize_is_allocated_only_if_it_fits(
     wanted: ResourceRequirements, others: list[dict[str, int]], reason: str
 ) -> None:
     before = sized(size())
@@ -65,7 +65,7 @@ def test_what_is_asked_for_is_set_aside_where_there_is_room(
     assert verdict.allocated == {"main": size() if reason else wanted}
 
 
-def test_a_restarted_agent_takes_what_was_told_for_what_is_set_aside() -> None:
+def test_restarted_agent_recovers_allocation_from_pod_status() -> None:
     container_status = ContainerStatus(name="main", resources=size(), allocated_resources={"cpu": "600m"})
     after = resized(sized(size()), size("2"))
     seen = msgspec.structs.replace(after, status=PodStatus(container_statuses=(container_status,)))
@@ -76,7 +76,7 @@ def test_a_restarted_agent_takes_what_was_told_for_what_is_set_aside() -> None:
 # -- limits applied in the kernel -------------------------------------------------------------------------------
 
 
-def test_a_pods_own_resources_bound_its_containers_and_are_shared_by_those_that_ask_for_nothing() -> None:
+def test_pod_level_resources_bound_containers_and_share_the_remainder() -> None:
     whole = ResourceRequirements(requests={"cpu": "2", "memory": "4Gi"}, limits={"cpu": "3", "memory": "4Gi"})
     asks = container("a", resources=ResourceRequirements(requests={"cpu": "1", "memory": "1Gi"}))
     wanted = pod(containers=(asks, container("b"), container("c")), resources=whole)
@@ -85,7 +85,7 @@ def test_a_pods_own_resources_bound_its_containers_and_are_shared_by_those_that_
     assert oom_score(wanted, asks, 8 * GIB) == 875 and oom_score(wanted, wanted.spec.containers[1], 8 * GIB) == 813
 
 
-def test_a_sidecar_is_no_likelier_to_be_killed_than_its_pods_containers() -> None:
+def test_sidecar_oom_score_matches_the_main_containers() -> None:
     main = container(resources=ResourceRequirements(requests={"memory": "4Gi"}))
     proxy = container("proxy", restart_policy="Always")
     wanted = pod(containers=(main,), init_containers=(proxy,))
@@ -109,7 +109,7 @@ def really(w: World) -> ResourceRequirements | None:
     return w.cluster.statuses["uid-web"].container_statuses[0].resources
 
 
-async def test_a_running_container_gets_other_limits_without_a_restart(autojump_clock: MockClock) -> None:
+async def test_running_container_is_resized_without_a_restart(autojump_clock: MockClock) -> None:
     async with world() as w:
         before = sized(size())
         w.cluster.put(before)
@@ -128,7 +128,7 @@ async def test_a_running_container_gets_other_limits_without_a_restart(autojump_
     "In-place Pod Resize, burstable pod resized with equivalents",
     "In-place Pod Resize, burtable pod with multiple containers and various operations",
 )
-async def test_each_container_of_a_pod_gets_what_is_asked_for_it(autojump_clock: MockClock) -> None:
+async def test_each_container_is_resized_independently(autojump_clock: MockClock) -> None:
     """Cover increases, decreases, no change, new limits, and amounts that are equivalent for the kernel."""
     few = ResourceRequirements(requests={"cpu": "100m"})
     changes = {
@@ -155,7 +155,7 @@ async def test_each_container_of_a_pod_gets_what_is_asked_for_it(autojump_clock:
         assert {each.attempt for each in await w.running("uid-web")} == {0}
 
 
-async def test_what_a_pod_asks_for_as_a_whole_changes_and_its_containers_follow(autojump_clock: MockClock) -> None:
+async def test_pod_level_resize_propagates_to_containers(autojump_clock: MockClock) -> None:
     """The resize changes the limits and the CPU shares of the container that sets no resources of its own."""
 
     def wanted(cpu: str, memory: str) -> Pod:
@@ -180,7 +180,7 @@ async def test_what_a_pod_asks_for_as_a_whole_changes_and_its_containers_follow(
         assert w.cluster.statuses["uid-web"].allocated_resources["cpu"] == "2"
 
 
-async def test_a_resource_whose_change_needs_a_restart_restarts_the_container(autojump_clock: MockClock) -> None:
+async def test_resize_policy_restarts_the_container(autojump_clock: MockClock) -> None:
     async with world() as w:
         policy = (ContainerResizePolicy(resource_name="memory", restart_policy="RestartContainer"),)
         before = sized(size(), resize_policy=policy)
@@ -195,7 +195,7 @@ async def test_a_resource_whose_change_needs_a_restart_restarts_the_container(au
         assert w.runtime.limits(running.id).memory_bytes == 2 * GIB
 
 
-async def test_a_container_without_a_limit_is_restarted_for_its_pods_if_it_says_so(autojump_clock: MockClock) -> None:
+async def test_pod_level_resize_restarts_container_that_inherits_the_limit(autojump_clock: MockClock) -> None:
     policy = (ContainerResizePolicy(resource_name="memory", restart_policy="RestartContainer"),)
     containers = (
         container("free", resize_policy=policy),
@@ -211,7 +211,7 @@ async def test_a_container_without_a_limit_is_restarted_for_its_pods_if_it_says_
             assert [each.restart_count for each in status.container_statuses] == [restarts, 0, 0]
 
 
-async def test_files_that_tell_of_limits_follow_a_resize(autojump_clock: MockClock) -> None:
+async def test_downward_api_files_follow_a_resize(autojump_clock: MockClock) -> None:
     """A container without a limit sees the limit of its pod."""
     items = tuple(
         DownwardAPIVolumeFile(
@@ -230,7 +230,7 @@ async def test_files_that_tell_of_limits_follow_a_resize(autojump_clock: MockClo
             assert {name: int(file.data) for name, file in files.items()} == {"sized": own, "free": whole}
 
 
-async def test_a_job_is_started_again_for_other_resources_although_it_ended_well(autojump_clock: MockClock) -> None:
+async def test_resize_restarts_a_job_container_that_exits_with_zero(autojump_clock: MockClock) -> None:
     async with world() as w:
         policy = (ContainerResizePolicy(resource_name="cpu", restart_policy="RestartContainer"),)
         main = container(script="trap 'exit 0' TERM; serve", resources=size(), resize_policy=policy)
@@ -242,7 +242,7 @@ async def test_a_job_is_started_again_for_other_resources_although_it_ended_well
         assert really(w) == size("1")
 
 
-async def test_what_the_node_has_not_waits_and_comes_when_a_neighbour_is_gone(autojump_clock: MockClock) -> None:
+async def test_deferred_resize_applies_when_capacity_is_freed(autojump_clock: MockClock) -> None:
     async with world() as w:
         before, other = sized(size()), pod("other", containers=(container(resources=size("3", "1Gi")),))
         w.cluster.put(before)
@@ -257,7 +257,7 @@ async def test_what_the_node_has_not_waits_and_comes_when_a_neighbour_is_gone(au
         assert condition(w, "PodResizePending") is None
 
 
-async def test_less_memory_than_is_used_is_told_as_an_error_and_tried_again(autojump_clock: MockClock) -> None:
+async def test_memory_limit_below_usage_is_reported_and_retried(autojump_clock: MockClock) -> None:
     async with world() as w:
         before = sized(size())
         w.cluster.put(before)
@@ -272,7 +272,7 @@ async def test_less_memory_than_is_used_is_told_as_an_error_and_tried_again(auto
         await w.cluster.until(lambda: really(w) == size(memory="256Mi"))
 
 
-async def test_a_restarted_agent_finds_the_limits_and_changes_nothing(autojump_clock: MockClock) -> None:
+async def test_agent_restart_keeps_resized_limits(autojump_clock: MockClock) -> None:
     async with world() as w:
         before = sized(size())
         w.cluster.put(before)
@@ -291,7 +291,7 @@ def test_no_container_gets_more_than_its_pod() -> None:
     assert (limits.cpu_millis, limits.memory_bytes) == (1000, GIB)
 
 
-async def test_a_pod_runs_where_its_own_control_group_cannot_be_made(autojump_clock: MockClock) -> None:
+async def test_pod_runs_even_if_its_cgroup_cannot_be_created(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.fail = lambda verb: RuntimeFailed("read-only") if verb == "limit_pod" else None
         w.cluster.put(pod(resources=size()))

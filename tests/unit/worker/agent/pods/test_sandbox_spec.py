@@ -43,7 +43,7 @@ def names(wanted: Pod) -> list[str]:
 
 
 @pytest.mark.conformance("DNS, cluster (/etc/hosts)", "Kubelet, hostAliases")
-def test_the_hosts_file_is_the_pods_own_with_its_aliases() -> None:
+def test_hosts_file_lists_the_pod_and_its_aliases() -> None:
     aliases = (HostAlias(ip="10.1.1.1", hostnames=("db", "cache")),)
     added = ["", "# Entries added by HostAliases.", "10.1.1.1\tdb\tcache"]
     assert names(pod(host_aliases=aliases)) == [  # the example in the Kubernetes documentation on /etc/hosts
@@ -61,7 +61,7 @@ def test_the_hosts_file_is_the_pods_own_with_its_aliases() -> None:
     assert names(pod(host_network=True, host_aliases=aliases)) == [*nodes_own, *added]
 
 
-def test_a_subdomain_gives_a_full_name_that_may_be_the_host_name() -> None:
+def test_subdomain_gives_an_fqdn_that_can_be_the_hostname() -> None:
     wanted = pod(subdomain="db", hostname="first")
     assert names(wanted)[-1] == "10.0.0.1\tfirst.db.default.svc.cluster.local\tfirst"
     assert hostname(wanted, "node") == "first"
@@ -71,7 +71,7 @@ def test_a_subdomain_gives_a_full_name_that_may_be_the_host_name() -> None:
         hostname(pod(subdomain="d" * 60, set_hostname_as_fqdn=True), "node")
 
 
-def test_a_host_name_may_be_replaced_and_is_the_nodes_on_its_network() -> None:
+def test_hostname_override_and_host_network_hostname() -> None:
     assert hostname(pod(host_network=True, hostname="own"), "node") == "node"
     override = pod(hostname_override="a.example.com", subdomain="db")
     assert hostname(override, "node") == "a.example.com" and names(override)[-1] == "10.0.0.1\ta.example.com"
@@ -87,13 +87,13 @@ def test_a_host_name_may_be_replaced_and_is_the_nodes_on_its_network() -> None:
         (None, False, True),
     ],
 )
-def test_the_dns_policy_decides_whom_a_pod_asks(policy: str | None, on_host: bool, uses_cluster_dns: bool) -> None:
+def test_dns_policy_selects_the_nameservers(policy: str | None, on_host: bool, uses_cluster_dns: bool) -> None:
     text = resolv_conf(pod(dns_policy=policy, host_network=on_host), NODE, CLUSTER).decode()
     ours = "nameserver 10.96.0.10\nsearch default.svc.cluster.local svc.cluster.local cluster.local lan\n"
     assert text == (f"{ours}options ndots:5\n" if uses_cluster_dns else NODE)
 
 
-def test_policy_none_leaves_only_what_the_pod_says_and_dns_config_is_added() -> None:
+def test_dns_config_is_merged_or_used_alone_with_policy_none() -> None:
     config = PodDNSConfig(
         nameservers=("10.9.9.9",), searches=("a.b",), options=(PodDNSConfigOption(name="ndots", value="2"),)
     )
@@ -126,19 +126,19 @@ def given(
     return security_context.container_security(within, wanted, image_user=user, node_security=node_security)
 
 
-def test_what_is_not_said_is_as_in_kubernetes() -> None:
+def test_security_defaults_match_kubernetes() -> None:
     assert given() == ContainerSecurity(capabilities_add=BEYOND_PODMAN, seccomp="unconfined")
     assert given(SecurityContext(allow_privilege_escalation=False)).no_new_privileges
     assert given(image=HAPROXY_IMAGE).seccomp == "", "our own proxy keeps its filter"
 
 
-def test_hardened_defaults_decide_for_confinement() -> None:
+def test_hardened_defaults_confine_containers() -> None:
     assert given(defaults=HARDENED) == ContainerSecurity(no_new_privileges=True, capabilities_drop=BEYOND_PODMAN)
     assert not given(SecurityContext(allow_privilege_escalation=True), defaults=HARDENED).no_new_privileges
     assert given(SecurityContext(privileged=True), defaults=HARDENED) == ContainerSecurity(privileged=True)
 
 
-def test_a_setting_of_its_own_wins_over_the_defaults() -> None:
+def test_explicit_setting_overrides_the_defaults() -> None:
     loose = SecuritySettings(
         defaults="hardened", allow_privilege_escalation=True, seccomp_default=False, dropped_capabilities=("KILL",)
     )
@@ -151,7 +151,7 @@ def test_a_setting_of_its_own_wins_over_the_defaults() -> None:
     assert container_defaults(tight, NodeSettings(pod_pids_limit=4096)) == HARDENED
 
 
-def test_an_ordinary_user_gets_only_what_setuid_programs_need() -> None:
+def test_non_root_user_gets_only_capabilities_for_setuid_programs() -> None:
     for rights in (given(user="web"), given(SecurityContext(run_as_user=1000))):
         assert rights.capabilities_add == ("CAP_AUDIT_WRITE", "CAP_NET_RAW")
     assert given(SecurityContext(allow_privilege_escalation=False), user="web").capabilities_add == ()
@@ -178,7 +178,7 @@ def test_capabilities_are_added_and_then_dropped(
     assert (" ".join(rights.capabilities_add), " ".join(rights.capabilities_drop)) == (added, dropped)
 
 
-def test_groups_are_the_volumes_group_and_the_further_ones() -> None:
+def test_groups_combine_fs_group_and_supplemental_groups() -> None:
     assert given(shared=PodSecurityContext(fs_group=7, supplemental_groups=(8, 7))).groups == (7, 8)
 
 
@@ -186,13 +186,13 @@ def test_groups_are_the_volumes_group_and_the_further_ones() -> None:
     ("user", "group", "image_user", "becomes"),
     [(5, None, "", "5"), (5, 6, "", "5:6"), (None, 6, "web", "web:6"), (None, 6, "", "0:6"), (None, None, "web", "")],
 )
-def test_a_user_or_group_alone_leaves_the_other_to_the_image(
+def test_unset_user_or_group_comes_from_the_image(
     user: int | None, group: int | None, image_user: str, becomes: str
 ) -> None:
     assert given(SecurityContext(run_as_user=user, run_as_group=group), user=image_user).user == becomes
 
 
-def test_profiles_are_the_containers_before_the_pods() -> None:
+def test_container_profiles_override_pod_profiles() -> None:
     shared = PodSecurityContext(
         seccomp_profile=SeccompProfile(type="Unconfined"),
         app_armor_profile=AppArmorProfile(type="Localhost", localhost_profile="web"),
@@ -205,12 +205,12 @@ def test_profiles_are_the_containers_before_the_pods() -> None:
         given(SecurityContext(seccomp_profile=SeccompProfile(type="Localhost", localhost_profile="../x")))
 
 
-def test_a_node_without_a_word_on_proc_masks_it() -> None:
+def test_proc_is_masked_by_default() -> None:
     assert not given().unmask_proc and given(SecurityContext(proc_mount="Unmasked")).unmask_proc
     assert container().security_context is None
 
 
-def test_what_the_nodes_resolv_conf_says_of_the_node_alone_does_not_reach_pods() -> None:
+def test_host_only_resolv_conf_entries_do_not_reach_pods() -> None:
     """A pod cannot reach a resolver on the node's loopback. systemd writes a lone dot if there is no domain."""
     node = "nameserver 127.0.0.1\nnameserver 1.1.1.1\nsearch .\n"
     own = resolv_conf(pod(dns_policy="Default"), node, CLUSTER).decode()
@@ -223,7 +223,7 @@ def test_what_the_nodes_resolv_conf_says_of_the_node_alone_does_not_reach_pods()
     )
 
 
-def test_ranges_of_a_nodes_pods_never_meet_and_keep_out_of_what_others_use() -> None:
+def test_user_id_ranges_are_disjoint_and_within_the_reserved_block() -> None:
     """A /20 is the largest pod subnet of a node that is guaranteed to have no collisions."""
     asking = pod(host_users=False)
     firsts = {first_user_id(asking, (f"10.70.{a}.{b}", "fd00::1")) for a in range(16, 32) for b in range(256)}
@@ -231,25 +231,25 @@ def test_ranges_of_a_nodes_pods_never_meet_and_keep_out_of_what_others_use() -> 
     assert min(firsts) >= 1_879_048_192 and max(firsts) + USER_IDS_PER_POD <= 2_147_483_648
 
 
-def test_a_pod_that_does_not_ask_has_the_hosts_users() -> None:
+def test_pods_use_the_host_user_namespace_by_default() -> None:
     assert first_user_id(pod(), ("10.70.1.1",)) == first_user_id(pod(host_users=True), ("10.70.1.1",)) == 0
 
 
 PORTS, PING = "net.ipv4.ip_unprivileged_port_start", "net.ipv4.ping_group_range"
 
 
-def test_ordinary_users_may_use_low_ports_and_ping_unless_the_pod_says_otherwise() -> None:
+def test_low_ports_and_ping_are_unprivileged_by_default() -> None:
     assert kernel_parameters(pod()) == {PORTS: "0", PING: "0 2147483647"}
     for name in (PORTS, PORTS.replace(".", "/")):
         own = PodSecurityContext(sysctls=(Sysctl(name=name, value="1024"),))
         assert kernel_parameters(pod(security_context=own)) == {PORTS: "1024", PING: "0 2147483647"}
 
 
-def test_groups_are_those_that_a_pod_with_users_of_its_own_has() -> None:
+def test_ping_group_range_fits_the_user_namespace() -> None:
     assert kernel_parameters(pod(host_users=False))[PING] == "0 65535"
 
 
-def test_the_hosts_own_network_is_left_as_it_is() -> None:
+def test_host_network_pod_gets_no_network_sysctls() -> None:
     own = PodSecurityContext(sysctls=(Sysctl(name="kernel.shm_rmid_forced", value="1"),))
     assert kernel_parameters(pod(host_network=True)) == {}
     assert kernel_parameters(pod(host_network=True, security_context=own)) == {"kernel.shm_rmid_forced": "1"}

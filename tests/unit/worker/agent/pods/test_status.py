@@ -52,18 +52,18 @@ def test_a_pod_with_one_container_never_started_is_pending() -> None:
         ("Never", (0, 1), "Failed"),
     ],
 )
-def test_the_phase_of_a_pod_whose_containers_have_ended(policy: str, codes: tuple[int, int], phase: str) -> None:
+def test_phase_after_all_containers_exit(policy: str, codes: tuple[int, int], phase: str) -> None:
     wanted = pod(containers=(container("a"), container("b")), restart_policy=policy)
     seen = observed(state("a", phase="exited", code=codes[0]), state("b", phase="exited", code=codes[1]))
     assert status(wanted, seen).phase == phase
 
 
-def test_an_end_is_final() -> None:
+def test_terminal_phase_is_final() -> None:
     wanted = msgspec.structs.replace(pod(restart_policy="Never"), status=PodStatus(phase="Failed"))
     assert status(wanted, ObservedPod()).phase == "Failed"
 
 
-def test_transition_times_move_only_when_the_status_turns() -> None:
+def test_transition_times_change_only_with_the_status() -> None:
     main = state()
     first = status(pod(), observed(main))
     later = NOW + dt.timedelta(minutes=1)
@@ -74,7 +74,7 @@ def test_transition_times_move_only_when_the_status_turns() -> None:
     assert second.start_time == first.start_time
 
 
-def test_a_crash_loop_shows_the_wait_and_the_last_end() -> None:
+def test_crash_loop_shows_backoff_and_last_state() -> None:
     seen = msgspec.structs.replace(observed(state(phase="exited", code=2)), backoff_seconds={"main": 20.0})
     reported = status(pod(), seen, seconds=105.0)
     only = reported.container_statuses[0]
@@ -87,7 +87,7 @@ def test_a_crash_loop_shows_the_wait_and_the_last_end() -> None:
     assert only.last_state.terminated.exit_code == 2 and reported.phase == "Running"
 
 
-def test_what_begins_to_be_held_back_is_told_once() -> None:
+def test_new_backoff_is_reported_once() -> None:
     crashed = msgspec.structs.replace(observed(state(phase="exited", code=2)), backoff_seconds={"main": 20.0})
     running, held = status(pod(), observed(state())), status(pod(), crashed, seconds=105.0)
     told = "Back-off restarting failed container main in pod web_default(uid-web)"
@@ -95,7 +95,7 @@ def test_what_begins_to_be_held_back_is_told_once() -> None:
     assert new_backoffs(pod(), held, held, {}) == new_backoffs(pod(), held, running, {}) == []
 
 
-def test_a_pod_that_has_failed_says_so_in_its_conditions() -> None:
+def test_failed_pod_has_pod_failed_conditions() -> None:
     failed = status(pod(restart_policy="Never"), observed(state(phase="exited", code=1)))
     unready = [(each.reason, each.message) for each in failed.conditions if each.type in ("Ready", "ContainersReady")]
     assert unready == [("PodFailed", None)] * 2
@@ -110,13 +110,13 @@ def test_a_pod_that_has_failed_says_so_in_its_conditions() -> None:
         (state(phase="exited", code=-1), "Unknown", 255),
     ],
 )
-def test_how_a_container_ended(ended: RuntimeContainer, reason: str, code: int) -> None:
+def test_terminated_reason_and_exit_code(ended: RuntimeContainer, reason: str, code: int) -> None:
     container_status = status(pod(restart_policy="Never"), observed(ended)).container_statuses[0]
     assert container_status.state is not None and container_status.state.terminated is not None
     assert (container_status.state.terminated.reason, container_status.state.terminated.exit_code) == (reason, code)
 
 
-def test_a_failed_pull_shows_the_error_first_and_the_back_off_then() -> None:
+def test_failed_pull_shows_the_error_and_then_backoff() -> None:
     problem = backoff.retry(None, "ErrImagePull", "manifest unknown", 100.0)
     seen = msgspec.structs.replace(observed(), problems={"main": problem})
 
@@ -128,7 +128,7 @@ def test_a_failed_pull_shows_the_error_first_and_the_back_off_then() -> None:
     assert (waiting(100.0), waiting(105.0)) == ("ErrImagePull", "ImagePullBackOff")
 
 
-def test_what_held_a_pod_up_is_told_until_it_is_over() -> None:
+def test_pod_problem_is_reported_until_resolved() -> None:
     problem = backoff.retry(None, "VolumePending", "the claim is not bound yet", 100.0)
     held = status(pod(), msgspec.structs.replace(observed(), pod_problem=problem))
     assert (held.phase, held.message) == ("Pending", "the claim is not bound yet")
@@ -137,7 +137,7 @@ def test_what_held_a_pod_up_is_told_until_it_is_over() -> None:
     assert status(after, ready(observed(main), main)).message is None
 
 
-def test_while_init_containers_run_the_others_wait_for_them() -> None:
+def test_main_containers_wait_while_init_containers_run() -> None:
     wanted = pod(init_containers=(container("init"),))
     reported = status(wanted, observed(state("init")))
     assert reported.phase == "Pending" and conditions(reported)["Initialized"] == "False"
@@ -158,7 +158,7 @@ def test_a_restart_counts_when_the_container_runs() -> None:
     assert [status(pod(), each).container_statuses[0].restart_count for each in seen] == [0, 1]
 
 
-def test_a_container_that_never_ended_has_an_empty_last_state() -> None:
+def test_container_that_never_exited_has_empty_last_state() -> None:
     assert codec.to_builtins(status(pod(), observed(state())).container_statuses[0])["lastState"] == {}
 
 

@@ -40,7 +40,7 @@ def test_a_new_pod_prepares_files_sandbox_and_images_at_once() -> None:
     assert kinds(TWO, ObservedPod()) == [PrepareFiles, PrepareSandbox, EnsureImage, EnsureImage]
 
 
-def test_the_network_and_the_containers_are_made_at_once_but_nothing_starts_without_network() -> None:
+def test_containers_are_created_at_once_but_start_after_the_network() -> None:
     fresh: list[type[PodStep]] = [AttachNetwork, CreateContainer, CreateContainer]
     assert kinds(TWO, observed(attached=0)) == fresh
     created = (state("a", phase="created"), state("b", phase="created"))
@@ -48,12 +48,12 @@ def test_the_network_and_the_containers_are_made_at_once_but_nothing_starts_with
     assert kinds(TWO, observed(*created)) == [StartContainer, StartContainer]
 
 
-def test_a_pod_that_runs_needs_nothing() -> None:
+def test_running_pod_needs_no_steps() -> None:
     decision = decide(DesiredPod(pod=TWO), observed(state("a"), state("b")), {}, 100.0)
     assert decision.steps == () and decision.wake_at is None
 
 
-def test_after_a_reboot_the_sandbox_starts_first_and_then_the_next_attempt() -> None:
+def test_sandbox_restarts_before_containers_after_a_reboot() -> None:
     ended = state(phase="exited", code=-1)
     assert steps(pod(), observed(ended, pid=0, attached=0)) == [PrepareSandbox(sandbox_id="s")]
     assert steps(pod(), observed(ended)) == [CreateContainer(container="main", attempt=1)]
@@ -67,12 +67,12 @@ def test_containers_of_a_dead_sandbox_are_stopped_before_it_starts_again() -> No
     ("policy", "code", "again"),
     [("Always", 0, True), ("Always", 1, True), ("OnFailure", 0, False), ("OnFailure", 1, True), ("Never", 1, False)],
 )
-def test_the_restart_policy_decides(policy: str, code: int, again: bool) -> None:
+def test_restart_policy_decides_whether_to_restart(policy: str, code: int, again: bool) -> None:
     wanted = kinds(pod(restart_policy=policy), observed(state(phase="exited", code=code)))
     assert wanted == ([CreateContainer] if again else [])
 
 
-def test_restarts_wait_0_10_20_up_to_300_seconds_and_start_over_after_ten_quiet_minutes() -> None:
+def test_restart_backoff_doubles_to_300s_and_resets_after_ten_minutes() -> None:
     seen, waits = observed(state(phase="exited", code=1)), []
     for attempt in range(8):
         ended = state(attempt=attempt, phase="exited", code=1)
@@ -86,14 +86,14 @@ def test_restarts_wait_0_10_20_up_to_300_seconds_and_start_over_after_ten_quiet_
     assert backoff.restart_at(seen, quiet) == 100.0 and backoff.backoff_after(seen, quiet) == 10
 
 
-def test_a_restart_that_waits_says_when_to_look_again() -> None:
+def test_pending_restart_sets_the_wake_up_time() -> None:
     seen = msgspec.structs.replace(observed(state(phase="exited", code=1)), backoff_seconds={"main": 10.0})
     decision = decide(DesiredPod(pod=pod()), seen, {}, 105.0)
     assert decision.steps == () and decision.wake_at == 110.0
     assert kinds(pod(), seen, 110.0) == [CreateContainer]
 
 
-def test_an_unhealthy_container_is_stopped_with_its_grace() -> None:
+def test_unhealthy_container_is_stopped_with_its_grace_period() -> None:
     seen = observed(state())
     verdict = ProbeState(container_id="main-0", started=True, unhealthy="failed liveness probe")
     seen = msgspec.structs.replace(seen, probes={"main": verdict})
@@ -103,7 +103,7 @@ def test_an_unhealthy_container_is_stopped_with_its_grace() -> None:
     assert kinds(pod(), msgspec.structs.replace(observed(state(attempt=1)), probes={"main": verdict})) == []
 
 
-def test_init_containers_go_first_one_at_a_time_while_images_of_the_others_come() -> None:
+def test_init_containers_run_in_order_while_other_images_are_pulled() -> None:
     wanted = pod(init_containers=(container("init"), container("second")))
     fresh = msgspec.structs.replace(observed(), images=frozenset(("init",)))
     assert steps(wanted, fresh)[0] == CreateContainer(container="init", attempt=0)
@@ -115,13 +115,13 @@ def test_init_containers_go_first_one_at_a_time_while_images_of_the_others_come(
 
 
 @pytest.mark.conformance("init-container-fails-stops-app-restartalways-pod")
-def test_a_failed_init_container_is_tried_again_or_ends_the_pod() -> None:
+def test_failed_init_container_is_retried_or_fails_the_pod() -> None:
     failed = observed(state("init", phase="exited", code=1))
     assert kinds(pod(init_containers=(container("init"),)), failed) == [CreateContainer]
     assert kinds(pod(init_containers=(container("init"),), restart_policy="Never"), failed) == []
 
 
-def test_a_main_container_that_exists_proves_that_init_is_over() -> None:
+def test_existing_main_container_implies_init_is_complete() -> None:
     wanted = pod(init_containers=(container("init"),))
     assert kinds(wanted, observed(state(phase="exited", code=1))) == [CreateContainer]
 
@@ -131,14 +131,14 @@ def test_only_two_attempts_are_kept() -> None:
     assert steps(pod(), observed(*attempts)) == [RemoveContainer(container="main", container_id="main-0")]
 
 
-def test_what_an_ended_container_left_to_say_is_read_once_also_of_a_pod_that_has_ended() -> None:
+def test_termination_message_is_read_once_even_for_a_finished_pod() -> None:
     unread = msgspec.structs.replace(observed(state(phase="exited", code=1)), messages={})
     wanted = pod(restart_policy="Never")
     assert steps(wanted, unread) == [ReadMessage(container="main", container_id="main-0")]
     assert steps(wanted, observed(state(phase="exited", code=1))) == []
 
 
-def test_a_problem_waits_until_its_time() -> None:
+def test_failed_step_waits_for_its_retry_time() -> None:
     problem = backoff.retry(None, "ErrImagePull", "no", 100.0)
     seen = msgspec.structs.replace(observed(), problems={"main": problem}, images=frozenset())
     assert kinds(pod(), seen, 109.0) == []
@@ -146,14 +146,14 @@ def test_a_problem_waits_until_its_time() -> None:
     assert backoff.retry(problem, "ErrImagePull", "no", 110.0).retry_at == 130.0
 
 
-def test_what_a_full_disk_holds_up_is_tried_again_soon_after_hours_in_vain() -> None:
+def test_backoff_stays_short_when_the_disk_is_full() -> None:
     message, problem = "write /var/lib/containers/x: no space left on device", None
     for hours in range(10):
         problem = backoff.retry(problem, "ErrImagePull", message, hours * 3600.0)
     assert problem is not None and problem.retry_at - problem.since == 30
 
 
-def test_stopping_kills_all_at_once_and_removes_when_nothing_runs_or_is_under_way() -> None:
+def test_stop_signals_all_containers_and_removes_the_pod_when_idle() -> None:
     desired = DesiredPod(pod=TWO, stop_deadline=130.0)
     running = observed(state("a"), state("b"))
     assert [type(step) for step in decide(desired, running, {}, 100.0).steps] == [StopContainer] * 2
@@ -163,7 +163,7 @@ def test_stopping_kills_all_at_once_and_removes_when_nothing_runs_or_is_under_wa
     assert decide(desired, ObservedPod(), busy, 100.0).steps == ()
 
 
-def test_stopping_gives_up_pulls_and_stops_that_have_more_time_than_is_left() -> None:
+def test_stop_cancels_pulls_and_stops_with_later_deadlines() -> None:
     pull = EnsureImage(container="a", image="i", policy="Always")
     patient = StopContainer(container="b", container_id="b-0", deadline=600.0)
     busy: dict[str, PodStep] = {pull.key: pull, patient.key: patient}
@@ -187,7 +187,7 @@ STATES = st.builds(
     st.integers(0, 7),
     st.integers(0, 7),
 )
-def test_steps_under_way_are_never_decided_again_and_wake_ups_lie_ahead(
+def test_steps_in_progress_are_not_repeated_and_wake_ups_are_in_the_future(
     states: list[RuntimeContainer], policy: str, stopping: bool, pid: int, attached: int
 ) -> None:
     wanted = pod(

@@ -35,11 +35,11 @@ def slice_of(conditions: EndpointConditions | None, uid: str = "uid-web") -> End
         ([slice_of(ENDING), slice_of(READY)], 12.0),
     ],
 )
-def test_how_long_a_pod_serves_is_what_the_slices_say(slices: list[EndpointSlice], until: float) -> None:
+def test_endpoint_slices_decide_how_long_a_pod_serves(slices: list[EndpointSlice], until: float) -> None:
     assert termination.serves_until(12.0, "uid-web", slices, 10.0) == until
 
 
-async def test_a_terminating_endpoint_serves_nodes_that_hear_of_it_a_second_later(autojump_clock: MockClock) -> None:
+async def test_terminating_pod_keeps_serving_for_lagging_nodes(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve"),))
         w.cluster.put(web)
@@ -54,7 +54,7 @@ async def test_a_terminating_endpoint_serves_nodes_that_hear_of_it_a_second_late
         await w.cluster.until(lambda: w.cluster.finished == ["uid-web"])
 
 
-async def test_nobody_who_ends_the_endpoint_holds_up_the_pod_for_long(autojump_clock: MockClock) -> None:
+async def test_stale_endpoint_delays_termination_only_briefly(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve"),))
         w.cluster.put(web)
@@ -66,7 +66,7 @@ async def test_nobody_who_ends_the_endpoint_holds_up_the_pod_for_long(autojump_c
         assert termination.SECONDS_MAX <= trio.current_time() - began < termination.SECONDS_MAX + 1
 
 
-async def test_a_second_delete_without_grace_waits_for_nothing(autojump_clock: MockClock) -> None:
+async def test_second_delete_with_zero_grace_does_not_wait(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod()
         w.cluster.put(web)

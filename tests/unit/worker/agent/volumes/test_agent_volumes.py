@@ -77,7 +77,7 @@ def user(**spec: Any) -> Any:
     return pod(volumes=(USE,), containers=(MOUNTED,), **spec)
 
 
-async def test_a_pod_starts_as_soon_as_its_claim_is_bound_and_nobody_is_alarmed(autojump_clock: MockClock) -> None:
+async def test_pod_starts_without_warnings_once_its_claim_is_bound(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(UNBOUND)
         w.cluster.put(user())
@@ -92,7 +92,7 @@ async def test_a_pod_starts_as_soon_as_its_claim_is_bound_and_nobody_is_alarmed(
         assert on(w).data == {"pv": b""}
 
 
-async def test_the_masters_hear_that_a_folder_was_made_until_they_show_that_they_know(
+async def test_created_directory_is_reported_until_acknowledged(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -108,7 +108,7 @@ async def test_the_masters_hear_that_a_folder_was_made_until_they_show_that_they
         assert len(w.cluster.volume_words) == said
 
 
-async def test_a_folder_that_is_lost_holds_the_pod_and_says_so(autojump_clock: MockClock) -> None:
+async def test_lost_directory_blocks_the_pod_with_an_event(autojump_clock: MockClock) -> None:
     async with world() as w:
         for each in (BOUND, volume("w1", storage.DIRECTORY_CREATED), user()):
             w.cluster.put(each)
@@ -116,7 +116,7 @@ async def test_a_folder_that_is_lost_holds_the_pod_and_says_so(autojump_clock: M
         assert on(w).data == {}
 
 
-async def test_a_folder_of_a_deleted_volume_is_removed_and_that_is_told(autojump_clock: MockClock) -> None:
+async def test_deleted_volumes_directory_is_removed_and_reported(autojump_clock: MockClock) -> None:
     async with world() as w:
         on(w).data = {"pv": b"old", "other": b"kept"}
         w.cluster.put(volume(finalizers=(storage.NODE_FINALIZER,), deleted=True))
@@ -141,7 +141,7 @@ NODE = "w1"
         (with_metadata(volume(deleted=True), annotations={}, finalizers=(storage.NODE_FINALIZER,)), [], []),
     ],
 )
-def test_a_folder_is_removed_only_where_it_is_and_when_everybody_has_let_go(
+def test_directory_is_removed_only_on_its_node_and_once_released(
     assigned_volume: PersistentVolume, remove: list[str], say: list[str]
 ) -> None:
     tasks = volume_directory_tasks([assigned_volume], {"pv"}, NODE, NODE)
@@ -149,7 +149,7 @@ def test_a_folder_is_removed_only_where_it_is_and_when_everybody_has_let_go(
     assert [word.what for word in tasks.report] == say
 
 
-async def test_after_a_restart_the_data_are_mounted_again_without_any_master(autojump_clock: MockClock) -> None:
+async def test_volumes_are_mounted_after_a_restart_without_masters(autojump_clock: MockClock) -> None:
     async with world() as w:
         for each in (BOUND, volume(), user()):
             w.cluster.put(each)
@@ -164,7 +164,7 @@ async def test_after_a_restart_the_data_are_mounted_again_without_any_master(aut
         assert await w.running("uid-web")
 
 
-async def test_fs_group_owns_the_claim_and_shares_are_mounted_and_let_go(autojump_clock: MockClock) -> None:
+async def test_fs_group_is_applied_and_nfs_is_mounted_and_unmounted(autojump_clock: MockClock) -> None:
     async with world() as w:
         share = Volume(name="s", nfs=NFSVolumeSource(server="files", path="/srv"))
         web = pod(volumes=(USE, share), containers=(MOUNTED,), security_context=PodSecurityContext(fs_group=2000))
@@ -177,7 +177,7 @@ async def test_fs_group_owns_the_claim_and_shares_are_mounted_and_let_go(autojum
         assert on(w).mounted == {} and on(w).data == {"pv": b""}
 
 
-async def test_files_about_the_pod_follow_its_labels(autojump_clock: MockClock) -> None:
+async def test_downward_api_files_follow_label_changes(autojump_clock: MockClock) -> None:
     async with world() as w:
         item = DownwardAPIVolumeFile(path="l", field_ref=ObjectFieldSelector(field_path="metadata.labels['x']"))
         web = pod(volumes=(Volume(name="d", downward_api=DownwardAPIVolumeSource(items=(item,))),))
@@ -189,7 +189,7 @@ async def test_files_about_the_pod_follow_its_labels(autojump_clock: MockClock) 
         assert w.host.files[("uid-web", "d")]["l"].data == b"told"
 
 
-async def test_what_pods_left_while_the_agent_was_away_is_removed_once_a_master_has_spoken(
+async def test_orphaned_pod_files_are_removed_only_after_a_master_confirms(
     autojump_clock: MockClock,
 ) -> None:
     async with world(agent=False, masters=()) as w:
@@ -202,7 +202,7 @@ async def test_what_pods_left_while_the_agent_was_away_is_removed_once_a_master_
         assert await w.host.pods_with_files() == frozenset()
 
 
-async def test_masters_read_and_replace_data_but_never_under_a_pod(autojump_clock: MockClock) -> None:
+async def test_masters_can_read_and_replace_a_volume_unless_it_is_in_use(autojump_clock: MockClock) -> None:
     async with world() as w:
         on(w).data = {"pv": b"some data of a claim"}
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
@@ -233,7 +233,7 @@ async def test_masters_read_and_replace_data_but_never_under_a_pod(autojump_cloc
 
 
 @pytest.mark.conformance("EmptyDir Wrapper Volume, ConfigMap volumes, no race")
-async def test_pods_with_very_many_volumes_start_side_by_side(autojump_clock: MockClock) -> None:
+async def test_pods_with_many_volumes_start_concurrently(autojump_clock: MockClock) -> None:
     names = [f"c{number}" for number in range(50)]
     volumes = tuple(Volume(name=name, config_map=ConfigMapVolumeSource(name=name)) for name in names)
     main = container(volume_mounts=tuple(VolumeMount(name=name, mount_path=f"/{name}") for name in names))

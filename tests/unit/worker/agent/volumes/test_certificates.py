@@ -76,7 +76,7 @@ class Signer:
         return {file.data for file in self.w.host.files["uid-web", "t"].values()}
 
 
-async def test_key_and_certificate_are_renewed_when_the_signer_says(autojump_clock: MockClock) -> None:
+async def test_key_and_certificate_are_renewed_at_the_refresh_time(autojump_clock: MockClock) -> None:
     async with world(masters=("m1",)) as w:
         signer = Signer(w)
         await signer.answer()
@@ -91,7 +91,7 @@ async def test_key_and_certificate_are_renewed_when_the_signer_says(autojump_clo
         assert len(signer.held() - first) == 2 and w.cluster.restarts("uid-web") == 0
 
 
-async def test_a_pod_waits_after_a_refusal_and_asks_again(autojump_clock: MockClock) -> None:
+async def test_denied_request_is_retried_after_a_delay(autojump_clock: MockClock) -> None:
     async with world(masters=("m1",)) as w:
         signer = Signer(w)
         await signer.answer(DENIED)
@@ -102,7 +102,7 @@ async def test_a_pod_waits_after_a_refusal_and_asks_again(autojump_clock: MockCl
 
 
 @pytest.mark.parametrize(("node", "uid", "source"), [("w2", "uid-web", 0), ("w1", "uid-old", 0), ("w1", "uid-web", 1)])
-async def test_a_node_asks_only_for_what_its_own_pods_name(node: str, uid: str, source: int) -> None:
+async def test_node_may_request_certificates_only_for_its_own_pods(node: str, uid: str, source: int) -> None:
     view = store_with_pod().view()
     assert wanted_request(view, "w1", PodCertificateParams("default", "web", "uid-web", "t", 0, b"")).spec.pod_uid
     with pytest.raises(Forbidden):

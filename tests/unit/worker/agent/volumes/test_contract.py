@@ -25,7 +25,7 @@ async def archived(volumes: VolumeHost, name: str) -> list[bytes]:
         return [piece async for piece in pieces]
 
 
-async def test_a_folder_is_made_only_when_it_may_be(volumes: VolumeHost) -> None:
+async def test_directory_is_created_only_on_request(volumes: VolumeHost) -> None:
     with pytest.raises(VolumeFailed):
         await volumes.ensure_directory("pv", make=False)
     path = await volumes.ensure_directory("pv", make=True)
@@ -33,14 +33,14 @@ async def test_a_folder_is_made_only_when_it_may_be(volumes: VolumeHost) -> None
     assert await volumes.directories() == {"pv"}
 
 
-async def test_what_is_removed_is_gone_and_may_be_removed_again(volumes: VolumeHost) -> None:
+async def test_remove_is_idempotent(volumes: VolumeHost) -> None:
     await volumes.ensure_directory("pv", make=True)
     await volumes.remove("pv")
     await volumes.remove("pv")
     assert await volumes.directories() == frozenset() and await volumes.directory_bytes("pv") == 0
 
 
-async def test_an_archive_makes_the_same_folder_elsewhere(volumes: VolumeHost) -> None:
+async def test_archive_restores_into_another_volume(volumes: VolumeHost) -> None:
     await volumes.ensure_directory("pv", make=True)
     async with volumes.write("copy") as receiver:
         for piece in await archived(volumes, "pv"):
@@ -49,7 +49,7 @@ async def test_an_archive_makes_the_same_folder_elsewhere(volumes: VolumeHost) -
     assert await volumes.directories() == {"pv", "copy"}
 
 
-async def test_an_archive_that_is_not_whole_changes_nothing(volumes: VolumeHost) -> None:
+async def test_truncated_archive_changes_nothing(volumes: VolumeHost) -> None:
     await volumes.ensure_directory("pv", make=True)
     whole = b"".join(await archived(volumes, "pv"))
     with pytest.raises(VolumeFailed):
@@ -59,10 +59,10 @@ async def test_an_archive_that_is_not_whole_changes_nothing(volumes: VolumeHost)
     assert await volumes.directories() == {"pv"}
 
 
-async def test_a_folder_that_is_not_there_cannot_be_read(volumes: VolumeHost) -> None:
+async def test_reading_a_missing_volume_fails(volumes: VolumeHost) -> None:
     with pytest.raises(VolumeFailed):
         await archived(volumes, "pv")
 
 
-async def test_nothing_is_mounted_for_a_pod_that_has_nothing(volumes: VolumeHost) -> None:
+async def test_unmounting_a_pod_without_mounts_succeeds(volumes: VolumeHost) -> None:
     await volumes.unmount("uid")

@@ -36,7 +36,7 @@ def volumes(tmp_path: Path) -> LinuxVolumes:
 
 
 @pytest.mark.parametrize("place", ["/srv/data", "/absolute"])
-async def test_pods_that_start_at_once_fill_it_once_with_owners_and_links(volumes, image, place: str) -> None:
+async def test_concurrent_pods_fill_once_and_preserve_owners_and_links(volumes, image, place: str) -> None:
     volume = Path(await volumes.ensure_directory("data", make=True))
     assert await volumes.may_fill(str(volume))
     async with trio.open_nursery() as nursery:
@@ -52,18 +52,18 @@ async def test_pods_that_start_at_once_fill_it_once_with_owners_and_links(volume
 
 
 @pytest.mark.parametrize("place", ["/missing", "/srv/data/sub/.file", "/outside", "/../image/srv"])
-async def test_what_is_no_folder_inside_the_image_leaves_it_as_it_is(volumes, image, place: str) -> None:
+async def test_path_that_is_not_a_directory_in_the_image_fills_nothing(volumes, image, place: str) -> None:
     volume = await volumes.ensure_directory("data", make=True)
     await volumes.fill(volume, str(image), place)
     assert os.listdir(volume) == [] and stat.S_IMODE(os.stat(volume).st_mode) == 0o777
 
 
-async def test_a_folder_that_the_node_did_not_make_is_not_filled(volumes, tmp_path: Path) -> None:
+async def test_directory_not_created_by_the_node_is_not_filled(volumes, tmp_path: Path) -> None:
     (tmp_path / "disk").mkdir()
     assert not await volumes.may_fill(str(tmp_path / "disk"))
 
 
-def test_only_whole_claims_and_empty_dirs_that_the_pod_names_are_filled() -> None:
+def test_only_annotated_whole_claims_and_empty_dirs_are_filled() -> None:
     sources = {
         **{name: {"persistentVolumeClaim": {"claimName": name}} for name in ("claim", "part", "not-named")},
         "read-only": {"persistentVolumeClaim": {"claimName": "a", "readOnly": True}},

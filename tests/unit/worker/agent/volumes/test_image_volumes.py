@@ -44,7 +44,7 @@ async def test_the_image_is_pulled_with_the_pods_secrets_and_mounted_read_only(a
         assert w.host.volumes.mounted[("uid-web", "part-main-1")] == f"{whole.source}/some/file"
 
 
-async def test_a_pull_that_fails_holds_back_the_containers_that_mount_the_image_and_no_other(
+async def test_failed_pull_blocks_only_containers_that_mount_the_image(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
@@ -60,7 +60,7 @@ async def test_a_pull_that_fails_holds_back_the_containers_that_mount_the_image_
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
 
 
-async def test_a_container_that_starts_again_keeps_the_image_that_its_volume_was(autojump_clock: MockClock) -> None:
+async def test_restarted_container_keeps_its_volume_image(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(reader(policy="Always"))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
@@ -71,7 +71,7 @@ async def test_a_container_that_starts_again_keeps_the_image_that_its_volume_was
         assert w.runtime.images.pulled == [(DATA, None)]
 
 
-async def test_an_image_that_is_a_volume_is_in_use_until_its_pod_is_gone(autojump_clock: MockClock) -> None:
+async def test_volume_image_is_kept_until_its_pod_is_removed(autojump_clock: MockClock) -> None:
     async with world() as w:
         user = reader()
         w.cluster.put(user)
@@ -88,7 +88,7 @@ async def looked_at_images(w: World) -> None:
     await w.cluster.until(lambda: "FreeDiskSpaceFailed" in [reason for reason, _ in w.cluster.events])
 
 
-async def test_an_image_that_vanished_is_brought_again(autojump_clock: MockClock) -> None:
+async def test_vanished_image_is_pulled_again(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(reader("first"))
         await w.cluster.until(lambda: w.cluster.ready("uid-first"))

@@ -54,7 +54,7 @@ def planned(*wanted: Volume) -> list[object]:
     return list(plan.plan(pod(volumes=wanted), KNOWN, {"memory": "8Gi"}))
 
 
-def test_a_path_of_the_host_stays_in_the_prefix_that_covers_it() -> None:
+def test_host_path_is_confined_to_its_allowed_prefix() -> None:
     settings = ClusterSettings(spec=ClusterSettingsSpec(nodes=NodeSettings(host_path_prefixes=("/srv",))))
     known = Assignments(objects={("ClusterSettings", "", "cluster"): settings})
     volumes = tuple(
@@ -69,7 +69,7 @@ def test_a_path_of_the_host_stays_in_the_prefix_that_covers_it() -> None:
     ]
 
 
-def test_volumes_become_folders_and_files_with_their_modes() -> None:
+def test_volumes_become_directories_and_files_with_their_modes() -> None:
     items = (KeyToPath(key="a", path="sub/a.conf", mode=0o600),)
     assert planned(
         Volume(name="scratch", empty_dir=EmptyDirVolumeSource(medium="Memory", size_limit="1Mi")),
@@ -84,7 +84,7 @@ def test_volumes_become_folders_and_files_with_their_modes() -> None:
     ]
 
 
-def test_a_missing_source_holds_the_pod_unless_it_is_optional() -> None:
+def test_missing_source_blocks_the_pod_unless_optional() -> None:
     with pytest.raises(ConfigMissing, match='secret "none" not found'):
         planned(Volume(name="v", secret=SecretVolumeSource(secret_name="none")))
     with pytest.raises(ConfigMissing, match="references non-existent config key: z"):
@@ -94,7 +94,7 @@ def test_a_missing_source_holds_the_pod_unless_it_is_optional() -> None:
 
 
 @pytest.mark.parametrize("path", ["/etc/passwd", "../up", "a/../../b", ""])
-def test_no_path_leads_out_of_a_volume(path: str) -> None:
+def test_paths_cannot_escape_a_volume(path: str) -> None:
     items = (KeyToPath(key="a", path=path),)
     with pytest.raises(VolumeFailed):
         planned(Volume(name="v", config_map=ConfigMapVolumeSource(name="conf", items=items)))
@@ -103,12 +103,12 @@ def test_no_path_leads_out_of_a_volume(path: str) -> None:
         resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {})
 
 
-def test_a_mount_of_a_volume_that_the_pod_lacks_is_named() -> None:
+def test_error_names_the_undefined_volume_of_a_mount() -> None:
     with pytest.raises(VolumeFailed, match="'gone'"):
         resolve_mounts(pod(), container(volume_mounts=(VolumeMount(name="gone", mount_path="/x"),)), {}, {})
 
 
-def test_what_is_made_from_an_object_is_mounted_read_only() -> None:
+def test_config_map_volume_is_mounted_read_only() -> None:
     conf, own = (
         Volume(name="conf", config_map=ConfigMapVolumeSource(name="conf")),
         Volume(name="own", empty_dir=EmptyDirVolumeSource()),
@@ -147,7 +147,7 @@ def test_a_projected_volume_joins_its_sources_in_memory() -> None:
     assert isinstance(volume_plan, plan.GeneratedFiles) and volume_plan.secret
 
 
-def test_the_downward_api_tells_labels_annotations_and_resources() -> None:
+def test_downward_api_exposes_labels_and_resources() -> None:
     items = (
         DownwardAPIVolumeFile(path="labels", field_ref=ObjectFieldSelector(field_path="metadata.labels")),
         DownwardAPIVolumeFile(path="app", field_ref=ObjectFieldSelector(field_path="metadata.labels['app']")),
@@ -169,20 +169,20 @@ def test_the_downward_api_tells_labels_annotations_and_resources() -> None:
     assert (volume_plan.files["cpu"].data, volume_plan.files["cpu"].mode) == (b"250", 0o400)
 
 
-def test_with_fs_group_made_files_belong_to_it_and_it_may_read_them() -> None:
+def test_generated_files_are_owned_and_readable_by_fs_group() -> None:
     volume = Volume(name="v", secret=SecretVolumeSource(secret_name="key", default_mode=0o400, default_user=7))
     (file,) = files(volume, security_context=PodSecurityContext(fs_group=2000)).values()
     assert (file.mode, file.uid, file.gid) == (0o440, 7, 2000)
 
 
-def test_a_folder_in_memory_is_never_larger_than_what_the_pod_may_use() -> None:
+def test_memory_empty_dir_is_capped_at_the_pods_memory_limit() -> None:
     volume = Volume(name="v", empty_dir=EmptyDirVolumeSource(medium="Memory", size_limit="1Gi"))
     main = container(resources=ResourceRequirements(limits={"memory": "64Mi"}))
     (volume_plan,) = plan.plan(pod(volumes=(volume,), containers=(main,)), KNOWN, {"memory": "8Gi"})
     assert isinstance(volume_plan, plan.EmptyDir) and volume_plan.size_bytes == 64 << 20
 
 
-def test_a_share_is_mounted_as_the_pod_asks() -> None:
+def test_nfs_volume_becomes_an_nfs_mount() -> None:
     assert planned(Volume(name="v", nfs=NFSVolumeSource(server="files", path="/srv", read_only=True))) == [
         plan.NfsMount(name="v", share=NfsShare(server="files", path="/srv", read_only=True))
     ]
@@ -235,7 +235,7 @@ def mine(volume: PersistentVolume, *marks: str) -> PersistentVolume:
         ),
     ],
 )
-def test_a_claim_leads_to_what_its_volume_is(volume: PersistentVolume, need: plan.VolumeNeed) -> None:
+def test_claim_resolves_to_its_volume_source(volume: PersistentVolume, need: plan.VolumeNeed) -> None:
     assert plan.plan(pod(volumes=(USE,)), knowing(CLAIM, volume), {}) == [need]
     relabelled = plan.created_volumes(pod(volumes=(USE,)), knowing(CLAIM, volume))
     assert relabelled == ({"v"} if isinstance(need, plan.ProvisionedDirectory) else set())
@@ -264,12 +264,12 @@ LOCAL = of(local=LocalVolumeSource(path="/disk"))
         ([CLAIM, with_metadata(LOCAL, annotations={storage.BUSY: "2030"})], "is being moved or restored"),
     ],
 )
-def test_a_claim_without_its_volume_is_waited_for(objects: list[Any], why: str) -> None:
+def test_claim_without_a_usable_volume_is_pending(objects: list[Any], why: str) -> None:
     with pytest.raises(plan.VolumePending, match=why):
         plan.plan(pod(volumes=(USE,)), knowing(*objects), {})
 
 
-def test_a_volume_for_one_pod_alone_is_refused_to_a_second_pod_of_this_node() -> None:
+def test_read_write_once_pod_rejects_a_second_pod() -> None:
     alone = msgspec.structs.replace(CLAIM, spec=msgspec.structs.replace(CLAIM.spec, access_modes=("ReadWriteOncePod",)))
     noon = dt.datetime(2026, 1, 1, 12, tzinfo=dt.UTC)
     first = with_metadata(pod(volumes=(USE,)), name="first", uid="1", creation_timestamp=noon)
@@ -283,7 +283,7 @@ def test_a_volume_for_one_pod_alone_is_refused_to_a_second_pod_of_this_node() ->
         plan.plan(first, known, {}, prepared=["2"])
 
 
-def test_a_variable_in_a_sub_path_must_be_known() -> None:
+def test_sub_path_expr_is_expanded_and_validated() -> None:
     mount = VolumeMount(name="v", mount_path="/v", sub_path_expr="$(POD)/logs")
     (resolved,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {"POD": "web-0"})
     assert resolved.sub_path == "web-0/logs"
@@ -296,7 +296,7 @@ def test_a_variable_in_a_sub_path_must_be_known() -> None:
 @pytest.mark.parametrize(
     ("asked", "got"), [(None, "rprivate"), ("HostToContainer", "rslave"), ("Bidirectional", "rshared")]
 )
-def test_propagation_is_passed_on(asked: str | None, got: str) -> None:
+def test_mount_propagation_is_translated(asked: str | None, got: str) -> None:
     mount = VolumeMount(name="v", mount_path="/v", mount_propagation=asked)
     (resolved,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {})
     assert resolved.propagation == got

@@ -51,7 +51,7 @@ class Desk:
         return str(bearer_tokens.read_claims(AUTHORITY.certificate, token, dict)["jti"])
 
 
-async def test_a_pod_has_a_token_that_is_renewed_before_it_ends(autojump_clock: MockClock) -> None:
+async def test_token_is_renewed_before_it_expires(autojump_clock: MockClock) -> None:
     async with world(masters=("m1",)) as w:
         desk = Desk(w)
         w.cluster.put(pod(volumes=(VOLUME,)))
@@ -65,7 +65,7 @@ async def test_a_pod_has_a_token_that_is_renewed_before_it_ends(autojump_clock: 
         assert w.cluster.restarts("uid-web") == 0
 
 
-async def test_a_pod_keeps_its_token_while_no_master_is_there_even_if_the_agent_starts_anew(
+async def test_token_survives_an_agent_restart_without_masters(
     autojump_clock: MockClock,
 ) -> None:
     async with world(masters=("m1",)) as w:
@@ -83,7 +83,7 @@ async def test_a_pod_keeps_its_token_while_no_master_is_there_even_if_the_agent_
         assert len(desk.asked) == 1
 
 
-async def test_a_host_that_boots_without_masters_starts_its_pods_and_they_get_their_tokens_later(
+async def test_pods_start_after_boot_without_masters_and_get_tokens_later(
     autojump_clock: MockClock,
 ) -> None:
     async with world(masters=("m1",)) as w:
@@ -115,7 +115,7 @@ async def test_a_host_that_boots_without_masters_starts_its_pods_and_they_get_th
         ({"security_context": PodSecurityContext(run_as_user=7, fs_group=9)}, 0o640, 7, 9),
     ],
 )
-def test_a_token_is_read_by_the_pods_user_or_group(spec: Any, mode: int, uid: int, gid: int | None) -> None:
+def test_token_is_readable_by_the_pods_user_or_group(spec: Any, mode: int, uid: int, gid: int | None) -> None:
     one: Pod = pod(volumes=(VOLUME,), **spec)
     (need,) = plan.plan(one, Assignments(objects={}), {}, tokens={("t", "token"): b"x"})
     assert isinstance(need, plan.GeneratedFiles) and need.secret

@@ -5,7 +5,7 @@ from __future__ import annotations
 from orchestr8.worker.network.host.checker import foreign_routes
 
 
-def test_the_route_of_a_link_that_has_just_gone_is_ignored() -> None:
+def test_route_of_a_just_removed_link_is_ignored() -> None:
     routes = [
         {"dst": "default", "gateway": "10.0.0.1", "dev": "eth0"},
         {"dst": "10.70.1.4", "dev": "o8abc"},

@@ -62,11 +62,11 @@ def to_host(port: int, source: str = "10.0.0.9", protocol: str = "tcp") -> Packe
         ("-P INPUT ACCEPT\n-N a\n-A INPUT -g a\n-A a -j a\n", to_host(6443), {"ACCEPT", "DROP"}),
     ],
 )
-def test_the_end_of_a_packet_is_known_unless_a_rule_cannot_be_read(rules: str, packet: Packet, ends: set[str]) -> None:
+def test_verdict_is_known_unless_a_rule_cannot_be_evaluated(rules: str, packet: Packet, ends: set[str]) -> None:
     assert possible_verdicts(parse_rules(rules), packet) == ends
 
 
-def test_our_rules_come_first_where_pods_would_be_dropped_and_go_again() -> None:
+def test_accept_rules_are_inserted_first_when_needed_and_removed_later() -> None:
     change_text = accept_change(DOCKER, OURS, [FROM_POD])
     assert change_text.splitlines() == [
         "*filter", ":ORCHESTR8-FORWARD - [0:0]", "-A ORCHESTR8-FORWARD -s 10.70.0.0/24 -j ACCEPT",
@@ -82,5 +82,5 @@ def test_our_rules_come_first_where_pods_would_be_dropped_and_go_again() -> None
         ]  # fmt: skip
 
 
-def test_a_host_that_drops_nothing_of_pods_is_left_alone() -> None:
+def test_host_that_drops_no_pod_traffic_is_unchanged() -> None:
     assert accept_change("-P INPUT ACCEPT\n-P FORWARD ACCEPT\n", OURS, [FROM_POD]) == removal(DOCKER) == ""

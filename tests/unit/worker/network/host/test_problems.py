@@ -22,7 +22,7 @@ CLOSED = "-P INPUT DROP\n-A INPUT -p tcp --dport 22 -j ACCEPT\n"
 VXLAN = RequiredPort(protocol="udp", port=4789, purpose="traffic from pods on other nodes")
 
 
-def test_an_ordinary_host_has_none() -> None:
+def test_ordinary_host_has_no_problems() -> None:
     assert find_problems(HOST) == ()
 
 
@@ -40,6 +40,6 @@ def test_an_ordinary_host_has_none() -> None:
         ({"limits": {"fs.file-max": (9, 1000)}}, "LowLimit", "fs.file-max is 9, too low"),
     ],
 )  # fmt: skip
-def test_what_hinders_pods_is_told_with_its_remedy(change: dict[str, Any], name: str, words: str) -> None:
+def test_each_problem_is_reported_with_its_fix(change: dict[str, Any], name: str, words: str) -> None:
     (problem,) = find_problems(msgspec.structs.replace(HOST, **change))
     assert problem.name == name and words in problem.message

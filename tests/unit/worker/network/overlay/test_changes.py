@@ -15,14 +15,14 @@ HERE = me(keys=[MINE], v6=True)
 THERE = (peer(2, [THEIRS], v6=True),)
 
 
-def test_a_second_look_right_after_the_first_plans_nothing() -> None:
+def test_second_reconcile_plans_nothing() -> None:
     for wish in (VXLAN, WIREGUARD, OverlaySpec()):
         desired = desired_overlay(wish, HERE, THERE, seen(), LONG_AGO)
         assert plan(desired, seen(), HERE.keys) != OverlayPlan()
         assert plan(desired, after(desired, seen()), HERE.keys) == OverlayPlan()
 
 
-def test_links_come_before_routes_and_go_after_them() -> None:
+def test_links_are_created_before_routes_and_deleted_after_them() -> None:
     encrypted = after(desired_overlay(WIREGUARD, HERE, THERE, seen(), LONG_AGO), seen())
     made = plan(desired_overlay(VXLAN, HERE, THERE, encrypted, LONG_AGO), encrypted, HERE.keys)
     assert any(line.startswith("link add o8vx") for line in made.ip)
@@ -30,13 +30,13 @@ def test_links_come_before_routes_and_go_after_them() -> None:
     assert made.delete_unused == ("link delete o8wg0",)
 
 
-def test_the_private_key_is_named_by_its_file() -> None:
+def test_private_key_is_passed_by_file_name() -> None:
     desired = desired_overlay(WIREGUARD, HERE, THERE, seen(), LONG_AGO)
     (arguments,) = plan(desired, seen(), HERE.keys).wg
     assert arguments[:4] == ("set", "o8wg0", "private-key", "/keys/o8wg0.0.key")
 
 
-def test_a_peer_that_somebody_removed_is_put_back_and_a_stranger_taken_out() -> None:
+def test_missing_peer_is_restored_and_unknown_peer_is_removed() -> None:
     desired = desired_overlay(WIREGUARD, HERE, THERE, seen(), LONG_AGO)
     link = desired.wireguard["o8wg0"]
     odd = msgspec.structs.replace(link, peers={"stranger": link.peers["w2-0"]})
@@ -46,7 +46,7 @@ def test_a_peer_that_somebody_removed_is_put_back_and_a_stranger_taken_out() -> 
     assert "w2-0" in arguments
 
 
-def test_a_link_of_our_name_that_is_down_is_made_anew_with_its_routes() -> None:
+def test_down_link_is_recreated_with_its_routes() -> None:
     desired = desired_overlay(VXLAN, HERE, THERE, seen(), LONG_AGO)
     now = msgspec.structs.replace(
         after(desired, seen()), links=frozenset(), links_down=frozenset({"o8vx"}), vxlan=None
@@ -56,7 +56,7 @@ def test_a_link_of_our_name_that_is_down_is_made_anew_with_its_routes() -> None:
     assert {line.split()[2] for line in made.routes} >= {"10.70.2.0/24", "fd00:70:0:2::/64"}
 
 
-def test_removal_names_everything_that_is_ours_and_nothing_else() -> None:
+def test_removal_covers_only_our_own_links_and_rules() -> None:
     desired = desired_overlay(WIREGUARD, HERE, THERE, seen(), LONG_AGO)
     now = msgspec.structs.replace(after(desired, seen()), node_addresses=desired.node_addresses | {"192.0.2.1"})
     lines = removal(now, desired.node_addresses)

@@ -38,32 +38,32 @@ def test_nodes_of_one_segment_are_reached_by_routes_and_others_by_vxlan() -> Non
     assert overlay.mtu == 1450
 
 
-def test_without_other_segments_there_is_no_tunnel_and_pods_have_the_links_own_size() -> None:
+def test_single_segment_needs_no_tunnel_and_uses_the_link_mtu() -> None:
     overlay = desired_overlay(DIRECT, me(), (peer(2),), seen(underlay_mtu=9000), LONG_AGO)
     assert overlay.vxlan is None
     assert overlay.mtu == 9000
     assert overlay.rules == frozenset()
 
 
-def test_an_operators_size_holds_unless_it_is_larger_than_what_passes() -> None:
+def test_configured_mtu_is_capped_by_the_tunnel_mtu() -> None:
     assert desired_overlay(OverlaySpec(mode="vxlan", mtu=1300), me(), (), seen(), LONG_AGO).mtu == 1300
     assert desired_overlay(OverlaySpec(mode="vxlan", mtu=1500), me(), (), seen(), LONG_AGO).mtu == 1450
 
 
-def test_ipv6_goes_by_the_tunnel_where_a_node_has_no_ipv6_address_of_its_own() -> None:
+def test_ipv6_is_tunnelled_to_nodes_without_an_ipv6_address() -> None:
     far = peer(3, v6=True, far=True)
     overlay = desired_overlay(DIRECT, me(v6=True), (peer(2, v6=True), far), seen(), LONG_AGO)
     assert ways(overlay)["fd00:70:0:2::/64"] == ("", "fd00:1::2")
     assert ways(overlay)["fd00:70:0:3::/64"] == ("o8vx", "fe80::a46:300")
 
 
-def test_routes_alone_say_which_node_they_cannot_lead_to() -> None:
+def test_routes_mode_reports_unreachable_nodes() -> None:
     overlay = desired_overlay(ROUTES, me(), (peer(2), peer(3, far=True)), seen(), LONG_AGO)
     assert ways(overlay) == {TO_W2: ("", "10.1.0.2")}
     assert "not on this node's network segment" in overlay.unreachable["w3"]
 
 
-def test_wireguard_takes_pods_and_the_nodes_own_addresses_and_nothing_else_from_a_peer() -> None:
+def test_allowed_ips_are_only_the_peers_pod_cidr_and_address() -> None:
     overlay = desired_overlay(WIREGUARD, me(keys=[MINE]), (peer(2, [THEIRS]),), seen(), LONG_AGO)
     tunnel = overlay.wireguard["o8wg0"].peers[THEIRS.key.public_key]
     assert tunnel.endpoint == "10.1.0.2:51820"
@@ -73,19 +73,19 @@ def test_wireguard_takes_pods_and_the_nodes_own_addresses_and_nothing_else_from_
     assert overlay.rules == {"10.70.1.0/24"}
 
 
-def test_a_node_without_wireguard_sends_nothing_rather_than_in_the_clear() -> None:
+def test_node_without_wireguard_does_not_fall_back_to_plaintext() -> None:
     overlay = desired_overlay(WIREGUARD, me(problem="no module"), (peer(2, [THEIRS]),), seen(), LONG_AGO)
     assert overlay.routes == frozenset()
     assert "no module" in overlay.refused
 
 
-def test_a_peer_without_a_key_is_named_and_not_reached_in_the_clear() -> None:
+def test_peer_without_a_key_is_reported_as_unreachable() -> None:
     overlay = desired_overlay(WIREGUARD, me(keys=[MINE]), (peer(2),), seen(), LONG_AGO)
     assert overlay.routes == frozenset()
     assert overlay.unreachable == {"w2": "w2 has not published a WireGuard key"}
 
 
-def test_an_unencrypted_way_is_kept_and_told_of_until_wireguard_answers_however_long_that_takes() -> None:
+def test_unencrypted_route_is_kept_and_reported_until_the_handshake() -> None:
     peers = (peer(2, [THEIRS]),)
     clear = after(desired_overlay(DIRECT, me(keys=[MINE]), peers, seen(), LONG_AGO), seen())
     waiting = desired_overlay(WIREGUARD, me(keys=[MINE]), peers, clear, 1.0)
@@ -104,12 +104,12 @@ def test_an_unencrypted_way_is_kept_and_told_of_until_wireguard_answers_however_
     assert encrypted.unencrypted == ()
 
 
-def test_a_way_that_was_never_in_the_clear_is_encrypted_from_its_first_packet() -> None:
+def test_new_route_is_encrypted_from_the_start() -> None:
     overlay = desired_overlay(WIREGUARD, me(keys=[MINE]), (peer(2, [THEIRS]),), seen(), 0.0)
     assert ways(overlay) == {TO_W2: ("o8wg0", "")}
 
 
-def test_where_encryption_is_required_the_unencrypted_way_goes_at_once() -> None:
+def test_required_encryption_removes_unencrypted_routes_at_once() -> None:
     peers = (peer(2, [THEIRS], far=True),)
     clear = after(desired_overlay(DIRECT, me(keys=[MINE]), peers, seen(), LONG_AGO), seen())
     overlay = desired_overlay(REQUIRED, me(keys=[MINE]), peers, clear, 0.0)
@@ -118,7 +118,7 @@ def test_where_encryption_is_required_the_unencrypted_way_goes_at_once() -> None
     assert overlay.unencrypted == ()
 
 
-def test_the_old_link_outlives_the_new_mode_until_the_others_have_it_too() -> None:
+def test_old_link_is_kept_until_peers_have_switched_mode() -> None:
     peers = (peer(2, [THEIRS], far=True),)
     encrypted = after(desired_overlay(WIREGUARD, me(keys=[MINE]), peers, seen(), LONG_AGO), seen())
     first = desired_overlay(VXLAN, me(keys=[MINE]), peers, encrypted, 0.0)
@@ -133,7 +133,7 @@ def test_the_old_link_outlives_the_new_mode_until_the_others_have_it_too() -> No
 
 
 @pytest.mark.parametrize("wish", [DIRECT, VXLAN, ROUTES])
-def test_a_peer_that_moves_is_followed_at_once(wish: OverlaySpec) -> None:
+def test_peer_address_change_is_applied_at_once(wish: OverlaySpec) -> None:
     there = after(desired_overlay(wish, me(), (peer(2),), seen(), LONG_AGO), seen())
     elsewhere = NodeRoute(node="w2", node_ips=("10.1.0.77",), pod_cidrs=(TO_W2,))
     moved = desired_overlay(wish, me(), (elsewhere,), there, 1.0)
@@ -142,7 +142,7 @@ def test_a_peer_that_moves_is_followed_at_once(wish: OverlaySpec) -> None:
     assert "10.1.0.2" not in hops
 
 
-def test_routes_lead_to_every_other_node_that_has_a_range_and_an_address() -> None:
+def test_routes_cover_all_other_nodes_with_a_cidr_and_an_address() -> None:
     def node(name: str, cidr: str | None, *addresses: tuple[str, str]) -> Node:
         status = NodeStatus(addresses=tuple(NodeAddress(type=kind, address=address) for kind, address in addresses))
         return Node(metadata=ObjectMeta(name=name), spec=NodeSpec(pod_cidr=cidr), status=status)

@@ -42,7 +42,7 @@ DUMP = (
 )
 
 
-def test_links_routes_peers_and_rules_are_read_and_only_ours() -> None:
+def test_only_our_links_routes_peers_and_rules_are_parsed() -> None:
     overlay = observed_overlay(
         ToolOutput(
             links=json.dumps(LINKS), routes=(json.dumps(ROUTES), ""), policy=(json.dumps(POLICY), "[]"),
@@ -71,7 +71,7 @@ def test_links_routes_peers_and_rules_are_read_and_only_ours() -> None:
     assert "SECRET" not in repr(overlay)
 
 
-def test_the_longest_prefix_says_whether_there_is_a_router_between() -> None:
+def test_longest_prefix_decides_whether_an_address_is_on_link() -> None:
     prefixes = reachable_prefixes(
         [*ROUTES[:2], {"dst": "10.1.0.128/25", "gateway": "10.1.0.254"}, {"dst": "fd00:1::/64", "dev": "eth0"}], "88"
     )

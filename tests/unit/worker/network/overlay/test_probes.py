@@ -31,12 +31,12 @@ def test_the_size_found_passes_and_is_within_four_bytes_of_the_largest(wanted: i
     assert tries <= 16
 
 
-def test_a_node_that_is_not_there_is_no_matter_of_size() -> None:
+def test_unreachable_node_ends_the_search_early() -> None:
     assert search(1420, 0) == (0, 2)
 
 
 @given(st.integers(64, 1500))
-def test_an_echo_request_has_its_size_and_a_right_checksum(size: int) -> None:
+def test_echo_request_has_the_right_size_and_checksum(size: int) -> None:
     packet = echo_request(b"01234567", size)
     assert len(packet) + 20 == size
     padded = packet + bytes(len(packet) % 2)

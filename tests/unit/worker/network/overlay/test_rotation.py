@@ -26,7 +26,7 @@ def settled(nodes: list[Node], generation: int) -> list[NodeRoute]:
 
 
 @given(st.lists(st.tuples(st.sampled_from(["look", "hear", "shake", "ask"]), st.integers(0, NODES - 1)), max_size=60))
-def test_nodes_reach_each_other_at_every_step_of_a_rotation_and_it_ends(steps: list[tuple[str, int]]) -> None:
+def test_rotation_completes_without_losing_connectivity(steps: list[tuple[str, int]]) -> None:
     """Run random steps.
 
     ``look`` reconciles a node, ``hear`` delivers its latest report to the other nodes, ``shake`` runs the handshakes,
@@ -52,7 +52,7 @@ def test_nodes_reach_each_other_at_every_step_of_a_rotation_and_it_ends(steps: l
     assert all([key.key.generation for key in node.keys] == [generation] for node in nodes)
 
 
-def test_a_node_that_is_away_keeps_its_tunnels_until_it_is_back() -> None:
+def test_offline_node_keeps_its_tunnels_until_it_returns() -> None:
     nodes = [Node(number) for number in range(1, NODES + 1)]
     reports = settled(nodes, 1)
     away = reports[2]

@@ -42,7 +42,7 @@ changes = st.lists(st.tuples(st.sampled_from(["put", "put", "remove", "tell"]), 
 
 @settings(max_examples=150)
 @given(st.lists(anything, min_size=4, max_size=14), changes)
-def test_rules_let_through_what_the_policies_say(begin: list[Any], script: list[tuple[str, Any]]) -> None:
+def test_rules_allow_exactly_what_the_policies_allow(begin: list[Any], script: list[tuple[str, Any]]) -> None:
     cluster = TwoNodes(*begin)
     cluster.check()
     for verb, obj in script:
@@ -63,7 +63,7 @@ def test_rules_let_through_what_the_policies_say(begin: list[Any], script: list[
         assert policies_now == {key for key in cluster.known[name].objects if key[0] in ("NetworkPolicy", "PeerSet")}
 
 
-def test_a_port_by_name_means_pods_and_no_block_of_addresses() -> None:
+def test_named_port_matches_pods_but_not_ip_blocks() -> None:
     to = (NetworkPolicyPeer(ip_block=IPBlock(cidr="0.0.0.0/0")), APP)
     rule = NetworkPolicyEgressRule(to=to, ports=(NetworkPolicyPort(port="http"),))
     cluster = TwoNodes(
@@ -94,7 +94,7 @@ APP = NetworkPolicyPeer(namespace_selector=LabelSelector(), pod_selector=LabelSe
 FROM_APP = policy("x", pod_selector=LabelSelector(), ingress=(NetworkPolicyIngressRule(from_=(APP,)),))
 
 
-def test_only_a_node_whose_pod_is_selected_hears_of_a_policy_and_its_peers() -> None:
+def test_policy_and_peers_are_sent_only_to_nodes_with_selected_pods() -> None:
     cluster = TwoNodes(FROM_APP, pod("x", "a", "w1"), pod("y", "a", "w2", app="1"), pod("y", "b", "w2", app="2"))
     assert [key[0] for key in sorted(policy_keys(cluster, "w1"))] == ["NetworkPolicy", "PeerSet"]
     assert policy_keys(cluster, "w2") == set()
@@ -108,7 +108,7 @@ def test_only_a_node_whose_pod_is_selected_hears_of_a_policy_and_its_peers() -> 
     assert policy_keys(cluster, "w1") == set()
 
 
-def test_who_leaves_while_its_namespace_gets_other_labels_is_let_in_no_more() -> None:
+def test_peer_deleted_while_its_namespace_is_relabelled_is_removed() -> None:
     plain = LabelSelector(match_expressions=(LabelSelectorRequirement(key="app", operator="DoesNotExist"),))
     rule = NetworkPolicyIngressRule(from_=(NetworkPolicyPeer(namespace_selector=plain),))
     guard = policy("z", pod_selector=LabelSelector(), ingress=(rule,))
@@ -120,7 +120,7 @@ def test_who_leaves_while_its_namespace_gets_other_labels_is_let_in_no_more() ->
     assert not any(peer_set.metadata.namespace == "w2" for peer_set in cluster.known["w1"].peer_sets())
 
 
-def test_policy_and_peers_are_told_before_the_pod_that_they_are_for() -> None:
+def test_policy_and_peers_are_sent_before_their_pod() -> None:
     cluster = TwoNodes(FROM_APP, pod("y", "a", "w2", app="1"))
     cluster.world.put(pod("x", "a", "w1", running=False))
     change = next(each for each in cluster.world.state.since(cluster._told))
@@ -128,7 +128,7 @@ def test_policy_and_peers_are_told_before_the_pod_that_they_are_for() -> None:
     assert [each["kind"] for each in message["put"]] == ["Namespace", "PeerSet", "NetworkPolicy", "Pod"]
 
 
-def test_a_pod_that_comes_makes_one_set_of_one_node_new() -> None:
+def test_new_pod_updates_only_the_peer_set_of_its_node() -> None:
     cluster = TwoNodes(FROM_APP, pod("x", "a", "w1"), pod("y", "a", "w2", app="1"), pod("z", "a", "w1", app="1"))
     before = {key: cluster.known["w1"].objects[key] for key in policy_keys(cluster, "w1")}
     cluster.world.put(pod("y", "b", "w2", app="1"))
@@ -137,7 +137,7 @@ def test_a_pod_that_comes_makes_one_set_of_one_node_new() -> None:
     assert changed == {("PeerSet", "w2")}
 
 
-def test_a_node_cannot_speak_for_addresses_of_others() -> None:
+def test_node_cannot_claim_addresses_of_other_nodes() -> None:
     liar = pod("y", "a", "w2", app="1")
     status = PodStatus(phase="Running", pod_ip="10.70.1.9", pod_ips=(PodIP(ip="10.70.1.9"), PodIP(ip="fd00:2::9")))
     cluster = TwoNodes(FROM_APP, pod("x", "a", "w1"), msgspec.structs.replace(liar, status=status))
@@ -145,7 +145,7 @@ def test_a_node_cannot_speak_for_addresses_of_others() -> None:
     assert peer_set.peers == (PolicyPeer(("fd00:2::9",)),)
 
 
-def test_what_is_no_address_never_becomes_text_for_the_kernel() -> None:
+def test_invalid_address_never_reaches_the_ruleset() -> None:
     chosen = peer_selection("x", APP)
     assert chosen is not None
     evil = PeerSet(
@@ -159,7 +159,7 @@ def test_what_is_no_address_never_becomes_text_for_the_kernel() -> None:
     assert "fe80" not in nft_table.replacement(policy_table(resolve_policies((pod("x", "a"),), (wrong,), ())))
 
 
-def test_the_id_of_a_selection_stays_what_it_is_between_versions() -> None:
+def test_selection_id_is_stable_across_versions() -> None:
     chosen = peer_selection("x", APP)
     assert chosen is not None
     assert chosen.id == "15abb3045f8cfdc8"
@@ -171,7 +171,7 @@ def test_pods_under_the_same_policies_share_their_rules() -> None:
     assert len(policies.sets["ingress"].elements) == 2
 
 
-def test_masters_are_closed_by_address_and_one_on_this_host_at_all_of_its_addresses() -> None:
+def test_master_ports_are_blocked_by_address_and_locally_by_port() -> None:
     rules = ("10.0.0.1:7443", "[fd00::2]:7443", "m3.example:7443", "10.0.0.9:7444", "10.0.0.4", "")
     policies = with_masters(PodPolicies(), rules, ("10.0.0.9", "fd00::9"))
     assert policies.masters == (

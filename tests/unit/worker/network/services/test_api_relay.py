@@ -27,7 +27,7 @@ async def _ask(host: str, port: int, request: bytes) -> bytes:
             return b"".join([piece async for piece in stream])
 
 
-async def test_what_a_pod_says_reaches_a_master_that_answers_and_the_answer_comes_back() -> None:
+async def test_relay_forwards_both_ways_to_a_reachable_master() -> None:
     outside = ExternalTraffic()
     with trio.fail_after(20):
         async with trio.open_nursery() as nursery:

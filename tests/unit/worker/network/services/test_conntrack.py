@@ -29,17 +29,17 @@ def dns(*backends: Backend, node_port: int = 30053) -> list[ProxyPort]:
     return [port]
 
 
-def test_flows_are_read_from_the_tools_own_listing() -> None:
+def test_conntrack_listing_is_parsed() -> None:
     assert parse_entries(LISTED) == {BY_ADDRESS, BY_NODE_PORT, NOT_TRANSLATED}
 
 
-def test_a_flow_is_stale_when_its_backend_left_and_when_it_began_before_the_service_had_one() -> None:
+def test_flow_is_stale_if_its_backend_is_gone_or_it_was_not_translated() -> None:
     assert stale_entries(parse_entries(LISTED), dns(C, D), "10.77.0.11") == [NOT_TRANSLATED]
     assert stale_entries(parse_entries(LISTED), dns(D), "10.77.0.11") == [BY_ADDRESS, NOT_TRANSLATED]
     assert stale_entries(parse_entries(LISTED), dns(C), "10.77.0.11") == [BY_NODE_PORT, NOT_TRANSLATED]
     assert stale_entries(parse_entries(LISTED), dns(), "10.77.0.11") == [BY_NODE_PORT, BY_ADDRESS, NOT_TRANSLATED]
 
 
-def test_flows_to_anything_else_are_left_alone() -> None:
+def test_unrelated_flows_are_kept() -> None:
     assert stale_entries(parse_entries(LISTED), [], "10.77.0.11") == []
     assert stale_entries(parse_entries(LISTED), dns(C, node_port=0), "10.77.0.99") == [NOT_TRANSLATED]

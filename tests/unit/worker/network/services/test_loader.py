@@ -75,7 +75,7 @@ async def test_the_first_change_after_a_pause_is_loaded_at_once(autojump_clock: 
     assert [at for at, _ in recorder.loads] == [start - 5, start]
 
 
-async def test_the_first_load_is_whole_and_the_next_say_only_what_changed(autojump_clock: MockClock) -> None:
+async def test_first_load_is_full_and_later_loads_are_incremental(autojump_clock: MockClock) -> None:
     recorder = Recorder()
     loaded = tables(recorder)
     await loaded.load(web(1))
@@ -88,7 +88,7 @@ async def test_the_first_load_is_whole_and_the_next_say_only_what_changed(autoju
     assert len(second.splitlines()) == 2
 
 
-async def test_changes_that_come_quickly_are_one_load_and_every_caller_waits_for_it(autojump_clock: MockClock) -> None:
+async def test_rapid_changes_are_coalesced_into_one_load(autojump_clock: MockClock) -> None:
     recorder = Recorder()
     loaded = tables(recorder)
     await loaded.load(web(1))
@@ -103,7 +103,7 @@ async def test_changes_that_come_quickly_are_one_load_and_every_caller_waits_for
     assert "10.70.1.29" in text
 
 
-async def test_unchanged_tables_are_neither_loaded_nor_listed_while_nobody_changes_rules(
+async def test_unchanged_tables_are_not_reloaded_and_rarely_listed(
     autojump_clock: MockClock,
 ) -> None:
     recorder = Recorder()
@@ -120,9 +120,7 @@ async def test_unchanged_tables_are_neither_loaded_nor_listed_while_nobody_chang
 
 
 @pytest.mark.parametrize("gone", [True, False])
-async def test_a_table_that_somebody_removed_or_emptied_is_put_back_by_the_next_call(
-    autojump_clock: MockClock, gone: bool
-) -> None:
+async def test_removed_or_flushed_table_is_restored_by_the_next_call(autojump_clock: MockClock, gone: bool) -> None:
     recorder = Recorder()
     loaded = tables(recorder)
     await loaded.load(web(1))
@@ -131,7 +129,7 @@ async def test_a_table_that_somebody_removed_or_emptied_is_put_back_by_the_next_
     assert recorder.texts == [recorder.texts[0]] * 2
 
 
-async def test_what_others_changed_before_a_change_of_our_own_is_still_noticed(autojump_clock: MockClock) -> None:
+async def test_external_change_before_our_own_is_still_detected(autojump_clock: MockClock) -> None:
     recorder = Recorder()
     loaded = tables(recorder)
     await loaded.load(web(1))
@@ -143,7 +141,7 @@ async def test_what_others_changed_before_a_change_of_our_own_is_still_noticed(a
     assert recorder.listed == 1, "and mended once"
 
 
-async def test_a_change_that_is_refused_becomes_a_whole_load(autojump_clock: MockClock) -> None:
+async def test_rejected_incremental_load_falls_back_to_a_full_load(autojump_clock: MockClock) -> None:
     recorder = Recorder()
     loaded = tables(recorder)
     await loaded.load(web(1))
@@ -153,7 +151,7 @@ async def test_a_change_that_is_refused_becomes_a_whole_load(autojump_clock: Moc
     assert "10.70.1.2" in recorder.texts[-1]
 
 
-async def test_a_refused_load_is_told_to_the_caller_and_tried_again_by_the_next_call(autojump_clock: MockClock) -> None:
+async def test_failed_load_raises_and_is_retried_by_the_next_call(autojump_clock: MockClock) -> None:
     recorder = Recorder()
     loaded = tables(recorder)
     recorder.refuse = 1
@@ -163,7 +161,7 @@ async def test_a_refused_load_is_told_to_the_caller_and_tried_again_by_the_next_
     assert "10.70.1.1" in recorder.texts[-1]
 
 
-async def test_a_family_that_the_node_has_no_address_of_any_more_is_taken_away(autojump_clock: MockClock) -> None:
+async def test_table_is_deleted_when_the_node_loses_its_ip_family(autojump_clock: MockClock) -> None:
     recorder = Recorder()
     loaded = tables(recorder)
     both = DesiredServices(web(1).ports, (), (PLACE, LocalAddresses(node_ip="fd77::11", pod_cidr="")))

@@ -14,7 +14,7 @@ MAC, OTHER = bytes.fromhex("020000000001"), bytes.fromhex("0200000000ff")
 
 
 @pytest.mark.parametrize("address", ["10.77.0.222", "fd77::222"])
-def test_an_announcement_goes_to_everybody_and_says_who_has_the_address(address: str) -> None:
+def test_announcement_is_multicast_and_names_the_owner(address: str) -> None:
     for frame in neighbour_frames.advertisements(address, MAC):
         assert frame[0] & 1, "to a group"
         message = neighbour_frames.parse(frame)
@@ -23,7 +23,7 @@ def test_an_announcement_goes_to_everybody_and_says_who_has_the_address(address:
 
 
 @pytest.mark.parametrize("address", ["10.77.0.222", "fd77::222"])
-def test_a_probe_asks_and_claims_nothing_and_its_answer_is_a_claim(address: str) -> None:
+def test_probe_claims_no_address_but_its_reply_does(address: str) -> None:
     question = neighbour_frames.parse(neighbour_frames.probe(address, OTHER))
     assert question == NeighbourMessage(OTHER, solicited_ip=address)
     answered = neighbour_frames.parse(neighbour_frames.reply(question, MAC))
@@ -31,7 +31,7 @@ def test_a_probe_asks_and_claims_nothing_and_its_answer_is_a_claim(address: str)
     assert (answered.mac, answered.advertised_ip) == (MAC, address)
 
 
-def test_the_bytes_are_those_of_the_standards() -> None:
+def test_frame_bytes_match_the_standards() -> None:
     question = bytes.fromhex(
         "ffffffffffff 0200000000ff 0806 0001 0800 06 04 0001 0200000000ff 0a4d0001 000000000000 0a4d00de".replace(
             " ", ""
@@ -46,7 +46,7 @@ def test_the_bytes_are_those_of_the_standards() -> None:
     assert neighbour_frames.solicited_mac("fd77::1:2222").hex() == "3333ff012222"
 
 
-def test_the_checksum_of_neighbour_discovery_is_right() -> None:
+def test_neighbour_discovery_checksum_is_correct() -> None:
     (frame,) = neighbour_frames.advertisements("fd77::222", MAC)
     packet = frame[14:]
     pseudo = packet[8:40] + len(packet[40:]).to_bytes(4, "big") + b"\0\0\0\x3a"
@@ -58,12 +58,12 @@ def test_the_checksum_of_neighbour_discovery_is_right() -> None:
 
 
 @given(st.binary(max_size=120), st.sampled_from([b"", b"\x08\x06", b"\x86\xdd"]))
-def test_no_frame_is_too_strange_to_be_read(data: bytes, kind: bytes) -> None:
+def test_arbitrary_frames_do_not_crash_the_parser(data: bytes, kind: bytes) -> None:
     neighbour_frames.parse(data)
     neighbour_frames.parse(bytes(12) + kind + data)
 
 
-def test_an_address_belongs_to_the_link_whose_network_holds_it_else_to_the_nodes_own() -> None:
+def test_link_is_chosen_by_subnet_or_else_by_node_address() -> None:
     def link(name: str, mac: bytes, *own: tuple[str, int]) -> dict[str, object]:
         info = [{"local": ip, "prefixlen": bits} for ip, bits in own]
         return {"ifname": name, "link_type": "ether", "address": mac.hex(":"), "addr_info": info}

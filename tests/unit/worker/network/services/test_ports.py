@@ -41,7 +41,7 @@ def ips(backends: tuple[Backend, ...]) -> list[str]:
     return [backend.ip for backend in backends]
 
 
-def test_ready_endpoints_of_all_slices_get_traffic_and_those_of_this_node_are_known_as_local() -> None:
+def test_ready_endpoints_of_all_slices_become_backends() -> None:
     slices = [
         part(endpoint("10.70.1.5"), endpoint("10.70.1.6", ready=False), name="web-1"),
         part(endpoint("10.70.2.5", "w2"), endpoint("10.70.1.5"), name="web-2"),
@@ -55,12 +55,12 @@ def test_ready_endpoints_of_all_slices_get_traffic_and_those_of_this_node_are_kn
     assert result.local_backends == (Backend("10.70.1.5", 8080),)
 
 
-def test_an_endpoint_that_says_nothing_about_readiness_is_ready() -> None:
+def test_endpoint_without_a_ready_condition_is_ready() -> None:
     slices = [part(endpoint("10.70.1.5", ready=None), Endpoint(addresses=("10.70.1.6",)))]
     assert ips(only([service()], slices).backends) == ["10.70.1.5", "10.70.1.6"]
 
 
-def test_endpoints_that_still_serve_while_they_end_are_used_only_when_none_is_ready() -> None:
+def test_terminating_endpoints_are_used_only_when_none_is_ready() -> None:
     ending = endpoint("10.70.1.5", ready=False, serving=True, ending=True)
     assert ips(only([service()], [part(ending)]).backends) == ["10.70.1.5"]
     assert ips(only([service()], [part(ending, endpoint("10.70.2.5", "w2"))]).backends) == ["10.70.2.5"]
@@ -117,7 +117,7 @@ def test_policies_and_affinity_come_from_the_spec_with_kubernetes_defaults() -> 
     assert only([service(internal_traffic_policy="Local")], []).internal_local_only
 
 
-def test_what_would_make_the_kernel_refuse_the_whole_table_is_left_out() -> None:
+def test_entries_that_would_invalidate_the_table_are_skipped() -> None:
     bad = ["127.0.0.1", "169.254.1.1", "224.0.0.1", "0.0.0.0", "255.255.255.255", "not-an-address", "10.1.1.1; flush"]
     slices = [part(*map(endpoint, bad), endpoint("10.70.1.5")), part(endpoint("10.70.1.6"), port=70_000)]
     assert ips(only([service()], slices).backends) == ["10.70.1.5"]
@@ -148,7 +148,7 @@ def balanced(name: str = "web", by: str = "", ips: tuple[str, ...] = ("10.77.0.2
     return msgspec.structs.replace(made, status=status)
 
 
-def test_a_load_balancers_addresses_are_translated_and_guarded_by_source_ranges() -> None:
+def test_load_balancer_addresses_are_restricted_by_source_ranges() -> None:
     result = only([balanced(external_ips=("10.77.0.5",))], [])
     assert (result.external_ips, result.restricted_ips) == (("10.77.0.5", "10.77.0.222"), ())
     result = only([balanced(external_ips=("10.77.0.5",), load_balancer_source_ranges=("10.77.0.0/24", "bad"))], [])
@@ -157,7 +157,7 @@ def test_a_load_balancers_addresses_are_translated_and_guarded_by_source_ranges(
     assert only([service(external_ips=("127.0.0.1", "fd00::1"))], []).external_ips == ()
 
 
-def test_an_external_address_never_takes_anothers_traffic() -> None:
+def test_external_ip_cannot_take_another_services_traffic() -> None:
     thief = service("a", external_ips=("10.96.0.11", "10.77.0.9"))
     result = translated(
         [thief, service("b", ip="10.96.0.11"), service("c", "10.96.0.12", external_ips=("10.77.0.9",))], []
@@ -169,7 +169,7 @@ def test_an_external_address_never_takes_anothers_traffic() -> None:
     ]
 
 
-def test_a_node_announces_what_the_masters_told_it_and_nothing_else() -> None:
+def test_node_announces_only_the_addresses_assigned_to_it() -> None:
     services = [balanced("a", "w1"), balanced("b", "w2", ("10.77.0.223",)), balanced("c"), service("d")]
     translation = ports.translate(services, [], ports.ProxyState(HERE))
     assert ports.announced_addresses(translation) == ("10.77.0.222",)
@@ -190,7 +190,7 @@ def hinted(ip: str, node: str, *, zones: tuple[str, ...] = (), nodes: tuple[str,
     return msgspec.structs.replace(endpoint(ip, node), hints=hints)
 
 
-def test_traffic_stays_on_the_node_or_in_the_zone_that_hints_name_and_goes_anywhere_when_one_has_none() -> None:
+def test_topology_hints_apply_only_if_all_endpoints_have_them() -> None:
     node, near, far = (
         hinted("10.70.1.5", "w1", zones=("a",), nodes=("w1",)),
         hinted("10.70.2.5", "w2", zones=("a",), nodes=("w2",)),
@@ -205,7 +205,7 @@ def test_traffic_stays_on_the_node_or_in_the_zone_that_hints_name_and_goes_anywh
     assert ips(only([service()], [part(near, far, plain)]).backends) == ["10.70.2.5", "10.70.3.5", "10.70.4.5"]
 
 
-def test_what_belongs_to_hosts_and_masters_is_left_out_whatever_a_stored_service_says() -> None:
+def test_reserved_host_and_master_addresses_are_never_translated() -> None:
     reserved = HostReservations(
         nodes=frozenset({"10.0.0.2"}), masters=frozenset({"10.0.0.1"}), external_ranges=("10.0.0.0/24",)
     )
@@ -230,7 +230,7 @@ def test_what_belongs_to_hosts_and_masters_is_left_out_whatever_a_stored_service
     assert ports.translate([service(ip="10.0.0.1")], [], ports.ProxyState(node)).ports == ()
 
 
-def test_a_pods_host_port_leads_to_it_from_every_address_or_from_the_one_it_names() -> None:
+def test_host_port_maps_from_all_addresses_or_its_host_ip() -> None:
     def pod(*wanted: ContainerPort, **spec: object) -> Pod:
         container = Container(name="c", ports=wanted)
         return Pod(
@@ -256,7 +256,7 @@ def test_a_pods_host_port_leads_to_it_from_every_address_or_from_the_one_it_name
     assert ports.host_ports([pod(anywhere)], {}, HostReservations()) == (), "it has no address yet"
 
 
-def test_the_name_of_no_pod_is_too_long_for_a_chain() -> None:
+def test_longest_pod_name_fits_a_chain_name() -> None:
     port = ContainerPort(container_port=80, host_port=65535, host_ip="fd00:1111:2222:3333:4444:5555:6666:7777")
     meta = ObjectMeta(name="p" * 253, namespace="n" * 63, uid="0" * 36)
     long = Pod(metadata=meta, spec=PodSpec(containers=(Container(name="c", ports=(port,)),)))
@@ -264,7 +264,7 @@ def test_the_name_of_no_pod_is_too_long_for_a_chain() -> None:
     assert len(result.name) <= 253, "with its letter and _ the kernel takes 255, and else refuses the whole table"
 
 
-def test_what_did_not_change_is_taken_from_the_translation_of_before() -> None:
+def test_unchanged_ports_are_reused_from_the_previous_translation() -> None:
     services, slices = [service("a"), service("b", ip="10.96.0.11")], [part(endpoint("10.70.1.5"), of="a")]
     before = ports.translate(services, slices, ports.ProxyState(HERE))
     after = ports.translate(services, [*slices, part(endpoint("10.70.1.6"), of="b")], before)
@@ -273,7 +273,7 @@ def test_what_did_not_change_is_taken_from_the_translation_of_before() -> None:
     assert ports.translate(services[:1], slices, after).ports == before.ports[:1]
 
 
-def test_kube_dns_leads_to_this_node_unless_it_has_endpoints_of_its_own() -> None:
+def test_kube_dns_routes_to_this_node_unless_it_has_endpoints() -> None:
     def backends(selector: dict[str, str], *slices: EndpointSlice) -> tuple[Backend, ...]:
         dns = service("kube-dns", ports=(ServicePort(port=53),), selector=selector)
         return only([with_metadata(dns, namespace="kube-system")], list(slices)).backends

@@ -31,20 +31,20 @@ def run(
     return claim, sent
 
 
-def test_a_node_that_is_told_announces_at_once_then_once_a_second_and_later_seldom() -> None:
+def test_announces_at_once_then_every_second_then_rarely() -> None:
     claim, sent = run([(True, False)] * 101)
     assert claim.answers
     times = [number * 0.25 for number, send in enumerate(sent) if send is FrameToSend.ANNOUNCEMENT]
     assert times == [0.0, 1.0, 2.0, 3.0, 4.0, 14.0, 24.0]
 
 
-def test_a_node_in_touch_defends_its_address_but_not_without_end() -> None:
+def test_connected_node_defends_its_address_at_a_limited_rate() -> None:
     claim, sent = run([(True, False)] * 25 + [(True, True)] * 20)
     assert claim.answers
     assert sent[25:].count(FrameToSend.ANNOUNCEMENT) in (5, 6)
 
 
-def test_out_of_touch_it_answers_on_and_asks_until_it_hears_another() -> None:
+def test_disconnected_node_keeps_answering_until_another_announces() -> None:
     claim, sent = run([(True, False)] * 2 + [(False, False)] * 60)
     assert claim.answers
     assert FrameToSend.ANNOUNCEMENT not in sent[2:]
@@ -56,7 +56,7 @@ def test_out_of_touch_it_answers_on_and_asks_until_it_hears_another() -> None:
     assert sent[-1] is FrameToSend.ANNOUNCEMENT
 
 
-def test_a_start_out_of_touch_is_silent_until_nobody_answered_for_a_while() -> None:
+def test_node_started_without_masters_probes_before_announcing() -> None:
     steps = round(PROBE_SECONDS / 0.25)
     claim, sent = run([(False, False)] * steps)
     assert not claim.answers
@@ -68,7 +68,7 @@ def test_a_start_out_of_touch_is_silent_until_nobody_answered_for_a_while() -> N
 
 
 @given(st.lists(st.tuples(st.booleans(), st.booleans()), min_size=1, max_size=60))
-def test_out_of_touch_and_hearing_another_it_never_answers_or_announces(moments: list[tuple[bool, bool]]) -> None:
+def test_disconnected_node_always_yields_to_another_announcer(moments: list[tuple[bool, bool]]) -> None:
     claim, sent = run([*moments, (False, True)])
     assert not claim.answers
     assert sent[-1] is None

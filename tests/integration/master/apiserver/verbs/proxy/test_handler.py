@@ -31,7 +31,7 @@ HTML = "text/html; charset=utf-8"
 
 @pytest.mark.conformance("Proxy, validate Proxy responses")
 @pytest.mark.parametrize("where", ["pods/web", "services/web:http"])
-async def test_every_method_reaches_the_root_and_who_only_reads_is_sent_there(api: Api, where: str) -> None:
+async def test_proxy_root_redirects_get_and_head_and_forwards_other_methods(api: Api, where: str) -> None:
     async with serving(api) as front:
         client = front.client()
         for method in METHODS[1:]:
@@ -76,9 +76,7 @@ async def test_every_method_reaches_any_path(api: Api, where: str) -> None:
         ("pods/https%3Aweb%3A460", 460),
     ],
 )
-async def test_each_port_is_reached_by_its_names_and_links_lead_back_through_the_proxy(
-    api: Api, where: str, port: int
-) -> None:
+async def test_ports_resolve_by_name_or_number_and_links_are_rewritten(api: Api, where: str, port: int) -> None:
     async with serving(api) as front:
         front.pods.serve = lambda request: Response(body=b'<a href="/rewriteme">test</a>', content_type=HTML)
         status, body = await front.client().ask("GET", f"{NAMESPACE}/{where}/proxy/")
@@ -89,7 +87,7 @@ async def test_each_port_is_reached_by_its_names_and_links_lead_back_through_the
     assert front.pods.opened == [("w1", "pod.port_forward", params)]
 
 
-async def test_what_proves_who_the_client_is_does_not_reach_the_pod(api: Api) -> None:
+async def test_client_credentials_are_not_forwarded_to_the_pod(api: Api) -> None:
     async with serving(api) as front:
         _, body = await front.client().ask(
             "POST",
@@ -152,7 +150,9 @@ async def test_status_headers_and_redirects_of_the_pod_come_back(api: Api) -> No
         ("services/web", 503, "service web has no unnamed port"),
     ],
 )
-async def test_where_nobody_answers_a_status_says_why(api: Api, where: str, status: int, message: str) -> None:
+async def test_unreachable_target_gets_a_status_with_the_reason(
+    api: Api, where: str, status: int, message: str
+) -> None:
     async with serving(api) as front:
         api.store.put(pod("new", "", phase="Pending"))
         client = front.client()
@@ -163,7 +163,7 @@ async def test_where_nobody_answers_a_status_says_why(api: Api, where: str, stat
     assert "retry-after" not in client.headers, "a client would ask the pod again by itself"
 
 
-async def test_a_service_leads_to_ready_pods_of_its_own_namespace_only(api: Api) -> None:
+async def test_service_proxy_uses_only_ready_pods_in_its_namespace(api: Api) -> None:
     hidden, moved = pod("hidden", "10.70.0.9", namespace="other"), pod("moved", "10.70.0.8")
     async with serving(api) as front:
         api.store.put(hidden)
@@ -186,7 +186,7 @@ async def test_all_ready_pods_of_a_service_get_requests(api: Api) -> None:
     assert {params["uid"] for _, _, params in front.pods.opened} == {"uid-web-3", "uid-web-4", "uid-web-5"}
 
 
-async def test_an_endless_answer_comes_as_it_is_written_and_ends_with_its_client(api: Api) -> None:
+async def test_response_is_streamed_and_stops_when_the_client_disconnects(api: Api) -> None:
     more, left = trio.Event(), trio.Event()
 
     async def tick(send: Send) -> None:
@@ -218,7 +218,7 @@ async def _until(client: Any, text: bytes) -> None:
         heard += data
 
 
-async def test_a_pod_that_sends_more_than_its_client_reads_has_to_wait(api: Api) -> None:
+async def test_slow_client_applies_backpressure_to_the_pod(api: Api) -> None:
     sent = 0
 
     async def flood(send: Send) -> None:
@@ -241,7 +241,7 @@ async def test_a_pod_that_sends_more_than_its_client_reads_has_to_wait(api: Api)
             await trio.aclose_forcefully(client)
 
 
-async def test_an_answer_that_breaks_off_does_not_look_complete(api: Api) -> None:
+async def test_truncated_response_does_not_look_complete(api: Api) -> None:
     async def half(send: Send) -> None:
         await send(b"half")
         raise Unavailable("crashed")
@@ -253,9 +253,7 @@ async def test_an_answer_that_breaks_off_does_not_look_complete(api: Api) -> Non
         assert not (await client.rest()).endswith(b"0\r\n\r\n")
 
 
-async def test_when_the_master_stops_a_request_under_way_is_answered_and_an_endless_one_breaks_off(
-    api: Api, autojump_clock: MockClock
-) -> None:
+async def test_shutdown_finishes_short_responses_and_aborts_endless_ones(api: Api, autojump_clock: MockClock) -> None:
     async def slow(send: Send) -> None:
         await trio.sleep(limits.HTTP_CLOSE_SECONDS / 2)
         await send(b"done")
@@ -278,7 +276,7 @@ async def test_when_the_master_stops_a_request_under_way_is_answered_and_an_endl
     assert front.pods.open_now == 0
 
 
-async def test_when_others_have_all_connections_to_a_node_one_waits_but_not_without_end(
+async def test_request_over_the_per_node_limit_waits_and_then_times_out(
     api: Api, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "PROXY_REQUESTS_PER_NODE", 1)
@@ -299,7 +297,7 @@ async def test_when_others_have_all_connections_to_a_node_one_waits_but_not_with
         assert await second.ask("GET", f"{NAMESPACE}/pods/web/proxy/") == (200, b"first")
 
 
-async def test_rules_name_the_method_and_the_pod_as_the_path_does(api: Api) -> None:
+async def test_rbac_uses_the_http_method_and_the_name_in_the_path(api: Api) -> None:
     vera = ClientCertificate("vera")
     rules = [
         {"apiGroups": [""], "resources": ["pods/proxy"], "resourceNames": ["https:web:443"], "verbs": ["get", "create"]}
@@ -330,7 +328,7 @@ async def test_kubectl_reads_what_a_pod_serves(api: Api, tmp_path: Path) -> None
     assert "inside the pod: Connection refused" in refused.stderr
 
 
-async def test_a_pods_page_cannot_use_the_certificate_of_the_browser_that_shows_it(api: Api) -> None:
+async def test_pages_served_directly_to_a_browser_are_sandboxed(api: Api) -> None:
     async with serving(api):
         path = f"{NAMESPACE}/pods/web/proxy/"
         direct: Any = await api.ask("GET", path, user_agent="Mozilla/5.0")

@@ -59,7 +59,7 @@ def srv(tmp_path: Path) -> Path:
 @pytest.mark.parametrize(
     ("kind", "path"), [("", "a/b"), ("DirectoryOrCreate", "a/b"), ("FileOrCreate", "file"), ("Directory", ".")]
 )
-async def test_what_is_there_or_may_be_made_is_mounted(kind: str, path: str, volumes: LinuxVolumes, srv: Path) -> None:
+async def test_existing_or_creatable_path_is_mounted(kind: str, path: str, volumes: LinuxVolumes, srv: Path) -> None:
     mounted = Path(await volumes.host_path("uid", "v", str(srv), str(srv / path), kind))
     assert (srv / path).exists() and mounted.samefile(srv / path)
     assert await volumes.host_path("uid", "v", str(srv), str(srv / path), kind) == str(mounted)
@@ -68,7 +68,7 @@ async def test_what_is_there_or_may_be_made_is_mounted(kind: str, path: str, vol
 @pytest.mark.parametrize(
     ("kind", "path"), [("Directory", "none"), ("File", "a-folder"), ("Socket", "none"), ("FileOrCreate", "none/file")]
 )
-async def test_what_is_not_as_the_type_says_is_refused(kind: str, path: str, volumes: LinuxVolumes, srv: Path) -> None:
+async def test_path_of_the_wrong_type_is_rejected(kind: str, path: str, volumes: LinuxVolumes, srv: Path) -> None:
     (srv / "a-folder").mkdir()
     with pytest.raises(VolumeFailed, match="type check failed"):
         await volumes.host_path("uid", "v", str(srv), str(srv / path), kind)
@@ -77,7 +77,7 @@ async def test_what_is_not_as_the_type_says_is_refused(kind: str, path: str, vol
 
 @pytest.mark.parametrize("kind", ["", "DirectoryOrCreate", "Directory", "FileOrCreate", "File"])
 @pytest.mark.parametrize("path", ["evil", "evil/new", "up/outside/new"])
-async def test_no_symlink_leads_out_and_nothing_is_made_there(
+async def test_symlink_cannot_escape_or_create_files_outside(
     kind: str, path: str, volumes: LinuxVolumes, srv: Path
 ) -> None:
     outside = srv.parent / "outside"
@@ -88,9 +88,7 @@ async def test_no_symlink_leads_out_and_nothing_is_made_there(
     assert not list(outside.iterdir())
 
 
-async def test_letting_go_leaves_the_hosts_own_mounts_and_new_ones_of_the_host_appear(
-    volumes: LinuxVolumes, srv: Path
-) -> None:
+async def test_host_mounts_propagate_in_and_survive_unmount(volumes: LinuxVolumes, srv: Path) -> None:
     """Use a directory with shared mount propagation, which is the default under systemd."""
     for command in (["--bind", str(srv), str(srv)], ["--make-rshared", str(srv)]):
         subprocess.run(["mount", *command], check=True)

@@ -52,26 +52,26 @@ def passed(*pieces: bytes) -> bytes:
 
 
 @pytest.mark.parametrize(("inside", "outside"), ADDRESSES.items())
-def test_an_address_of_the_pod_leads_back_through_the_proxy(inside: str, outside: str) -> None:
+def test_pod_urls_are_rewritten_to_use_the_proxy(inside: str, outside: str) -> None:
     assert FRONT.to_client_address(inside) == outside
 
 
-def test_only_addresses_in_markup_are_changed() -> None:
+def test_only_urls_in_markup_are_rewritten() -> None:
     assert passed(PAGE) == EXPECTED
 
 
 @given(st.lists(st.integers(0, len(PAGE)), max_size=20))
-def test_pieces_make_no_difference(cuts: list[int]) -> None:
+def test_chunk_boundaries_do_not_affect_the_result(cuts: list[int]) -> None:
     edges = [0, *sorted(cuts), len(PAGE)]
     assert passed(*(PAGE[start:end] for start, end in pairwise(edges))) == EXPECTED
 
 
 @given(st.lists(st.sampled_from([b"<a", b" href=", b'"', b"'", b"/x", b">", b"<!--", b"-->", b"<script>", b"<"])))
-def test_whatever_comes_nothing_but_prefixes_is_added(pieces: list[bytes]) -> None:
+def test_rewriter_only_ever_adds_prefixes(pieces: list[bytes]) -> None:
     assert passed(*pieces).replace(b"/proxy", b"") == b"".join(pieces)
 
 
-def test_a_tag_without_end_is_not_held_back() -> None:
+def test_unterminated_tag_is_not_buffered_indefinitely() -> None:
     page = HtmlLinkRewriter(FRONT.to_client_address)
     assert page.feed(b"<a href='") == b""
     assert len(page.feed(b"x" * 100_000)) > 100_000

@@ -73,7 +73,7 @@ async def test_a_websocket_lasts_until_one_side_closes(
         assert front.pods.open_now == 0
 
 
-async def test_a_server_that_does_not_switch_is_heard(api: Api, autojump_clock: object, path: str) -> None:
+async def test_rejected_upgrade_is_relayed_to_the_client(api: Api, autojump_clock: object, path: str) -> None:
     async with _front(api) as front:
         refused = await (await _asked(front, f"{path}?refuse=1")).receive()
         assert isinstance(refused, events.RejectConnection) and refused.status_code == 403

@@ -58,14 +58,14 @@ async def execute(worker: FakeWorker, socket: FakeSocket, query: str = "command=
 # -- logs ------------------------------------------------------------------------------------------
 
 
-async def test_a_log_is_what_the_worker_sends() -> None:
+async def test_logs_are_relayed_from_the_worker() -> None:
     worker = FakeWorker(b"one\n", b"two\n")
     assert await read_log(worker) == b"one\ntwo\n"
     assert worker.closed
 
 
 @pytest.mark.conformance("Pods, logs from websockets")
-async def test_a_log_comes_over_a_websocket_to_who_asks_so() -> None:
+async def test_logs_can_be_read_over_a_websocket() -> None:
     worker, socket = FakeWorker(b"one\n", b"two\n"), FakeSocket()
     request = Request("GET", "/", Query.parse(""), {"sec-websocket-protocol": "binary.k8s.io"}, upgrade=True)
     answer = await logs(deps(state_with(pod()), worker), target("log"), request)
@@ -93,13 +93,13 @@ async def test_every_parameter_of_a_log_reaches_the_worker() -> None:
     assert params.keys() == set(LogParams.__struct_fields__)
 
 
-async def test_a_log_of_a_pod_that_this_master_does_not_know_is_not_asked_of_the_others_when_it_may_be_stale() -> None:
+async def test_stale_log_request_for_an_unknown_pod_is_not_found() -> None:
     request = Request("GET", "/", Query.parse("resourceVersion=0"))
     with pytest.raises(NotFound):
         await logs(deps(state_with(), FakeWorker()), target("log"), request)
 
 
-async def test_a_time_to_start_from_reaches_the_worker() -> None:
+async def test_since_time_reaches_the_worker() -> None:
     worker = FakeWorker()
     await read_log(worker, "sinceTime=2026-02-02T12:00:00Z")
     assert worker.opened[0][2]["since_time"] == "2026-02-02T12:00:00Z"
@@ -129,7 +129,7 @@ async def test_a_time_to_start_from_reaches_the_worker() -> None:
         ),
     ],
 )
-async def test_a_log_that_cannot_be_is_refused_in_words_that_say_why(of: Pod, query: str, message: str) -> None:
+async def test_invalid_log_request_is_rejected_with_a_reason(of: Pod, query: str, message: str) -> None:
     worker = FakeWorker()
     with pytest.raises(BadRequest, match=message):
         await read_log(worker, query, of)
@@ -142,18 +142,18 @@ async def test_the_default_container_can_be_named_by_annotation() -> None:
     assert worker.opened[0][2]["container"] == "b"
 
 
-async def test_a_container_that_waits_to_start_again_still_has_a_log() -> None:
+async def test_container_in_crash_loop_backoff_still_has_logs() -> None:
     waiting = ContainerState(waiting=ContainerStateWaiting(reason="CrashLoopBackOff"))
     restarted = ContainerStatus(name="main", restart_count=3, state=waiting)
     assert await read_log(FakeWorker(b"boom\n"), "", pod(statuses=(restarted,))) == b"boom\n"
 
 
-async def test_the_log_of_no_pod_is_not_found() -> None:
+async def test_logs_of_a_missing_pod_are_not_found() -> None:
     with pytest.raises(NotFound, match='pods "q" not found'):
         await logs(deps(state_with(pod()), FakeWorker()), target("log", "q"), Request("GET", "/"))
 
 
-async def test_what_the_worker_refuses_is_the_answer() -> None:
+async def test_worker_error_is_returned_to_the_client() -> None:
     worker = FakeWorker(failure=BadRequest("previous terminated container 'main' in pod 'p' not found"))
     with pytest.raises(BadRequest, match="previous terminated container"):
         await read_log(worker, "previous=true")
@@ -163,7 +163,7 @@ async def test_what_the_worker_refuses_is_the_answer() -> None:
 
 
 @pytest.mark.parametrize(("offered", "chosen"), [(f"{V5}, {V4}", V5), (f"{V4}, {V5}", V5), (V4, V4), ("", "")])
-async def test_the_newest_protocol_that_both_speak_is_chosen(offered: str, chosen: str) -> None:
+async def test_newest_common_subprotocol_is_chosen(offered: str, chosen: str) -> None:
     answer = await execute_(deps(state_with(pod()), FakeWorker()), target("exec"), exec_request(offered=offered))
     assert answer.subprotocol == chosen
 
@@ -178,7 +178,7 @@ async def test_the_newest_protocol_that_both_speak_is_chosen(offered: str, chose
         (exec_request("command=ls&stdout=true&container=z"), "container z is not valid for pod p"),
     ],
 )
-async def test_an_exec_that_cannot_be_is_refused(request_: Request, message: str) -> None:
+async def test_invalid_exec_request_is_rejected(request_: Request, message: str) -> None:
     with pytest.raises((BadRequest, HttpError), match=message):
         await execute_(deps(state_with(pod()), FakeWorker()), target("exec"), request_)
 
@@ -199,7 +199,7 @@ async def test_every_parameter_of_an_exec_reaches_the_worker() -> None:
     )
 
 
-async def test_output_comes_on_its_channel_and_the_end_on_the_third() -> None:
+async def test_output_uses_its_channels_and_the_status_uses_channel_3() -> None:
     out, err = {"channel": "stdout", "data": b"out"}, {"channel": "stderr", "data": b"err"}
     socket = FakeSocket()
     status = await execute(FakeWorker(out, err, {"exit_code": 0}), socket)
@@ -223,7 +223,7 @@ FAILED = b"command terminated with non-zero exit code: exit status 3"
         ("v4.base64.channel.k8s.io", 0, b"0aW4=", [b"1b3V0", b"3" + b64encode(codec.encode(Status(status="Success")))]),
     ],
 )
-async def test_the_older_protocols_and_base64_are_spoken(
+async def test_older_and_base64_subprotocols_are_supported(
     protocol: str, code: int, typed: bytes, heard: list[bytes]
 ) -> None:
     worker, socket = FakeWorker({"channel": "stdout", "data": b"out"}, quiet=True), FakeSocket(typed)
@@ -233,14 +233,14 @@ async def test_the_older_protocols_and_base64_are_spoken(
     assert (answer.subprotocol, socket.heard, worker.heard) == (protocol, heard, [{"channel": "stdin", "data": b"in"}])
 
 
-async def test_input_that_is_not_base64_ends_the_command_with_the_reason() -> None:
+async def test_invalid_base64_input_terminates_the_exec_with_an_error() -> None:
     socket, request = FakeSocket(b"0a"), exec_request(offered="base64.channel.k8s.io")
     answer = await execute_(deps(state_with(pod()), FakeWorker(quiet=True)), target("exec"), request)
     await answer.run(socket)
     assert socket.heard[0][:1] == b"3" and b"not base64" in b64decode(socket.heard[0][1:])
 
 
-async def test_a_log_comes_in_base64_to_who_asks_so() -> None:
+async def test_logs_support_the_base64_subprotocol() -> None:
     socket = FakeSocket()
     request = Request("GET", "/", Query.parse(""), {"sec-websocket-protocol": "base64.binary.k8s.io"}, upgrade=True)
     answer = await logs(deps(state_with(pod()), FakeWorker(b"one\n")), target("log"), request)
@@ -249,7 +249,7 @@ async def test_a_log_comes_in_base64_to_who_asks_so() -> None:
     assert socket.heard == [b"b25lCg=="]
 
 
-async def test_a_command_that_fails_tells_its_exit_code_as_a_cause() -> None:
+async def test_failed_command_reports_its_exit_code_as_a_cause() -> None:
     status = await execute(FakeWorker({"exit_code": 3}), FakeSocket())
     assert (status["status"], status["reason"]) == ("Failure", "NonZeroExitCode")
     assert status["details"]["causes"] == [{"reason": "ExitCode", "message": "3"}]
@@ -274,7 +274,7 @@ async def test_a_command_that_cannot_run_says_why(worker: str, reason: str, mess
     assert message in status["message"]
 
 
-async def test_input_sizes_and_the_end_of_input_reach_the_worker() -> None:
+async def test_stdin_resize_and_eof_reach_the_worker() -> None:
     worker = FakeWorker(quiet=True)
     worker.replies["stdin_closed"] = {"exit_code": 0}
     socket = FakeSocket(b"\x00hello", b"\x00", b'\x04{"\xff":1}', b'\x04{"Width":80,"Height":24}', b"\xff\x00")
@@ -283,7 +283,7 @@ async def test_input_sizes_and_the_end_of_input_reach_the_worker() -> None:
     assert status["status"] == "Success"
 
 
-async def test_messages_that_mean_nothing_are_passed_over() -> None:
+async def test_invalid_client_messages_are_ignored() -> None:
     worker = FakeWorker(quiet=True)
     worker.replies["stdin_closed"] = {"exit_code": 0}
     socket = FakeSocket(b"", b"\x04junk", b'\x04{"Width":"wide"}', b"\x01not yours", b"\xff\x01", b"\x09?", b"\xff\x00")
@@ -291,11 +291,11 @@ async def test_messages_that_mean_nothing_are_passed_over() -> None:
     assert worker.heard == [{"stdin_closed": True}]
 
 
-async def test_a_client_that_leaves_ends_the_command_without_a_word() -> None:
+async def test_client_disconnect_terminates_the_exec_silently() -> None:
     socket = FakeSocket(b"\x00hello", stays=False)
     assert await execute(FakeWorker(quiet=True), socket) is None
     assert socket.heard == []
 
 
-async def test_a_client_that_no_longer_reads_ends_the_command() -> None:
+async def test_failed_send_to_the_client_terminates_the_exec() -> None:
     assert await execute(FakeWorker({"channel": "stdout", "data": b"out"}, quiet=True), FakeSocket(gone=True)) is None

@@ -49,7 +49,7 @@ async def forwarding(client: Client, workers: Any, asked: Request) -> AsyncItera
             await closed.wait()
 
 
-async def test_kubectls_connections_reach_the_pod_side_by_side(autojump_clock: MockClock) -> None:
+async def test_kubectl_connections_are_forwarded_concurrently(autojump_clock: MockClock) -> None:
     client, workers = Kubectl(), Echo()
     async with forwarding(client, workers, request()):
         for number in range(3):
@@ -64,7 +64,7 @@ async def test_kubectls_connections_reach_the_pod_side_by_side(autojump_clock: M
     assert workers.opened[0] == ("w1", "pod.port_forward", {"uid": "u-1", "port": 8000})
 
 
-async def test_a_port_where_nobody_listens_is_told_on_the_error_stream(autojump_clock: MockClock) -> None:
+async def test_refused_connection_is_reported_on_the_error_stream(autojump_clock: MockClock) -> None:
     client = Kubectl()
     async with forwarding(client, Echo(), request()):
         client.open(0, 99)
@@ -72,7 +72,7 @@ async def test_a_port_where_nobody_listens_is_told_on_the_error_stream(autojump_
     assert b"error forwarding port 99: connect to localhost:99" in client.got[1]
 
 
-async def test_a_reset_of_the_data_stream_ends_the_connection_and_the_error_stream(autojump_clock: MockClock) -> None:
+async def test_data_stream_reset_closes_the_connection_and_the_error_stream(autojump_clock: MockClock) -> None:
     client, workers = Kubectl(), Echo()
     async with forwarding(client, workers, request()):
         client.open(0)
@@ -83,7 +83,7 @@ async def test_a_reset_of_the_data_stream_ends_the_connection_and_the_error_stre
         assert workers.open_now == 0
 
 
-async def test_connections_beyond_the_bound_wait_for_their_turn(autojump_clock: MockClock) -> None:
+async def test_connections_over_the_limit_are_queued(autojump_clock: MockClock) -> None:
     client, workers = Kubectl(), Echo()
     number = limits.PORT_FORWARD_CONNECTIONS + 4
     async with forwarding(client, workers, request()):
@@ -97,7 +97,7 @@ async def test_connections_beyond_the_bound_wait_for_their_turn(autojump_clock: 
     assert workers.most == limits.PORT_FORWARD_CONNECTIONS
 
 
-async def test_streams_beyond_all_measure_and_without_sense_are_refused(autojump_clock: MockClock) -> None:
+async def test_streams_with_an_invalid_type_or_port_are_reset(autojump_clock: MockClock) -> None:
     client, workers = Kubectl(), Echo()
     async with forwarding(client, workers, request()):
         client.record(client.writer.open(1, {"streamtype": "other", "port": "80", "requestid": "0"}))
@@ -106,7 +106,7 @@ async def test_streams_beyond_all_measure_and_without_sense_are_refused(autojump
     assert workers.opened == []
 
 
-async def test_when_the_client_leaves_nothing_of_it_is_left(autojump_clock: MockClock) -> None:
+async def test_client_disconnect_closes_its_connections(autojump_clock: MockClock) -> None:
     client, workers = Kubectl(), Echo()
     async with forwarding(client, workers, request()):
         client.open(0)
@@ -116,9 +116,7 @@ async def test_when_the_client_leaves_nothing_of_it_is_left(autojump_clock: Mock
 
 
 @pytest.mark.parametrize("over_spdy", [True, False])
-async def test_a_client_that_is_gone_in_the_middle_of_an_answer_is_no_error(
-    over_spdy: bool, autojump_clock: MockClock
-) -> None:
+async def test_client_disconnect_during_a_response_is_not_an_error(over_spdy: bool, autojump_clock: MockClock) -> None:
     class Vanishing(Kubectl):
         async def send(self, message: bytes) -> None:
             if message.endswith(b"answer"):
@@ -147,7 +145,7 @@ async def test_a_third_stream_of_one_connection_is_refused(autojump_clock: MockC
     assert len(workers.opened) == 1
 
 
-async def test_a_client_that_breaks_the_protocol_is_let_go(autojump_clock: MockClock) -> None:
+async def test_protocol_violation_closes_the_socket(autojump_clock: MockClock) -> None:
     client, workers = Kubectl(), Echo()
     async with forwarding(client, workers, request()) as closed:
         client.open(0)
@@ -165,7 +163,7 @@ async def test_pings_are_answered(autojump_clock: MockClock) -> None:
 
 
 @pytest.mark.parametrize("offered", ["v4.channel.k8s.io", "v5.channel.k8s.io", ""])
-async def test_other_clients_name_the_ports_and_get_two_channels_each(offered: str, autojump_clock: MockClock) -> None:
+async def test_channel_protocol_gives_each_port_two_channels(offered: str, autojump_clock: MockClock) -> None:
     client, workers = Client(), Echo()
     async with forwarding(client, workers, request(offered, "ports=80,99&ports=81")):
         await client.until(lambda: len(client.heard) >= 7)
@@ -177,7 +175,7 @@ async def test_other_clients_name_the_ports_and_get_two_channels_each(offered: s
     assert workers.open_now == 0
 
 
-async def test_a_closed_channel_ends_the_clients_half_and_the_last_one_the_socket(autojump_clock: MockClock) -> None:
+async def test_closing_the_last_channel_closes_the_socket(autojump_clock: MockClock) -> None:
     client = Client()
     async with forwarding(client, Echo(), request("v5.channel.k8s.io", "ports=80")) as closed:
         client.record(b"\x00data")
@@ -200,6 +198,8 @@ async def test_a_closed_channel_ends_the_clients_half_and_the_last_one_the_socke
         (request(), pod(node=None), BadRequest, "does not have a host assigned"),
     ],
 )
-async def test_what_cannot_be_forwarded_is_refused_in_words(asked: Request, of: Any, error: Any, message: str) -> None:
+async def test_invalid_port_forward_is_rejected_with_a_reason(
+    asked: Request, of: Any, error: Any, message: str
+) -> None:
     with pytest.raises(error, match=message):
         await forward(deps(state_with(of), FakeWorker()), TARGET, asked)

@@ -19,7 +19,7 @@ def test_the_dictionary_is_the_one_of_the_specification() -> None:
     assert (len(spdy.DICTIONARY), zlib.adler32(spdy.DICTIONARY)) == (1423, 0xE3C6A7C2)
 
 
-def test_streams_are_opened_with_headers_whose_names_are_lower_case() -> None:
+def test_header_names_are_lower_cased() -> None:
     writer, reader = SpdyWriter(), SpdyReader()
     for stream, kind in ((1, "error"), (3, "data")):
         frame = writer.open(stream, {"StreamType": kind, "port": "80", "requestID": "0"})
@@ -27,7 +27,7 @@ def test_streams_are_opened_with_headers_whose_names_are_lower_case() -> None:
 
 
 @given(st.lists(st.binary(max_size=40_000), max_size=5), st.integers(1, 5_000))
-def test_data_comes_out_whole_however_it_was_cut(pieces: list[bytes], cut: int) -> None:
+def test_data_is_reassembled_from_any_chunking(pieces: list[bytes], cut: int) -> None:
     writer, reader = SpdyWriter(), SpdyReader()
     wire = b"".join(writer.data(3, piece) for piece in pieces) + writer.data(3, b"", last=True)
     events = [event for at in range(0, len(wire), cut) for event in reader.feed(wire[at : at + cut])]
@@ -36,7 +36,7 @@ def test_data_comes_out_whole_however_it_was_cut(pieces: list[bytes], cut: int) 
     assert [event.last for event in events if isinstance(event, Data)][-1] is True
 
 
-def test_the_end_of_a_long_frame_ends_the_half_only_with_its_last_piece() -> None:
+def test_only_the_last_chunk_of_a_long_frame_has_the_fin_flag() -> None:
     data = bytes(3 * spdy.DATA_CHUNK_BYTES)
     assert [
         event.last for event in SpdyReader().feed(SpdyWriter().data(5, data, last=True)) if isinstance(event, Data)
@@ -47,7 +47,7 @@ def test_the_end_of_a_long_frame_ends_the_half_only_with_its_last_piece() -> Non
     ]
 
 
-def test_resets_pings_and_goodbyes_are_told_and_windows_and_settings_are_read_over() -> None:
+def test_reset_ping_and_goaway_are_reported_and_other_frames_are_skipped() -> None:
     writer = SpdyWriter()
     window = struct.pack(">HHIII", 0x8003, 9, 8, 3, 65536)
     settings = struct.pack(">HHII", 0x8003, 4, 4, 0)
@@ -66,12 +66,12 @@ def test_resets_pings_and_goodbyes_are_told_and_windows_and_settings_are_read_ov
         struct.pack(">HHI", 0x8003, 1, 14) + bytes(10) + b"junk",  # headers that are not valid zlib data
     ],
 )
-def test_what_no_client_sends_is_refused(wire: bytes) -> None:
+def test_malformed_frames_are_rejected(wire: bytes) -> None:
     with pytest.raises(RemoteProtocolError):
         SpdyReader().feed(wire)
 
 
-def test_headers_that_grow_beyond_all_measure_are_refused() -> None:
+def test_header_decompression_bomb_is_rejected() -> None:
     packer = zlib.compressobj(zdict=spdy.DICTIONARY)
     block = packer.compress(bytes(10 << 20)) + packer.flush(zlib.Z_SYNC_FLUSH)
     with pytest.raises(RemoteProtocolError):
@@ -79,6 +79,6 @@ def test_headers_that_grow_beyond_all_measure_are_refused() -> None:
 
 
 @given(st.binary(max_size=400))
-def test_a_stranger_is_understood_or_refused_and_never_a_bug(wire: bytes) -> None:
+def test_arbitrary_bytes_parse_or_raise_a_protocol_error(wire: bytes) -> None:
     with contextlib.suppress(RemoteProtocolError):
         SpdyReader().feed(b"\x80\x03" + wire)

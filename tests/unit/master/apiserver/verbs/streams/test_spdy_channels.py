@@ -42,7 +42,7 @@ async def ran(worker: FakeWorker, client: Kubectl, tell: Any) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_a_commands_input_outputs_and_end_have_a_stream_each(autojump_clock: MockClock) -> None:
+async def test_exec_uses_separate_streams_for_stdio_and_status(autojump_clock: MockClock) -> None:
     client = Kubectl()
     worker = FakeWorker({"channel": "stdout", "data": b"out"}, {"channel": "stderr", "data": b"err"}, quiet=True)
     worker.replies["stdin_closed"] = {"exit_code": 3}
@@ -70,7 +70,7 @@ async def test_an_early_failure_waits_for_the_error_stream(autojump_clock: MockC
     assert json.loads(client.got[1])["message"] == "the node is away"
 
 
-async def test_a_client_that_leaves_or_talks_nonsense_ends_it(autojump_clock: MockClock) -> None:
+async def test_disconnect_or_protocol_error_terminates_the_exec(autojump_clock: MockClock) -> None:
     for last in (None, b"\x80\x09nonsense"):
         client = Kubectl()
 
@@ -85,7 +85,7 @@ async def test_a_client_that_leaves_or_talks_nonsense_ends_it(autojump_clock: Mo
         assert worker.closed
 
 
-async def test_port_forward_is_the_tunnel_without_a_websocket(autojump_clock: MockClock) -> None:
+async def test_port_forward_works_over_plain_spdy(autojump_clock: MockClock) -> None:
     client, workers = Kubectl(), Echo()
     target = ResourceTarget(kinds.by_name("Pod"), "x", "p", "portforward")
     answer = await forward(deps(state_with(pod()), workers), target, request("", "portforward.k8s.io"))
