@@ -17,7 +17,7 @@ from orchestr8.worker.agent.host.base import (
 from orchestr8.worker.agent.host.devices import HostDevices
 from orchestr8.worker.agent.host.volumes.base import VolumeHost
 from tests.fakes.blobs import FakeBlobs
-from tests.fakes.folder import FakeFolder
+from tests.fakes.file_store import FakeFolder
 from tests.fakes.volumes import FakeVolumes
 
 GIB = 1024**3

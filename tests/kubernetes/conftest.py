@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
+from tests.kubernetes.comparison import Kubernetes, Yardstick
 from tests.kubernetes.server import Server
-from tests.kubernetes.yardstick import Kubernetes, Yardstick
 from tests.support.apiserver.local_api import Api
 
 

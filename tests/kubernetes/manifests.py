@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from tests.kubernetes.yardstick import MERGE
+from tests.kubernetes.comparison import MERGE
 from tests.support.api.valid_objects import GOOD
 from tests.support.apiserver.certificates import APPROVED, asks
 

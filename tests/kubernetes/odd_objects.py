@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from tests.kubernetes.yardstick import Kubernetes
+from tests.kubernetes.comparison import Kubernetes
 
 Schema = dict[str, Any]
 _TEXTS = ("", "a", "A_b", " a b: ", "/a", "../a", "a.b/c", "10.1.2.3", "010.1.2.3", "10.1.2.3/8", "a" * 300)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.kubernetes.yardstick import Answer, Yardstick
+from tests.kubernetes.comparison import Answer, Yardstick
 
 MERGE = "application/merge-patch+json"
 GPU = {"name": "gpu", "resourceClaimName": "a"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api import kinds
-from tests.kubernetes.yardstick import Yardstick, collection_path
+from tests.kubernetes.comparison import Yardstick, collection_path
 from tests.support.compose.samples import SAMPLES, converted
 
 

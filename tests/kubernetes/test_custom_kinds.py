@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.cluster.api import until
-from tests.kubernetes.yardstick import Kubernetes, Yardstick, unknown_differences
+from tests.kubernetes.comparison import Kubernetes, Yardstick, unknown_differences
 from tests.support.apiserver.versions.crontabs import DEFINITIONS, GROUP, define, definition, version
 
 KIND = "CustomResourceDefinition"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.cluster.api import until
-from tests.kubernetes.yardstick import Answer, Yardstick
+from tests.kubernetes.comparison import Answer, Yardstick
 from tests.support.apiserver.samples import PODS, pod
 
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"

@@ -7,7 +7,7 @@ from typing import Any
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.validation.objects import validate_create, validate_update
-from tests.kubernetes.yardstick import Yardstick
+from tests.kubernetes.comparison import Yardstick
 from tests.support.api.valid_objects import GOOD
 from tests.support.apiserver.versions.crontabs import DEFINITIONS, definition, version
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from orchestr8.limits import KIB, MIB
-from tests.kubernetes.yardstick import MERGE, Yardstick
+from tests.kubernetes.comparison import MERGE, Yardstick
 from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, deployment
 
 SECRETS = "/api/v1/namespaces/default/secrets"

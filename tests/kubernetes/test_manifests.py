@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from orchestr8.api import kinds
+from tests.kubernetes.comparison import MERGE, Answer, Yardstick, collection_path, unknown_differences
 from tests.kubernetes.manifests import MANIFESTS, Manifest, good
-from tests.kubernetes.yardstick import MERGE, Answer, Yardstick, collection_path, unknown_differences
 
 # Excludes kinds whose objects would affect other tests' requests. test_odd_objects.py covers those with dry runs.
 PLAIN = (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from orchestr8.api import kinds
-from tests.kubernetes.yardstick import Yardstick, collection_path, unknown_differences
+from tests.kubernetes.comparison import Yardstick, collection_path, unknown_differences
 from tests.support.apiserver.every_kind import example
 from tests.support.kubernetes.odd_objects import KINDS
 

@@ -11,8 +11,8 @@ from itertools import islice
 import pytest
 
 from orchestr8.api import kinds
+from tests.kubernetes.comparison import Yardstick, collection_path, unknown_differences
 from tests.kubernetes.odd_objects import Schemas
-from tests.kubernetes.yardstick import Yardstick, collection_path, unknown_differences
 from tests.support.api.valid_objects import GOOD
 from tests.support.kubernetes.odd_objects import KINDS
 

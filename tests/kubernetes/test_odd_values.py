@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
-from tests.kubernetes.yardstick import MERGE, Yardstick, collection_path, unknown_differences
+from tests.kubernetes.comparison import MERGE, Yardstick, collection_path, unknown_differences
 from tests.support.api.valid_objects import changed_json
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from tests.kubernetes.comparison import Yardstick, unknown_differences
 from tests.kubernetes.manifests import with_spec
-from tests.kubernetes.yardstick import Yardstick, unknown_differences
 
 
 async def test_recycle_policy_gets_a_deprecation_warning(both: Yardstick) -> None:

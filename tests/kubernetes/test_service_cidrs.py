@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.cluster.api import until
 from tests.cluster.manifests import service
-from tests.kubernetes.yardstick import MERGE, Yardstick, unknown_differences
+from tests.kubernetes.comparison import MERGE, Yardstick, unknown_differences
 
 _RANGES = "/apis/networking.k8s.io/v1/servicecidrs"
 _SERVICES = "/api/v1/namespaces/default/services"

@@ -6,7 +6,7 @@ import pytest
 
 from orchestr8.api.kinds import by_name
 from orchestr8.master.apiserver.messages import ClientCertificate
-from tests.kubernetes.yardstick import MERGE, Yardstick, collection_path
+from tests.kubernetes.comparison import MERGE, Yardstick, collection_path
 from tests.support.apiserver.every_kind import example
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod

@@ -7,7 +7,7 @@ import json
 
 from tests.cluster.clients.objects import ROOT_CA, Object, config_map, deployment, service
 from tests.cluster.clients.programs import Program
-from tests.support.cluster.clients.kubectl_more import PROXY
+from tests.support.cluster.clients.kubectl_proxy import PROXY
 
 
 def _of_set(name: str) -> Object:

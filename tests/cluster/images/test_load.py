@@ -7,7 +7,7 @@ import json
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.images import archives, server
-from tests.cluster.images.told import of_image
+from tests.cluster.images.helpers import of_image
 from tests.cluster.lab.images import Image
 from tests.cluster.space import Space
 

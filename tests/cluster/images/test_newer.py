@@ -7,8 +7,8 @@ import shlex
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.images.conftest import SECURE, Registry, Settings
+from tests.cluster.images.helpers import INSECURE, of_image, pull_secret
 from tests.cluster.images.server import digest_of
-from tests.cluster.images.told import INSECURE, of_image, pull_secret
 from tests.cluster.lab import registry as real
 from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
 from tests.cluster.space import Space

@@ -11,7 +11,7 @@ from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.images import server
 from tests.cluster.images.conftest import PLAIN, SECURE, Registry, Settings
-from tests.cluster.images.told import INSECURE, events, fails_with, of_image, pull_secret, waiting
+from tests.cluster.images.helpers import INSECURE, events, fails_with, of_image, pull_secret, waiting
 from tests.cluster.manifests import pod
 from tests.cluster.space import Space
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import FOR_EVER, container, pod
-from tests.cluster.pods.told import output
+from tests.cluster.pods.helpers import output
 from tests.cluster.space import Space
 
 CRI_LINE = re.compile(r"(?P<time>\S+) (?P<stream>stdout|stderr) (?P<tag>[FP]) (?P<message>.*)")

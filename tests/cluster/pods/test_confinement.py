@@ -17,7 +17,7 @@ from orchestr8.worker.runtime.isolation import process_limits
 from tests.cluster.api import NODES
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
-from tests.cluster.pods.told import ended_by_deadline, output, state_of
+from tests.cluster.pods.helpers import ended_by_deadline, output, state_of
 from tests.cluster.space import Space
 
 STATUS = "cat /proc/1/status"

@@ -11,7 +11,7 @@ import pytest
 from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
-from tests.cluster.pods.told import has_ended, output
+from tests.cluster.pods.helpers import has_ended, output
 from tests.cluster.space import Object, Space
 from tests.support.scheduler.devices import exactly, manifest
 

@@ -13,7 +13,7 @@ import pytest
 from tests.cluster.api import is_ready, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
-from tests.cluster.pods.told import ended_by_deadline, has_ended, output, state_of
+from tests.cluster.pods.helpers import ended_by_deadline, has_ended, output, state_of
 from tests.cluster.space import Space
 
 AT_BOOK = [{"name": "book", "mountPath": "/book"}]

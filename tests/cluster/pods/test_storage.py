@@ -8,7 +8,7 @@ import pytest
 
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import FOR_EVER, container, pod
-from tests.cluster.pods.told import has_ended
+from tests.cluster.pods.helpers import has_ended
 from tests.cluster.space import Space
 
 LIMIT = {"limits": {"ephemeral-storage": "4Mi"}}

@@ -9,7 +9,7 @@ import pytest
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab.programs import push_on_busybox, with_libraries
 from tests.cluster.manifests import container, pod
-from tests.cluster.pods.told import output
+from tests.cluster.pods.helpers import output
 from tests.cluster.space import Space
 
 UNPACKED = Path(__file__).resolve().parents[3] / ".tmp" / "sudo"

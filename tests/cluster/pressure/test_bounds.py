@@ -11,7 +11,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
 from tests.cluster.pressure.conftest import SetNodes
 from tests.cluster.space import Object, Space
-from tests.support.cluster.pressure.bounds import gone
+from tests.support.cluster.pressure.pod_removal import gone
 
 BOMB = "bomb() { bomb | bomb & }; sleep 1; bomb; sleep 1000"
 PIDS_LIMIT = 64

@@ -15,7 +15,7 @@ from tests.cluster.manifests import container, pod
 from tests.cluster.pressure import groups
 from tests.cluster.pressure.conftest import SetNodes
 from tests.cluster.space import Object, Space
-from tests.support.cluster.pressure.bounds import gone
+from tests.support.cluster.pressure.pod_removal import gone
 
 MIB = 1024**2
 GIB = 1024 * MIB

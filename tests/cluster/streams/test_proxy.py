@@ -15,7 +15,7 @@ from tests.cluster.clients.objects import IMAGE, service
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.streams.forwarded import page
-from tests.support.cluster.clients.kubectl_more import PROXY
+from tests.support.cluster.clients.kubectl_proxy import PROXY
 
 # The server on port 9090 listens only on the pod's localhost.
 SERVERS = """

@@ -41,7 +41,7 @@ from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
 from tests.fakes.names import FakeNames
 from tests.simulation.network import SimNetwork
-from tests.support.agent.agent import read_logs
+from tests.support.agent.logs import read_logs
 from tests.support.agent.world import Cluster, Master
 
 SOCKET = os.environ["ORCHESTR8_TEST_PODMAN"]

@@ -11,7 +11,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.explain import route
 from tests.support.apiserver import samples
 from tests.support.apiserver.local_api import Api
-from tests.support.apiserver.pod_questions import ANN, allow_ann
+from tests.support.apiserver.read_access import ANN, allow_ann
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from orchestr8.master.controllers.workloads import deployment
 from orchestr8.master.history import workload_revisions
 from orchestr8.store.command import Key
 from tests.support.apiserver import samples
-from tests.support.apiserver.pod_questions import ANN, allow_ann
+from tests.support.apiserver.read_access import ANN, allow_ann
 from tests.support.cli.rollback import APPS, with_revisions
 from tests.support.history.cluster import MERGE, HistoryApi
 

@@ -9,7 +9,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.ingress import certificates_route
 from orchestr8.pki import certificates
 from tests.support.apiserver.local_api import AUTHORITY
-from tests.support.apiserver.pod_questions import ANN, allow_ann
+from tests.support.apiserver.read_access import ANN, allow_ann
 
 ROUTE = "/orchestr8/v1/ingress-certificates"
 

@@ -11,7 +11,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.store.command import Key
 from tests.support.volumes.objects import node, pod
-from tests.support.volumes.told import world
+from tests.support.volumes.world import world
 
 
 def handlers(messages: list[dict[str, Any]]) -> list[str]:

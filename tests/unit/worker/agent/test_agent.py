@@ -30,7 +30,7 @@ from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
 from orchestr8.worker.agent.node.services import RESYNC_SECONDS
 from orchestr8.worker.network.base import ProxyPort
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, RuntimeEvent, RuntimeFailed, SandboxSpec
-from tests.support.agent.agent import read_logs
+from tests.support.agent.logs import read_logs
 from tests.support.agent.world import IMAGE, Master, container, pod, world
 
 

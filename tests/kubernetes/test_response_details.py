@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api.kinds import by_name
-from tests.kubernetes.yardstick import Yardstick, collection_path
+from tests.kubernetes.comparison import Yardstick, collection_path
 from tests.support.apiserver.every_kind import example
 from tests.support.apiserver.samples import CONFIG_MAPS
 

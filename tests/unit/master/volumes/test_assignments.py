@@ -13,7 +13,7 @@ from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.store.command import Key
 from tests.support.controllers.cluster import World
 from tests.support.volumes.objects import claim, node, pinned_to, pod, volume
-from tests.support.volumes.told import world
+from tests.support.volumes.world import world
 
 
 def kinds_in(messages: list[dict[str, Any]]) -> set[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from orchestr8.api import kinds
 from orchestr8.api.machinery.shape import fields_of, reachable
-from tests.kubernetes.yardstick import Kubernetes
+from tests.kubernetes.comparison import Kubernetes
 from tests.support.api.official_schemas import official
 
 # Optional in the model, because the code checks whether they have been reported yet. The status writer sets them.
