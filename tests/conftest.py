@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
+from trio._core import _run as trio_run
 
 from tests.kubernetes.server import Server
 from tests.support.go import QUICK_START
@@ -37,6 +38,16 @@ def pytest_collection_finish() -> None:
     """Exclude modules and collected tests from garbage collection, since they live until the end of the run."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def seeded_task_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Seed the order in which trio runs ready tasks, so that a test on a virtual clock always has the same outcome.
+
+    Set O8_TRIO_SEED to try other orders.
+    """
+    monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
+    trio_run._r.seed(int(os.environ.get("O8_TRIO_SEED", "0")))
 
 
 @pytest.fixture(scope="session")

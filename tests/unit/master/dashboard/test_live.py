@@ -10,8 +10,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.master.apiserver.fairness.streams import RECHECK_SECONDS
 from orchestr8.problems import Problem, RecentStatus, by_id
-from tests import ROOT
-from tests.support.dashboard.masters import SESSION, certificate, let_edit, log_in, masters
+from tests.support.dashboard.masters import ROOT, SESSION, certificate, let_edit, log_in, masters
 
 OWN, FOREIGN = (f"/api/v1/namespaces/{name}/configmaps" for name in ("other", "default"))
 

@@ -9,8 +9,17 @@ from orchestr8 import limits
 from orchestr8.master.apiserver.transport.headers import build_request
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities, Step
-from tests import ROOT
-from tests.support.dashboard.masters import HOST, SESSION, Browser, certificate, let_edit, log_in, masters, open_link
+from tests.support.dashboard.masters import (
+    HOST,
+    ROOT,
+    SESSION,
+    Browser,
+    certificate,
+    let_edit,
+    log_in,
+    masters,
+    open_link,
+)
 
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
 CHROMIUM = "Mozilla/5.0 (X11; Linux x86_64)"

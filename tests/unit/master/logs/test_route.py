@@ -136,6 +136,7 @@ async def test_deleted_pod_logs_survive_a_restart_but_not_namespace_recreation(b
         await node.kill_agent()
         await node.start_agent()
         await until(lambda: node.masters["m1"].connections)
+        await node.cluster.until(lambda: not node.runtime._sandboxes)  # until then, the pod's own logs are served
         s.make_namespace("uid-anew")
         assert (await s.read("deleted")).events == [{"type": "live"}]
         s.make_namespace("uid-default")
