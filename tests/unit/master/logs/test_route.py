@@ -12,6 +12,7 @@ from orchestr8.api.pods.log_lines import LogSearch
 from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.api.workloads.replicas import Deployment, DeploymentSpec
 from orchestr8.store.command import Delete, Key, Txn
+from orchestr8.worker.agent.assignments import ASSIGNMENTS_FILE
 from tests.fakes.host import GIB
 from tests.support.agent.world import container, pod
 from tests.support.logs.two_nodes import LOGS, site, until
@@ -133,10 +134,11 @@ async def test_deleted_pod_logs_survive_a_restart_but_not_namespace_recreation(b
         if by_force:  # the pod's containers still exist when the namespace is re-created
             s.make_namespace("uid-anew")
         await until(lambda: node.host.deleted_logs.files)
+        # An agent that restarts with older assignments runs the pod again until it reaches a master.
+        await until(lambda: b"uid-gone" not in node.host.saved[ASSIGNMENTS_FILE])
         await node.kill_agent()
         await node.start_agent()
         await until(lambda: node.masters["m1"].connections)
-        await node.cluster.until(lambda: not node.runtime._sandboxes)  # until then, the pod's own logs are served
         s.make_namespace("uid-anew")
         assert (await s.read("deleted")).events == [{"type": "live"}]
         s.make_namespace("uid-default")
