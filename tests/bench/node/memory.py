@@ -34,9 +34,9 @@ def measure(cluster: Cluster, way: Way) -> list[Figure]:
                 "podman_service_mb": round(memory_mb(service)["pss"], 1) if service is not None else None,
                 "keepers_mb": round(_keepers_mb(worker), 1),
             }
+            figures.append(Figure(f"worker with {count} pods, PSS", "MB", [memory_mb(pid)["pss"]], details=details))
             if count:
                 remove_deployment(ask, way, name, count, 300)
-            figures.append(Figure(f"worker with {count} pods, PSS", "MB", [memory_mb(pid)["pss"]], details=details))
     return figures
 
 

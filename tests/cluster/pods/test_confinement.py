@@ -32,7 +32,7 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "best-effort": (SCORE, {}, {}),
     "burstable": (SCORE, {"resources": {"requests": {"memory": "1Gi"}}}, {}),
     "guaranteed": (SCORE, {"resources": {"limits": {"memory": "32Mi", "cpu": "50m"}}}, {}),
-    "plain": (f"{STATUS}; mount | grep ' /proc'; hostname; cat /etc/hosts", {}, {}),
+    "plain": (f"{STATUS}; mount | grep ' /proc'; hostname; ps; cat /etc/hosts", {}, {}),
     "least-cpu": (QUOTA, {"resources": {"limits": {"cpu": "5m"}}}, {}),
     "open-files": ("ulimit -Sn; ulimit -Hn", {}, {}),
     "on-host": (
@@ -214,7 +214,7 @@ def test_host_network_pid_and_ipc(cluster: Cluster, here: Space, said: dict[str,
 
 def test_process_namespace_is_shared_only_on_request(said: dict[str, str]) -> None:
     assert "sleep 30" in said["sees-others"] and "/pause" in said["sees-others"]
-    assert "/pause" not in said["plain"]
+    assert "COMMAND" in said["plain"] and "/pause" not in said["plain"]
 
 
 @pytest.mark.conformance("Security Context, runAsUser=65534", "Security Context, test RunAsGroup at container level")

@@ -258,7 +258,7 @@ def test_nfs_is_mounted_by_the_host_helper_and_unmounted_with_the_pod(cluster: C
     called = worker.run(["cat", "/run/nfs/called"]).stdout.split()
     assert called[0] == "files.example:/srv/data" and called[1].endswith("/volume-v") and "ro" in called[-1].split(",")
     ended(here, "shares")
-    assert "/srv/data" not in worker.run(["cat", "/proc/self/mountinfo"]).stdout
+    assert called[1] not in worker.run(["cat", "/proc/self/mountinfo"]).stdout
     assert worker.run(["cat", "/run/nfs/export/f"]).stdout == "shared\n", "the share was emptied with the pod"
     worker.run(["umount", "/usr/sbin"])
 

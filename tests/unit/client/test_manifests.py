@@ -80,7 +80,7 @@ def test_json_surrogate_pair_is_one_character():
 
 STRANGERS = {
     "compose.yaml": ("services:\n  web: {image: nginx}\n", "Compose file: .*`orchestr8 compose -f compose.yaml up"),
-    "shop/kustomization.yaml": ("resources: [web.yaml]\n", "`orchestr8 kubectl kustomize shop |"),
+    "shop/kustomization.yaml": ("resources: [web.yaml]\n", r"`orchestr8 kubectl kustomize \S*shop \|"),
     "k.yaml": ("apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n", "kubectl kustomize"),
     "chart/Chart.yaml": ("apiVersion: v2\nname: web\nversion: 1.0.0\n", "`helm install NAME chart`"),
     "chart/values.yaml": ("replicaCount: 1\n", "helm install NAME CHART -f chart/values.yaml"),

@@ -116,11 +116,6 @@ def _with_index_variable(container: Container) -> Container:
     return msgspec.structs.replace(container, env=(*container.env, index))
 
 
-def _number(pod: Pod, annotation: str) -> int | None:
-    text = pod.metadata.annotations.get(annotation, "")
-    return int(text) if text.isdecimal() and len(text) <= 10 else None
-
-
 class FailurePolicyResult(msgspec.Struct, frozen=True):
     """The action for a failed pod: FailJob, FailIndex, Ignore or Count. ``message`` describes the matching rule."""
 

@@ -210,7 +210,7 @@ def test_find_uncovered_describes_the_missing_permission() -> None:
 
 
 def test_star_in_resource_names_is_not_a_wildcard() -> None:
-    assert find_uncovered([rule("get", "pods", "core", "a")], [rule("get", "pods", "", "*")]) == "get pods 'a'"
+    assert find_uncovered([rule("get", "pods", "core", "a")], [rule("get", "pods", "core", "*")]) == "get pods 'a'"
 
 
 def test_rule_comparison_scales_linearly() -> None:

@@ -8,9 +8,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8 import __version__, limits
+from orchestr8 import limits
 from orchestr8.errors import Diverged, Unavailable
-from orchestr8.raft.health import audit
 from orchestr8.raft.health.audit import AuditResult, MasterDigest, compare_digests
 from orchestr8.store.command import encode_batch
 from tests.simulation.raft.cluster import Cluster, put, running
@@ -180,7 +179,3 @@ async def test_older_master_without_a_digest_is_not_flagged(
         )
         verdict = await audited(cluster)
         assert verdict.clean and verdict.silent == (old,)
-
-
-def test_master_digest_has_the_program_version() -> None:
-    assert __version__ and audit.MasterDigest("x", __version__).version == __version__

@@ -10,8 +10,6 @@ from tests.fakes.network import FakeNetwork
 
 
 def test_fake_and_real_implement_the_same_methods() -> None:
-    networks: list[PodNetwork] = [FakeNetwork()]
-    assert networks
     verbs = {name for name in vars(PodNetwork) if not name.startswith("_")}
     assert all(callable(getattr(KernelNetwork, verb)) and callable(getattr(FakeNetwork, verb)) for verb in verbs)
 
