@@ -101,7 +101,7 @@ def subject_of(hurts: str) -> ProblemSubject:
     return ProblemSubject(kind, namespace, name) if name and kind != "image" else ProblemSubject(kind, "", rest)
 
 
-def hurts_of(kind: str, namespace: str, name: str) -> str:
+def affected_object(kind: str, namespace: str, name: str) -> str:
     """Return ``Problem.hurts`` for an object. Spaces are stripped so that a user-set kind cannot fake a namespace."""
     return f"{''.join(kind.lower().split())} {namespace}/{name}"
 

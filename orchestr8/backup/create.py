@@ -73,7 +73,7 @@ def create_backup(
     # Protect the new backup, which would look oldest if others were created while the clock was ahead.
     protected = (spare, path.name)
     backups.remove(
-        [name for name in schedule.superfluous(backups.names(), location.settings.keep) if name not in protected]
+        [name for name in schedule.backups_to_prune(backups.names(), location.settings.keep) if name not in protected]
     )
     return path
 

@@ -55,7 +55,7 @@ def verify_due(now: dt.datetime, newest: dt.datetime | None, verified: dt.dateti
     return newest is not None and (verified is None or now - verified >= VERIFY_AFTER)
 
 
-def superfluous(names: Iterable[str], keep: int) -> list[str]:
+def backups_to_prune(names: Iterable[str], keep: int) -> list[str]:
     """Return all but the newest ``keep`` names. Names contain their time, so they sort chronologically."""
     return sorted(names)[:-keep]
 

@@ -46,7 +46,7 @@ class EarlierSetup:
 
 def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
     """Inspect a master's settings file and state directory. Raises ConfigError."""
-    has_ca, command = files.load_authority(data_dir / "pki") is not None, setup_marker.command_in(data_dir)
+    has_ca, command = files.load_authority(data_dir / "pki") is not None, setup_marker.unfinished_command(data_dir)
     if not (has_ca or command):
         return EarlierSetup()
     is_default = (file, data_dir) == (config.CONFIG_DIR / "master.toml", config.STATE_DIR / "master")

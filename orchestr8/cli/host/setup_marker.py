@@ -17,7 +17,7 @@ def begin(data_dir: Path, command: str) -> None:
     files.write_private(data_dir / FILE, f"{command}\n".encode(), mode=0o644)
 
 
-def command_in(data_dir: Path) -> str:
+def unfinished_command(data_dir: Path) -> str:
     """Return the command that started to set up this state directory and did not finish, or ""."""
     try:
         return (data_dir / FILE).read_text(errors="replace").strip()

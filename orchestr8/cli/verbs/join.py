@@ -108,7 +108,7 @@ def join(
     with reporting_errors(api_hints=False):
         require_writable(directory, drop_in.parent)  # check everything before the token is consumed
         identity = None if force else files.load_identity(directory)
-        if identity is not None and setup_marker.command_in(directory.parent) != setup_marker.JOIN:
+        if identity is not None and setup_marker.unfinished_command(directory.parent) != setup_marker.JOIN:
             raise _already_joined_error(role, directory)
         chosen_address = own_address or _route_address(where)
         parsed = join_tokens.parse(_read_token(token, token_file))

@@ -55,7 +55,7 @@ class ObjectSeries:
             for choice in choices:
                 self._put(name, f'{pairs},{label}="{choice}"', int(choice == actual))
 
-    def truth(self, name: str, label: str, status: str, **labels: str | None) -> None:
+    def condition(self, name: str, label: str, status: str, **labels: str | None) -> None:
         """Add the three samples of a condition's status."""
         self.one_of(name, label, _CONDITION_STATUSES, status.lower(), **labels)
 

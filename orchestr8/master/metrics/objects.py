@@ -63,7 +63,7 @@ def _node(series: ObjectSeries, obj: Node) -> None:
     series.resources("status_capacity", status.capacity)
     series.resources("status_allocatable", status.allocatable)
     for each in status.conditions:
-        series.truth("status_condition", "status", each.status, condition=each.type)
+        series.condition("status_condition", "status", each.status, condition=each.type)
 
 
 def _namespace(series: ObjectSeries, obj: Namespace) -> None:

@@ -45,9 +45,9 @@ def pod(series: ObjectSeries, obj: Pod) -> None:
     series.add(start_time=status.start_time, completion_time=ended_at)
     for condition in status.conditions:
         if condition.type == "Ready":
-            series.truth("status_ready", "condition", condition.status)
+            series.condition("status_ready", "condition", condition.status)
         elif condition.type == "PodScheduled":
-            series.truth("status_scheduled", "condition", condition.status)
+            series.condition("status_scheduled", "condition", condition.status)
             series.add(
                 status_scheduled_time=condition.last_transition_time if condition.status == "True" else None,
                 status_unschedulable=1 if condition.status == "False" else None,
@@ -115,7 +115,7 @@ def deployment(series: ObjectSeries, obj: Deployment) -> None:
             spec_strategy_rollingupdate_max_unavailable=resolve_percentage(rolling.max_unavailable, replicas, up=False),
         )
     for each in status.conditions:
-        series.truth("status_condition", "status", each.status, condition=each.type, reason=each.reason)
+        series.condition("status_condition", "status", each.status, condition=each.type, reason=each.reason)
 
 
 def replica_set(series: ObjectSeries, obj: ReplicaSet | ReplicationController) -> None:
@@ -185,7 +185,7 @@ def job(series: ObjectSeries, obj: Job) -> None:
     reason = None
     for each in status.conditions:
         if each.type in ("Complete", "Failed"):
-            series.truth(each.type.lower(), "condition", each.status)
+            series.condition(each.type.lower(), "condition", each.status)
             reason = each.reason if each.type == "Failed" else reason
     if status.failed and reason in _JOB_FAILURES:
         series.one_of("status_failed", "reason", _JOB_FAILURES, reason)
@@ -220,7 +220,7 @@ def autoscaler(series: ObjectSeries, obj: HorizontalPodAutoscaler) -> None:
         status_desired_replicas=status.desired_replicas,
     )
     for condition in status.conditions:
-        series.truth("status_condition", "status", condition.status, condition=condition.type)
+        series.condition("status_condition", "status", condition.status, condition=condition.type)
     for each in status.current_metrics:
         if (used := each.resource or each.container_resource) is not None:
             _metric(

@@ -87,7 +87,7 @@ class TrialFindings:
     """Observations collected during a simulation. Pods are identified by UID.
 
     ``evicted`` holds the pods that a future drain command would evict. ``held`` lists the pods that should leave their
-    nodes but may be stuck. ``paralysis`` explains why no pod would be replaced.
+    nodes but may be stuck. ``outage_reason`` explains why no pod would be replaced.
     """
 
     objects: list[ObjectOutcome] = field(default_factory=list)
@@ -95,7 +95,7 @@ class TrialFindings:
     waits: dict[str, str] = field(default_factory=dict)
     evicted: set[str] = field(default_factory=set)
     held: dict[str, Pod] = field(default_factory=dict)
-    paralysis: str = ""
+    outage_reason: str = ""
     notes: list[str] = field(default_factory=list)
     is_complete: bool = False
 
@@ -155,7 +155,7 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
         notes.append(f"Only the first {limits.WHATIF_PODS_SHOWN} of {len(pods)} pods are listed")
     return TrialOutcome(
         summary=", ".join(parts) or "No pod would be affected",
-        harmful=any((*harms.values(), are_pods_harmed, findings.paralysis, not findings.is_complete)),
+        harmful=any((*harms.values(), are_pods_harmed, findings.outage_reason, not findings.is_complete)),
         complete=findings.is_complete,
         partial=not may_read("Pod", "", ""),
         notes=notes,
@@ -249,8 +249,8 @@ def _why_stuck(pod: Pod, findings: TrialFindings) -> str:
         return f"its eviction is blocked: {findings.waits[pod.metadata.uid]}"
     if is_tied_to_node(pod):
         return "it is tied to this node"
-    if findings.paralysis:
-        return findings.paralysis
+    if findings.outage_reason:
+        return findings.outage_reason
     if pod.metadata.deletion_timestamp is not None:
         return f"it must not run twice, so it is replaced only after `orchestr8 node fence {pod.spec.node_name}`"
     return "it tolerates a lost node for more than five minutes"

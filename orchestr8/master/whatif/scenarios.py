@@ -143,7 +143,7 @@ async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], find
     trial.lose(names)
     findings.held = {pod.metadata.uid: pod for name in names for pod in trial.view().pods_on(name) if is_active(pod)}
     if lost and 2 * remaining <= len(voters):
-        findings.paralysis = "the masters would have no quorum"
+        findings.outage_reason = "the masters would have no quorum"
         findings.notes.append(
             f"{remaining} of {len(voters)} masters would remain, leaving no quorum: pods on other nodes keep "
             "running, but nothing can be replaced or changed until a master returns"
@@ -153,7 +153,7 @@ async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], find
         findings.notes.append(f"{remaining} of {len(voters)} masters would remain, which is a quorum")
     await trial.settle()
     if any(is_mass_failure(trial.view(), name, trial.now, trial.detector) for name in names):
-        findings.paralysis = "more than half of the nodes would be unhealthy"
+        findings.outage_reason = "more than half of the nodes would be unhealthy"
         findings.notes.append(
             "More than half of the nodes would be unhealthy, which is treated as a network failure: their pods are "
             "replaced only once the nodes are removed (orchestr8 node remove NODE --force)"

@@ -61,7 +61,7 @@ names = st.sets(st.sampled_from([f"orchestr8-202611{day:02}T000000Z-r1.o8b" for 
 
 @given(names, st.integers(1, 20))
 def test_retention_keeps_the_newest_backups(backups: set[str], keep: int) -> None:
-    gone = schedule.superfluous(backups, keep)
+    gone = schedule.backups_to_prune(backups, keep)
     assert sorted(backups - set(gone)) == sorted(backups)[-keep:]
 
 

@@ -95,7 +95,7 @@ def test_truncated_archive_is_reported(tmp_path: Path, image: Image) -> None:
 def test_corrupt_layer_is_detected_before_upload(tmp_path: Path, image: Image) -> None:
     broken = {**image.blobs, max(image.blobs, key=lambda digest: len(image.blobs[digest])): b"short"}
     archives.oci(tmp_path / "a.tar", Image(image.name, image.tag, broken, image.manifest), NAME)
-    with Archive(tmp_path / "a.tar") as archive, pytest.raises(BadRequest, match="damaged"):
+    with Archive(tmp_path / "a.tar") as archive, pytest.raises(BadRequest, match="is corrupt: blob"):
         archive.images()
 
 

@@ -17,7 +17,7 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
 from orchestr8.master.status.problems.proxies import ingress_problems
-from orchestr8.problems import Problem, hurts_of
+from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
 _GRACE_SECONDS = 10  # shorter problems are part of a normal startup
@@ -71,7 +71,7 @@ def top_owner(view: View, pod: Pod) -> str:
         reference = controller_of(obj)
         if reference is None:
             break
-        owner = hurts_of(reference.kind, namespace, reference.name)
+        owner = affected_object(reference.kind, namespace, reference.name)
         stored = view.stored(reference.kind, namespace, reference.name)
         if stored is None:
             break

@@ -6,7 +6,7 @@ import datetime as dt
 from collections.abc import Iterator
 
 from orchestr8.master.sources.record import all_sources
-from orchestr8.problems import Problem, hurts_of
+from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
 
@@ -16,7 +16,7 @@ def failing_sources(view: View, now: dt.datetime) -> Iterator[Problem]:
             yield Problem(
                 reason="SourceFailed",
                 cause=source.status.error,
-                hurts=hurts_of("source", source.namespace, source.name),
+                hurts=affected_object("source", source.namespace, source.name),
                 remedy=source.status.remedy,
                 since=source.status.failing_since,
             )

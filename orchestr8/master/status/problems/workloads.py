@@ -19,7 +19,7 @@ from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.state import cluster_settings
-from orchestr8.problems import Problem, hurts_of
+from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
 _CLAIM_SECONDS = 30  # a claim may be created before its class, and provisioning takes time
@@ -54,7 +54,9 @@ def failed_jobs(view: View, now: dt.datetime) -> Iterator[Problem]:
             yield Problem(
                 reason="JobFailed",
                 cause=f"{'the last run' if is_run else 'the Job'} failed: {why}",
-                hurts=hurts_of("CronJob", namespace, owner.name) if owner is not None and is_run else _subject(job),
+                hurts=affected_object("CronJob", namespace, owner.name)
+                if owner is not None and is_run
+                else _subject(job),
                 remedy=f"orchestr8 logs {_object_arguments(job)} --deleted",
                 since=since,
                 lasting=True,
@@ -100,7 +102,7 @@ def _create_failure(workload: Object, why: str, since: dt.datetime | None) -> Pr
     return Problem(
         reason="QuotaRefuses" if by_quota else "FailedCreate",
         cause=f"cannot create pods: {why}",
-        hurts=hurts_of(owner.kind, namespace, owner.name) if owner is not None else _subject(workload),
+        hurts=affected_object(owner.kind, namespace, owner.name) if owner is not None else _subject(workload),
         remedy=f"orchestr8 describe resourcequota -n {namespace}  # raise the quota, or request less"
         if by_quota
         else f"orchestr8 describe {_object_arguments(workload)}",
@@ -156,7 +158,7 @@ def unserved_addresses(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def _subject(obj: Object) -> str:
-    return hurts_of(obj.kind, obj.metadata.namespace, obj.metadata.name)
+    return affected_object(obj.kind, obj.metadata.namespace, obj.metadata.name)
 
 
 def _object_arguments(obj: Object) -> str:
