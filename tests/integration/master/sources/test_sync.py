@@ -258,5 +258,5 @@ async def test_cli_adds_lists_syncs_and_removes_a_source(repository, tmp_path, n
         assert failed.exit_code == 1 and "c.yaml:2" in failed.stderr
         listed = (await two.cli("source", "list")).stdout
         assert "Failed" in listed and "c.yaml:2" in listed and "configmap/b: deleted; reverted" in listed
-        assert "stays: 2 objects" in (await two.cli("source", "remove", "shop")).stdout
+        assert "kept 2 objects" in (await two.cli("source", "remove", "shop")).stdout
         assert (await two.cli("source", "sync", "shop")).exit_code == 3
