@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds the image that web.yaml names, on this host and without a registry, from Debian's busybox-static.
-# An HTTP server on port 8080: /healthz says ok, /cgi-bin/who prints the pod's name and the caller's address.
+# Builds the image for web.yaml from Debian's busybox-static, on this host and without a registry.
+# It serves HTTP on port 8080. /healthz returns ok, and /cgi-bin/who returns the pod's name and the client's address.
 set -eu
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT

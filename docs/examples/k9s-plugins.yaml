@@ -1,17 +1,17 @@
-# For k9s: copy to ~/.config/k9s/plugins.yaml, or add these to the plugins that you have there.
+# k9s plugins. Copy this file to ~/.config/k9s/plugins.yaml, or merge it into your existing one.
 plugins:
   orchestr8-why:
     shortCut: Shift-W
     description: Why
     scopes: [pods]
     command: sh
-    args: [-c, 'orchestr8 "$@"; echo "Enter goes back"; read _', -, why, $NAME, --namespace, $NAMESPACE, --context, $CONTEXT]
+    args: [-c, 'orchestr8 "$@"; echo "Press Enter to return"; read _', -, why, $NAME, --namespace, $NAMESPACE, --context, $CONTEXT]
   orchestr8-whatif:
     shortCut: Shift-W
-    description: What if drained
+    description: Simulate a drain
     scopes: [nodes]
     command: sh
-    args: [-c, 'orchestr8 "$@"; echo "Enter goes back"; read _', -, whatif, drain, $NAME, --context, $CONTEXT]
+    args: [-c, 'orchestr8 "$@"; echo "Press Enter to return"; read _', -, whatif, drain, $NAME, --context, $CONTEXT]
   orchestr8-drain:
     shortCut: Shift-D
     description: Drain with progress
@@ -19,4 +19,4 @@ plugins:
     confirm: true
     dangerous: true
     command: sh
-    args: [-c, 'orchestr8 "$@"; echo "Enter goes back"; read _', -, drain, $NAME, --context, $CONTEXT]
+    args: [-c, 'orchestr8 "$@"; echo "Press Enter to return"; read _', -, drain, $NAME, --context, $CONTEXT]

@@ -1,5 +1,5 @@
-# The account and the configuration of a Prometheus that runs in the cluster, in the namespace monitoring.
-# Its pod has "serviceAccountName: prometheus" and the ConfigMap at /etc/prometheus. See ../monitoring.md.
+# The ServiceAccount and configuration for a Prometheus that runs in the "monitoring" namespace.
+# Give its pod "serviceAccountName: prometheus" and mount the ConfigMap at /etc/prometheus. See ../guide/monitoring.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: prometheus, namespace: monitoring}
@@ -10,9 +10,9 @@ metadata: {name: prometheus}
 rules:
   - {nonResourceURLs: [/metrics], verbs: [get]}
   - {apiGroups: [""], resources: [nodes/metrics], verbs: [get]}
-  # To find what to scrape.
+  # For service discovery.
   - {apiGroups: [""], resources: [nodes, pods, services, endpoints], verbs: [get, list, watch]}
-  # The series kube_* of a kind go only to those who may list it. ConfigMaps and Secrets are left out here.
+  # The kube_* series of a kind require permission to list it. ConfigMaps and Secrets are omitted here.
   - apiGroups: [""]
     resources: [namespaces, persistentvolumes, persistentvolumeclaims, resourcequotas, limitranges]
     verbs: [list]

@@ -1,12 +1,12 @@
-# Two numbered servers, each with a name and data of its own that outlive it, and a policy about who may ask them.
+# A StatefulSet of two servers with stable names and persistent data, and a NetworkPolicy that protects them.
 #
 #   orchestr8 apply -f docs/examples/stateful.yaml
 #   orchestr8 rollout status statefulset/notes
-#   orchestr8 get pvc                     # one claim for each number, kept when its pod goes
+#   orchestr8 get pvc                     # one claim per replica, kept when its pod is deleted
 #   orchestr8 exec notes-0 -- sh -c 'echo hello >/data/note'
-#   orchestr8 delete pod notes-0          # the next notes-0 is on the node of its data and still has the note
+#   orchestr8 delete pod notes-0          # the replacement runs on the same node and still has the note
 #
-# Pods ask them by name: notes-0.notes, notes-1.notes (docs/examples/web.yaml tells where the image comes from).
+# Other pods reach them as notes-0.notes and notes-1.notes. See web.yaml for the image.
 apiVersion: v1
 kind: Service
 metadata:

@@ -5,9 +5,9 @@
 #   orchestr8 get pods -o wide
 #   orchestr8 get service web          # then, on any worker:  curl http://CLUSTER-IP/cgi-bin/who
 #
-# The image comes from the registry that `make demo` runs; `docs/examples/build-web-image.sh` builds it on a worker
-# without any registry. Or put the name of any image that serves HTTP, for example docker.io/library/nginx:1.29, and its
-# port and path below.
+# The image comes from the registry that `make demo` runs. Without a registry, build it on each worker with
+# `docs/examples/build-web-image.sh`. You can also use any image that serves HTTP, such as docker.io/library/nginx:1.29,
+# if you adjust the port and path below.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -31,13 +31,13 @@ spec:
           ports:
             - name: http
               containerPort: 8080
-          # A pod gets traffic from the Service once this answers, and none as soon as it does not.
+          # A pod receives traffic only while this probe succeeds.
           readinessProbe:
             httpGet:
               path: /healthz
               port: http
             periodSeconds: 1
-          # A pod that is to end leaves the Service first; this gives requests on their way a second to arrive.
+          # A terminating pod leaves the Service first. This gives requests in flight a second to arrive.
           lifecycle:
             preStop:
               exec:

@@ -62,7 +62,7 @@ def test_k9s(kubectl: Program) -> None:
         step("s", "<<K9s-Shell>>")
         step("echo $((6 * 7))x\r", "42x")
         step("exit\r", "Running")
-        step("W", "runs on", "Enter goes back")
+        step("W", "is running on", "Press Enter to return")
         step("\r", "Running")
         step(":deploy\r", "UP-TO-DATE")
         step(":rs\r", "DESIRED")

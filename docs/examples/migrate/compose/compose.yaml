@@ -1,4 +1,4 @@
-# A site with a store behind it, which only the site reaches. ../../web.yaml tells where the image comes from.
+# A website and a private backend. See ../../web.yaml for the image.
 name: notes
 
 x-small: &small
@@ -7,7 +7,7 @@ x-small: &small
   mem_limit: 64m
 
 services:
-  # Writes the first note, once, and ends.
+  # Writes the first note and exits.
   first_note:
     <<: *small
     command: sh -c 'echo "written at $$(date +%s)" >> /data/note'
@@ -36,7 +36,7 @@ services:
     secrets: [store_password]
     volumes:
       - ./index.html:/www/index.html:ro
-      - scripts:/www/cgi-bin  # begins with what the image has there
+      - scripts:/www/cgi-bin  # initialised from the image
 
   visitor:
     <<: *small

@@ -1,4 +1,4 @@
-# The names that manifests for k3s ask for, served by what orchestr8 has built in.
+# Maps the class names of k3s to orchestr8's built-in storage and ingress.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

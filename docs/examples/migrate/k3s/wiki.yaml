@@ -1,4 +1,4 @@
-# As it is applied to k3s, with its storage class and its ingress class. ../../web.yaml tells where the image comes from.
+# An unmodified manifest for k3s, with its storage class and ingress class. See ../../web.yaml for the image.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,4 +1,4 @@
-# The job as Nomad runs it; api.yaml is the same for orchestr8.
+# A Nomad job. api.yaml is its equivalent for orchestr8.
 job "api" {
   type = "service"
 

@@ -1,4 +1,4 @@
-# The job of api.nomad.hcl; each comment names what stood there. ../../web.yaml tells where the image comes from.
+# The equivalent of api.nomad.hcl. Each comment names the Nomad setting. See ../../web.yaml for the image.
 apiVersion: apps/v1
 kind: Deployment                            # type = "service"
 metadata:
@@ -25,7 +25,7 @@ spec:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 2
           resources:
-            requests: {cpu: 50m}            # cpu: 100 MHz of a core of 2 GHz
+            requests: {cpu: 50m}            # cpu: 100 MHz of a 2 GHz core
             limits: {memory: 64Mi}
           volumeMounts:
             - {name: page, mountPath: /www/index.html, subPath: index.html}
@@ -42,7 +42,7 @@ data:
     <h1>API</h1>
 ---
 apiVersion: v1
-kind: Service                               # service: other pods ask for http://api
+kind: Service                               # service: other pods use http://api
 metadata:
   name: api
 spec:

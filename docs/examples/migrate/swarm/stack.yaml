@@ -1,4 +1,4 @@
-# As for `docker stack deploy -c stack.yaml shop`. ../../web.yaml tells where the image comes from.
+# An unmodified file for `docker stack deploy -c stack.yaml shop`. See ../../web.yaml for the image.
 version: "3.8"
 
 services:
