@@ -1,5 +1,5 @@
--- Ends an exchange at the first piece of it that comes too late: `filter lua.deadline MILLISECONDS` in a backend.
--- HAProxy's own timeouts bound only silence.
+-- Aborts a request as soon as data arrives after its deadline. Use `filter lua.deadline MILLISECONDS` in a backend.
+-- HAProxy's own timeouts only limit inactivity.
 
 local Deadline = { id = "deadline", flags = filter.FLT_CFG_FL_HTX }
 Deadline.__index = Deadline
@@ -16,7 +16,7 @@ end
 function Deadline:http_headers(txn, message)
     self:http_payload(txn)
     if message:is_resp() and txn.f:status() == 101 then
-        self.ends = math.huge -- the exchange is over, and a WebSocket begins
+        self.ends = math.huge -- the deadline does not apply to a WebSocket
     else
         filter.register_data_filter(self, message.channel)
     end

@@ -1,16 +1,16 @@
-# Keeps HAProxy running with the newest configuration that it takes.
+# Keeps HAProxy running with the newest configuration that it accepts.
 #
 # usage: supervisor.sh CONFIG DATA RUN
 #   CONFIG  the mounted Secret: `version` and `routes.tar.gz`
 #   DATA    outlives the container, and holds the last archive that was served
 #   RUN     for sockets and unpacked files
 #
-# Each configuration gets a new process, which takes the listening sockets from the one before. Only when it runs is
-# the old one told to finish what is open, so a refusal disturbs nobody. `orchestr8 status` reads the lines "proxy: ...".
+# Each configuration gets a new process, which inherits the listening sockets. The old process drains only once the
+# new one runs, so a rejected configuration disrupts nothing. `orchestr8 status` reads the "proxy: ..." log lines.
 #
 # An old process is retired by a signal. A security profile may deny signals between the container's processes. Each
 # process then gets a directory of its own and a Lua task that retires it when the directory is removed. If an old
-# process cannot be retired at all, the supervisor exits: that ends all of them, and the container restarts.
+# process cannot be retired at all, the supervisor exits: that stops all of them, and the container restarts.
 
 config=$1 data=$2
 export RUN=$3 ADDRESS=${ADDRESS:-0.0.0.0}
@@ -127,7 +127,7 @@ forget_ended() {
     old=("${running[@]}")
 }
 
-# Tells whether the program or a library that the current process runs has been replaced, as by `apt upgrade`.
+# Succeeds if the running binary or one of its libraries was replaced, for example by `apt upgrade`.
 is_outdated() {
     local line
     while read -r line; do
@@ -167,7 +167,7 @@ until [[ $stopping ]]; do
         is_outdated && echo "proxy: HAProxy or a library of it has been updated" && tried=''
     fi
     read -r version <"$config/version"
-    # What is refused is tried again, since a port may have become free, and said again, since logs move on.
+    # Retry a rejected configuration, because a port may now be free. Report it again, because logs rotate.
     if [[ $version != "$tried" ]] || { [[ $refusal ]] && ((++looks >= looks_until_retry)); }; then
         [[ $version == "$tried" ]] || since=$EPOCHSECONDS
         tried=$version looks=0
