@@ -258,7 +258,11 @@ def test_nfs_is_mounted_by_the_host_helper_and_unmounted_with_the_pod(cluster: C
     called = worker.run(["cat", "/run/nfs/called"]).stdout.split()
     assert called[0] == "files.example:/srv/data" and called[1].endswith("/volume-v") and "ro" in called[-1].split(",")
     ended(here, "shares")
-    assert called[1] not in worker.run(["cat", "/proc/self/mountinfo"]).stdout
+    until(  # the API deletes a finished pod without waiting for its node
+        "the share is unmounted",
+        lambda: worker.run(["cat", "/proc/self/mountinfo"]).stdout,
+        holds=lambda mounts: called[1] not in mounts,
+    )
     assert worker.run(["cat", "/run/nfs/export/f"]).stdout == "shared\n", "the share was emptied with the pod"
     worker.run(["umount", "/usr/sbin"])
 
