@@ -144,7 +144,7 @@ test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp
 # Native programs from npm, with pinned versions and checksums. They do not need Node.js.
 .tmp/biome .tmp/typescript: tests/tools/dashboard_tools.py | venv
 	@echo "fetching $(@F) from npm"
-	@$(BIN)/python -m tests.tools.dashboard_tools $(@F) $@
+	@mkdir -p $(@D) && $(BIN)/python -m tests.tools.dashboard_tools $(@F) $@
 
 .tmp/axe.min.js: | venv
 	@echo "fetching axe-core from npm"
@@ -157,7 +157,7 @@ bench-packages:
 kubernetes-server: .tmp/kubernetes-server
 .tmp/actionlint .tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
 	@echo "installing $(@F) from conda-forge"
-	@rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
+	@mkdir -p $(@D) && rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
 	@mv $@.new $@
 
 store-bench-packages:
