@@ -91,7 +91,7 @@ def test_demote_promote_transfer_leadership_and_remove(cluster: Cluster) -> None
     cluster.start_master("m4")
     alone = cluster.lab["m4"].ip
     warnings = until(
-        "m4 hears that it is out", lambda: _status_at(cluster, alone), holds=lambda warnings: "not a member" in warnings
+        "m4 reports its removal", lambda: _status_at(cluster, alone), holds=lambda warnings: "not a member" in warnings
     )
     assert "warning" in warnings
     after = healthy(cluster)

@@ -11,7 +11,7 @@ FIVE = ("m1", "m2", "m3", "m4", "m5")
 
 
 @pytest.mark.parametrize(
-    ("voters", "hears", "said"),
+    ("voters", "reachable", "said"),
     [
         (("m1", "m2", "m3"), (), "no quorum: m1 cannot reach m2, m3; nothing was done; what to do: start them"),
         (("m1", "m2"), (), "no quorum: m1 cannot reach m2;"),
@@ -19,14 +19,14 @@ FIVE = ("m1", "m2", "m3", "m4", "m5")
         (FIVE, ("m4", "m9"), "no quorum: m1 can reach m4 but not m2, m3, m5;"),
     ],
 )
-def test_no_quorum_error_names_the_unreachable_masters(voters, hears, said) -> None:
-    error = no_leader_error("m1", voters, hears, "nothing was done")
+def test_no_quorum_error_names_the_unreachable_masters(voters, reachable, said) -> None:
+    error = no_leader_error("m1", voters, reachable, "nothing was done")
     assert isinstance(error, NoQuorum)
     assert error.message.startswith(said) and error.message.endswith("orchestr8 master recover")
 
 
-@pytest.mark.parametrize("hears", [("m2",), ("m2", "m3")])
-def test_reachable_majority_without_a_leader_does_not_suggest_recover(hears) -> None:
-    error = no_leader_error("m1", ("m1", "m2", "m3"), hears, "nothing was done")
+@pytest.mark.parametrize("reachable", [("m2",), ("m2", "m3")])
+def test_reachable_majority_without_a_leader_does_not_suggest_recover(reachable) -> None:
+    error = no_leader_error("m1", ("m1", "m2", "m3"), reachable, "nothing was done")
     assert not isinstance(error, NoQuorum)
     assert error.message.startswith("no leader: m1 can reach m2") and "recover" not in error.message

@@ -96,12 +96,12 @@ def test_exhausted_pool_is_reported_and_allocates_once_an_address_is_free() -> N
 
 
 @pytest.mark.parametrize(
-    "wish", [{"load_balancer_ip": "10.77.0.222"}, {"annotations": {api.ADDRESSES_ANNOTATION: "10.77.0.222"}}]
+    "requested", [{"load_balancer_ip": "10.77.0.222"}, {"annotations": {api.ADDRESSES_ANNOTATION: "10.77.0.222"}}]
 )
-def test_service_can_request_an_address(wish: dict[str, Any]) -> None:
+def test_service_can_request_an_address(requested: dict[str, Any]) -> None:
     world = Balanced(pool("10.77.0.192/26"))
-    assert api.addresses(world.serve(**wish)) == ("10.77.0.222",)
-    assert why(world.serve("other", **wish)) == "10.77.0.222 is in use by another Service"
+    assert api.addresses(world.serve(**requested)) == ("10.77.0.222",)
+    assert why(world.serve("other", **requested)) == "10.77.0.222 is in use by another Service"
     outside = world.serve("third", load_balancer_ip="10.99.0.1")
     assert why(outside) == "10.99.0.1 is not in any pool in ClusterSettings spec.loadBalancer.pools"
 

@@ -132,11 +132,11 @@ def test_old_link_is_kept_until_peers_have_switched_mode() -> None:
     assert not last.pending
 
 
-@pytest.mark.parametrize("wish", [DIRECT, VXLAN, ROUTES])
-def test_peer_address_change_is_applied_at_once(wish: OverlaySpec) -> None:
-    there = after(desired_overlay(wish, me(), (peer(2),), seen(), LONG_AGO), seen())
+@pytest.mark.parametrize("wanted_spec", [DIRECT, VXLAN, ROUTES])
+def test_peer_address_change_is_applied_at_once(wanted_spec: OverlaySpec) -> None:
+    there = after(desired_overlay(wanted_spec, me(), (peer(2),), seen(), LONG_AGO), seen())
     elsewhere = NodeRoute(node="w2", node_ips=("10.1.0.77",), pod_cidrs=(TO_W2,))
-    moved = desired_overlay(wish, me(), (elsewhere,), there, 1.0)
+    moved = desired_overlay(wanted_spec, me(), (elsewhere,), there, 1.0)
     hops = [route.via for route in moved.routes] + list(moved.vxlan.forwarding.values() if moved.vxlan else ())
     assert "10.1.0.77" in hops
     assert "10.1.0.2" not in hops
