@@ -30,10 +30,15 @@ class EvaluationFailed(Orchestr8Error):
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """A compiled expression. ``type_name`` is BOOL, STRING, INT ..., or DYN if the type depends on the variables."""
+    """A compiled expression.
+
+    ``type_name`` is BOOL, STRING, INT ..., or DYN if the type depends on the variables. ``used_variables`` are the
+    declared variables that it refers to.
+    """
 
     _run: Callable[[dict[Any, Any]], Any]
     type_name: str
+    used_variables: frozenset[str]
 
     def evaluate(self, variables: Mapping[str, Any]) -> Any:
         """Return the expression's value, as a type from values.py. Raises EvaluationFailed."""
@@ -61,19 +66,20 @@ def type_problem(text: str, variables: Mapping[str, Declared], result: str = "",
 
 def _compile(text: str, variables: Mapping[str, Declared], makes_objects: bool) -> Expression:
     from orchestr8.api.cel.compiler import compile_tree
-    from orchestr8.api.cel.parser import parse
+    from orchestr8.api.cel.parser import parse, referenced_names
     from orchestr8.api.cel.tokens import CompilationFailed
 
     if len(text) > _EXPRESSION_CHARS:
         raise BadRequest(f"an expression may have at most {_EXPRESSION_CHARS} characters")
     try:
-        code = compile_tree(parse(text), variables, makes_objects)
+        tree = parse(text)
+        code = compile_tree(tree, variables, makes_objects)
     except CompilationFailed as error:
         line, column = text.count("\n", 0, error.position) + 1, error.position - text.rfind("\n", 0, error.position)
         raise BadRequest(f"ERROR: <input>:{line}:{column}: {error}") from error
     except RecursionError:
         raise BadRequest("the expression is nested too deeply: split it into several") from None
-    return Expression(code.run, code.type.upper())
+    return Expression(code.run, code.type.upper(), frozenset(referenced_names(tree) & variables.keys()))
 
 
 def compile_object(text: str, variables: tuple[str, ...]) -> Expression:

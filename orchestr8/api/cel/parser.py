@@ -52,6 +52,17 @@ def dotted_name(node: SyntaxNode) -> str:
     return ".".join([node.value, *reversed(parts)]) if node.kind == "name" else ""
 
 
+def referenced_names(root: SyntaxNode) -> set[str]:
+    """Return the identifiers that an expression refers to. Names of fields and functions are not included."""
+    names, pending = set(), [root]
+    while pending:
+        node = pending.pop()
+        if node.kind == "name":
+            names.add(node.value)
+        pending.extend(node.children)
+    return names
+
+
 class _Parser:
     def __init__(self, text: str) -> None:
         self._tokens = tokens(text)

@@ -7,7 +7,6 @@ writable after its rules become stricter. Source: Kubernetes, "Validation rules"
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
@@ -30,7 +29,6 @@ from orchestr8.errors import BadRequest, Cause
 
 VARIABLES = ("oldSelf", "self")
 REASONS = ("FieldValueInvalid", "FieldValueForbidden", "FieldValueRequired", "FieldValueDuplicate")
-_OLD = re.compile(r"\boldSelf\b")
 Pause = Callable[[], None]
 
 
@@ -79,7 +77,8 @@ def rule_problem(rule: ValidationRule) -> str:
 
 
 def is_transition(rule: ValidationRule) -> bool:
-    return _OLD.search(rule.rule) is not None
+    """Return whether a valid rule uses the previous value."""
+    return "oldSelf" in rule.rule and "oldSelf" in _compile_rule(rule).used_variables  # most need no compilation
 
 
 class _RuleEvaluator:

@@ -62,6 +62,13 @@ def test_transition_rules_compare_with_the_old_value() -> None:
     assert len(broken({"size": 1}, optional, old={"size": 2})) == 1
 
 
+@pytest.mark.parametrize("rule", ["self.a != 'oldSelf'", "self.oldSelf == 0", "self.a == '' // unlike oldSelf"])
+def test_rule_that_only_contains_the_word_old_self_is_checked_on_create(rule: str) -> None:
+    assert broken({"a": "oldSelf", "oldSelf": 1}, {"rule": rule}) == [
+        ("spec", f'Invalid value: "object": failed rule: {rule}')
+    ]
+
+
 def test_map_list_items_are_correlated_by_key() -> None:
     items = {"type": "object", "x-kubernetes-validations": [{"rule": "self.v >= oldSelf.v"}]}
     where = {"properties": {"all": {**LIST, "items": items}}}
