@@ -18,7 +18,7 @@ from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.master.main import run_master
 from orchestr8.pki import authorities, ca, certificates, files, kubeconfig, revocations
-from orchestr8.pki.kubeconfig import MergedKubeconfig
+from orchestr8.pki.kubeconfig_file import MergedKubeconfig, merge_into_file
 from orchestr8.pki.trust import Trust
 from orchestr8.supervise import Lifetime
 from orchestr8.util.settings_sources import as_toml
@@ -123,13 +123,13 @@ def prepare(
     issued_at = trust.issue_time(admin.name, now)
     document = kubeconfig.document(own.signer, admin, servers, issued_at, trusted_pem=own.bundle_pem)
     try:
-        return kubeconfig.merge_into_file(kubeconfig_path, document, lineage=own.lineage)
+        return merge_into_file(kubeconfig_path, document, lineage=own.lineage)
     except (ConfigError, OSError) as error:
         fallback = Path(master.master.data_dir) / "kubeconfig"
         get_logger().warning(
             "kubeconfig not changed", path=str(kubeconfig_path), reason=str(error), instead=str(fallback)
         )
-        return kubeconfig.merge_into_file(fallback, document, overwrite=True)
+        return merge_into_file(fallback, document, overwrite=True)
 
 
 def _save_settings(data_dir: str, settings: MasterSettings | WorkerSettings) -> None:

@@ -24,7 +24,7 @@ from orchestr8.cli.objects.evictions import drain_for_removal
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.state.lock import exclusive_state
-from orchestr8.pki import files, kubeconfig
+from orchestr8.pki import files, kubeconfig_file
 from orchestr8.util.settings_sources import read_file
 from orchestr8.worker import lifecycle, removal
 from orchestr8.worker.agent.images import garbage_collection
@@ -176,7 +176,9 @@ def remove_admin_context(master_dir: Path) -> None:
         return
     if authority is None:
         return
-    _remove_context(kubeconfig.default_path(os.environ.get("KUBECONFIG", ""), Path.home()), authority.certificate_pem)
+    _remove_context(
+        kubeconfig_file.default_path(os.environ.get("KUBECONFIG", ""), Path.home()), authority.certificate_pem
+    )
     with contextlib.suppress(OSError), sudo_user.acting_as_sudo_user() as path:
         if path is not None:
             _remove_context(path, authority.certificate_pem)
@@ -185,7 +187,7 @@ def remove_admin_context(master_dir: Path) -> None:
 def _remove_context(path: Path, ca_pem: bytes) -> None:
     existed = path.exists()
     try:
-        context = kubeconfig.remove_cluster(path, ca_pem)
+        context = kubeconfig_file.remove_cluster(path, ca_pem)
     except Orchestr8Error:  # the file is not a kubeconfig, so it has no context of ours
         return
     if context:

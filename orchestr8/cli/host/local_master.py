@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from orchestr8.config import MasterSettings
     from orchestr8.pki import certificates
     from orchestr8.pki.authorities import Authorities
-    from orchestr8.pki.kubeconfig import MergedKubeconfig
+    from orchestr8.pki.kubeconfig_file import MergedKubeconfig
 
 CERTIFICATES = "/orchestr8/v1/certificates"
 ROOT_USER = "kubernetes-admin"  # the user of `orchestr8 kubeconfig` without options
@@ -81,7 +81,7 @@ def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
     Return the kubeconfig's path, or None if nothing needs replacing or the user is not root on a master of this
     cluster.
     """
-    from orchestr8.pki import ca, certificates, kubeconfig, revocations
+    from orchestr8.pki import ca, certificates, kubeconfig_file, revocations
 
     access = cluster.access
     with suppress(Orchestr8Error, OSError):
@@ -94,7 +94,7 @@ def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
         if is_ours and (is_revoked or old.issuer != authorities.signer.name):
             document = kubeconfig_document(settings, None, access.servers)
             path = next(each for each in cluster.paths if each.exists())
-            added = kubeconfig.merge_into_file(path, document, lineage=authorities.lineage)
+            added = kubeconfig_file.merge_into_file(path, document, lineage=authorities.lineage)
             certificate_pem, key_pem = _client_data(document, "certificate"), _client_data(document, "key")
             cluster.access = dataclasses.replace(
                 access, ca_pem=authorities.bundle_pem, certificate_pem=certificate_pem, key_pem=key_pem
@@ -209,11 +209,11 @@ def kubeconfig_option(command: Any) -> Any:
 
 
 def kubeconfig_path(named: str | None) -> Path:
-    from orchestr8.pki import kubeconfig
+    from orchestr8.pki import kubeconfig_file
 
     if click.get_current_context().get_parameter_source("kubeconfig") is ParameterSource.COMMANDLINE:
         return Path(named or "")
-    return kubeconfig.default_path(named or "", Path.home())
+    return kubeconfig_file.default_path(named or "", Path.home())
 
 
 def kubeconfig_hints(added: MergedKubeconfig, usual: Path) -> list[str]:

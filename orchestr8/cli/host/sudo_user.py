@@ -14,7 +14,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.host.local_master import kubeconfig_hints
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError
-from orchestr8.pki import kubeconfig
+from orchestr8.pki import kubeconfig_file
 
 
 def share_kubeconfig(document: dict[str, Any], root_path: Path, lineage: Sequence[bytes] = ()) -> list[str]:
@@ -28,7 +28,7 @@ def share_kubeconfig(document: dict[str, Any], root_path: Path, lineage: Sequenc
         with acting_as_sudo_user() as path:
             if path is None:
                 return []
-            return kubeconfig_hints(kubeconfig.merge_into_file(path, document, lineage=lineage), path)
+            return kubeconfig_hints(kubeconfig_file.merge_into_file(path, document, lineage=lineage), path)
     except (ConfigError, OSError) as error:
         output.print_warnings([f"your own kubeconfig was not changed ({error}): run orchestr8 with sudo"])
         return []

@@ -122,7 +122,7 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
     import yaml
 
     from orchestr8.cli.host import sudo_user
-    from orchestr8.pki.kubeconfig import find_in_file, merge_into_file
+    from orchestr8.pki.kubeconfig_file import find_in_file, merge_into_file
 
     if not request.described.masters:
         raise click.UsageError("specify the hosts with --masters and --workers, or in cluster.toml")

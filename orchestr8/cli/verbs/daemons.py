@@ -39,7 +39,7 @@ from orchestr8.util.names import host_name
 
 if TYPE_CHECKING:
     from orchestr8.config import MasterSettings, WorkerSettings
-    from orchestr8.pki.kubeconfig import MergedKubeconfig
+    from orchestr8.pki.kubeconfig_file import MergedKubeconfig
     from orchestr8.supervise import Lifetime
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -217,12 +217,12 @@ def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: 
 def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
     """Add the local master's cluster to a kubeconfig. Warn if the file cannot be updated."""
     from orchestr8.cli.host import sudo_user
-    from orchestr8.pki import kubeconfig
+    from orchestr8.pki import kubeconfig_file
 
     document = kubeconfig_document(settings, None, for_this_host=True, running=False)
     lineage = local_authorities(settings).lineage
     try:
-        lines = kubeconfig_hints(kubeconfig.merge_into_file(path, document, lineage=lineage), default_kubeconfig())
+        lines = kubeconfig_hints(kubeconfig_file.merge_into_file(path, document, lineage=lineage), default_kubeconfig())
     except ConfigError as error:
         output.print_warnings([f"{error.message}; write a new one with: orchestr8 kubeconfig -o FILE"])
         lines = []

@@ -61,13 +61,13 @@ def kubeconfig(
     """Create a kubeconfig for a user (run on a master)."""
     import yaml
 
-    from orchestr8.pki import certificates, kubeconfig
+    from orchestr8.pki import certificates, kubeconfig_file
 
     if len([each for each in (admin, viewer, user) if each]) > 1 or (groups and not user):
         raise click.UsageError("specify one of --admin, --viewer and --user; --group requires --user")
     with reporting_errors(api_hints=False):
         settings = local_master_settings(config, data_dir)
-        if file is not None and not force and _has_content(file) and not kubeconfig.is_users_own(file):
+        if file is not None and not force and _has_content(file) and not kubeconfig_file.is_users_own(file):
             raise Failure(f"{file} already exists", "choose another file, or overwrite it with --force", exit_code=4)
         subject = certificates.viewer(viewer) if viewer else certificates.person(user, groups) if user else None
         if admin:
@@ -82,7 +82,9 @@ def kubeconfig(
         if file is None:
             click.echo(yaml.safe_dump(document, sort_keys=False), nl=False)
             return
-        added = kubeconfig.merge_into_file(file, document, overwrite=force, lineage=local_authorities(settings).lineage)
+        added = kubeconfig_file.merge_into_file(
+            file, document, overwrite=force, lineage=local_authorities(settings).lineage
+        )
     for line in kubeconfig_hints(added, default_kubeconfig()):
         click.echo(line, err=True)
 

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from orchestr8.errors import ConfigError
-from orchestr8.pki import ca, certificates, kubeconfig
+from orchestr8.pki import ca, certificates, kubeconfig, kubeconfig_file
 from tests.support.pki.identities import today
 
 NOW = today()
@@ -79,7 +79,7 @@ def test_merge_keeps_existing_entries_and_the_current_context(text: str, tmp_pat
     file.write_text(text)
     file.chmod(0o640)
     before = yaml.safe_load(text.replace("\t", " ")) or {}
-    added = kubeconfig.merge_into_file(file, ours())
+    added = kubeconfig_file.merge_into_file(file, ours())
     after = yaml.safe_load(file.read_text())
     assert kubectl(file, "current-context") == added.current_context == (before.get("current-context") or "orchestr8")
     kubectl(file, "use-context", added.context)
@@ -95,7 +95,7 @@ def test_merge_keeps_existing_entries_and_the_current_context(text: str, tmp_pat
 def test_merge_keeps_comments_and_existing_lines(tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(KIND)
-    kubeconfig.merge_into_file(file, ours())
+    kubeconfig_file.merge_into_file(file, ours())
     lines = file.read_text().splitlines()
     assert [line for line in KIND.splitlines() if line not in lines] == []
 
@@ -103,14 +103,16 @@ def test_merge_keeps_comments_and_existing_lines(tmp_path: Path) -> None:
 def test_second_merge_renews_our_entry_and_keeps_user_choices(tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(KIND)
-    kubeconfig.merge_into_file(file, ours())
+    kubeconfig_file.merge_into_file(file, ours())
     kubectl(file, "set-context", "orchestr8", "--namespace=team")
     kubectl(file, "use-context", "kind-kind")
     size = len(yaml.safe_load(file.read_text())["users"])
-    added = kubeconfig.merge_into_file(file, ours())
+    added = kubeconfig_file.merge_into_file(file, ours())
     assert (added.context, added.is_current) == ("orchestr8", False)
-    assert kubeconfig.find_in_file(file, ours()) == kubeconfig.MergedKubeconfig(file, "orchestr8", "kind-kind")
-    assert kubeconfig.find_in_file(file, ours(authority=OTHER)) is None
+    assert kubeconfig_file.find_in_file(file, ours()) == kubeconfig_file.MergedKubeconfig(
+        file, "orchestr8", "kind-kind"
+    )
+    assert kubeconfig_file.find_in_file(file, ours(authority=OTHER)) is None
     after = yaml.safe_load(file.read_text())
     assert after["current-context"] == "kind-kind" and len(after["users"]) == size
     assert next(each for each in after["contexts"] if each["name"] == "orchestr8")["context"]["namespace"] == "team"
@@ -118,20 +120,20 @@ def test_second_merge_renews_our_entry_and_keeps_user_choices(tmp_path: Path) ->
 
 def test_other_clusters_and_users_get_distinct_context_names(tmp_path: Path) -> None:
     file = tmp_path / "config"
-    kubeconfig.merge_into_file(file, ours())
-    assert kubeconfig.merge_into_file(file, ours(authority=OTHER)).context == "orchestr8-2"
-    assert kubeconfig.merge_into_file(file, ours(certificates.viewer("jo"))).context == "jo@orchestr8"
-    assert kubeconfig.merge_into_file(file, ours()).context == "orchestr8"
+    kubeconfig_file.merge_into_file(file, ours())
+    assert kubeconfig_file.merge_into_file(file, ours(authority=OTHER)).context == "orchestr8-2"
+    assert kubeconfig_file.merge_into_file(file, ours(certificates.viewer("jo"))).context == "jo@orchestr8"
+    assert kubeconfig_file.merge_into_file(file, ours()).context == "orchestr8"
     assert len(yaml.safe_load(file.read_text())["contexts"]) == 3
 
 
 def test_context_switches_only_from_a_cluster_that_was_replaced(tmp_path: Path) -> None:
     file = tmp_path / "config"
-    kubeconfig.merge_into_file(file, ours())
+    kubeconfig_file.merge_into_file(file, ours())
     elsewhere = kubeconfig.document(ca.create(NOW), certificates.admin(), ["https://10.9.9.9:6443"], NOW)
     for document in (elsewhere, ours(certificates.viewer("jo"))):
-        assert not kubeconfig.merge_into_file(file, document).is_current
-    added = kubeconfig.merge_into_file(file, ours(authority=OTHER))
+        assert not kubeconfig_file.merge_into_file(file, document).is_current
+    added = kubeconfig_file.merge_into_file(file, ours(authority=OTHER))
     assert (added.replaced_context, kubectl(file, "current-context")) == ("orchestr8", "orchestr8-3")
 
 
@@ -141,27 +143,27 @@ def test_current_context_of_a_later_file_is_kept(text: str, tmp_path: Path, monk
     first.write_text(text)
     second.write_text(KIND)
     monkeypatch.setenv("KUBECONFIG", f"{first}:{second}")
-    assert not kubeconfig.merge_into_file(first, ours()).is_current
+    assert not kubeconfig_file.merge_into_file(first, ours()).is_current
     assert subprocess.check_output(["kubectl", "config", "current-context"], text=True) == "kind-kind\n"
 
 
 def test_foreign_file_gets_no_new_key_but_an_existing_one_is_renewed(tmp_path: Path) -> None:
     file = tmp_path / "jo.yaml"
-    kubeconfig.merge_into_file(file, ours(certificates.viewer("jo")))
+    kubeconfig_file.merge_into_file(file, ours(certificates.viewer("jo")))
     before = file.read_text()
     with pytest.raises(ConfigError, match="is not your default kubeconfig"):
-        kubeconfig.merge_into_file(file, ours())
+        kubeconfig_file.merge_into_file(file, ours())
     assert file.read_text() == before
-    kubeconfig.merge_into_file(file, ours(certificates.viewer("jo")))
+    kubeconfig_file.merge_into_file(file, ours(certificates.viewer("jo")))
     assert file.read_text() != before
 
 
 def test_under_sudo_the_invoking_users_kubeconfig_is_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
     file = Path("~daemon/.kube/config").expanduser()
     monkeypatch.delenv("SUDO_USER", raising=False)
-    assert not kubeconfig.is_users_own(file)
+    assert not kubeconfig_file.is_users_own(file)
     monkeypatch.setenv("SUDO_USER", "daemon")
-    assert kubeconfig.is_users_own(file)
+    assert kubeconfig_file.is_users_own(file)
 
 
 @pytest.mark.parametrize("text", ["- a list", "clusters: {a: b}", "a: b: c", "{clusters: [}", "a: 1\n---\nb: 2\n"])
@@ -169,7 +171,7 @@ def test_invalid_kubeconfig_is_left_unchanged(text: str, tmp_path: Path) -> None
     file = tmp_path / "config"
     file.write_text(text)
     with pytest.raises(ConfigError, match="was not changed"):
-        kubeconfig.merge_into_file(file, ours())
+        kubeconfig_file.merge_into_file(file, ours())
     assert file.read_text() == text
 
 
@@ -178,9 +180,10 @@ def test_removal_deletes_the_file_only_if_it_has_no_other_cluster(tmp_path: Path
     shared.write_text(KIND)
     theirs.write_text(KIND)
     for path in (alone, shared):
-        kubeconfig.merge_into_file(path, ours())
+        kubeconfig_file.merge_into_file(path, ours())
     removed = [
-        kubeconfig.remove_cluster(path, AUTHORITY.certificate_pem) for path in (alone, shared, theirs, tmp_path / "no")
+        kubeconfig_file.remove_cluster(path, AUTHORITY.certificate_pem)
+        for path in (alone, shared, theirs, tmp_path / "no")
     ]
     assert removed == ["", "orchestr8", "", ""]
     assert not alone.exists() and shared.exists() and theirs.read_text() == KIND
@@ -190,18 +193,18 @@ def test_symlink_is_preserved(tmp_path: Path) -> None:
     file, link = tmp_path / "dotfiles", tmp_path / "config"
     file.write_text(KIND)
     link.symlink_to(file)
-    kubeconfig.merge_into_file(link, ours())
+    kubeconfig_file.merge_into_file(link, ours())
     assert link.is_symlink() and "orchestr8" in file.read_text()
 
 
 def test_default_path_is_the_first_existing_file_or_else_the_last(tmp_path: Path) -> None:
     a, b = tmp_path / "a", tmp_path / "b"
-    assert kubeconfig.default_path(f"{a}:{b}", tmp_path) == b
+    assert kubeconfig_file.default_path(f"{a}:{b}", tmp_path) == b
     b.touch()
-    assert kubeconfig.default_path(f"{a}::{b}", tmp_path) == b
+    assert kubeconfig_file.default_path(f"{a}::{b}", tmp_path) == b
     a.touch()
-    assert kubeconfig.default_path(f"{a}:{b}", tmp_path) == a
-    assert kubeconfig.default_path("", tmp_path) == tmp_path / ".kube" / "config"
+    assert kubeconfig_file.default_path(f"{a}:{b}", tmp_path) == a
+    assert kubeconfig_file.default_path("", tmp_path) == tmp_path / ".kube" / "config"
 
 
 def test_merge_loses_nothing_in_any_yaml_style() -> None:
@@ -212,7 +215,7 @@ def test_merge_loses_nothing_in_any_yaml_style() -> None:
     own["clusters"] = [{"name": "orchestr8", "cluster": {"certificate-authority-data": "QQ=="}}]
     for _ in range(60):
         text = made_at_random(rng)
-        merged = kubeconfig.merged(text, kubeconfig.renamed(yaml.safe_load(text), own))
+        merged = kubeconfig_file.merged(text, kubeconfig_file.renamed(yaml.safe_load(text), own))
         assert merged is not None, text
         before, after = yaml.safe_load(text), yaml.safe_load(merged)
         for key, value in before.items():
@@ -242,10 +245,10 @@ def made_at_random(rng: random.Random) -> str:
 
 def test_the_entry_from_before_a_rotation_is_replaced(tmp_path: Path) -> None:
     file, lineage = tmp_path / "config", (AUTHORITY.certificate_pem, OTHER.certificate_pem)
-    kubeconfig.merge_into_file(file, ours())
+    kubeconfig_file.merge_into_file(file, ours())
     during = kubeconfig.document(OTHER, certificates.admin(), SERVERS, NOW, trusted_pem=b"".join(lineage))
     for document in (during, ours(authority=OTHER)):
-        kubeconfig.merge_into_file(file, document, lineage=lineage)
+        kubeconfig_file.merge_into_file(file, document, lineage=lineage)
         assert yaml.safe_load(file.read_text()) == document
-    kubeconfig.merge_into_file(file, during, lineage=lineage)
-    assert kubeconfig.remove_cluster(file, OTHER.certificate_pem) == "" and not file.exists()
+    kubeconfig_file.merge_into_file(file, during, lineage=lineage)
+    assert kubeconfig_file.remove_cluster(file, OTHER.certificate_pem) == "" and not file.exists()

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from orchestr8.cli.verbs import daemons
-from orchestr8.pki.kubeconfig import MergedKubeconfig
+from orchestr8.pki.kubeconfig_file import MergedKubeconfig
 from tests.support.cli import api_server
 from tests.support.cli.fixtures import write_kubeconfig
 from tests.support.cli.terminal import terminal
