@@ -2,8 +2,8 @@
 #
 #   make demo         Run three masters and two workers on this host (KEEP=1 leaves them up until `make demo-down`)
 #   make check        Run the linters and type checkers
-#   make test-unit    Run the unit tests; needs no root
-#   make test         Run the unit tests, then the main job on a real cluster
+#   make test-unit    Run the unit tests, except those marked as slow; needs no root
+#   make test         Run all unit tests, then the main job on a real cluster
 #   make test-system  Run all other tests (ONLY=PART,...: see docs/development/testing.md)
 #   make test-vm      Run the tests that need their own kernel, in virtual machines (ONLY=PART,...)
 #   make simulate     Run the fault simulations with more seeds (SEEDS=N, FROM=N, LEVEL=NAME)
@@ -39,10 +39,12 @@ demo: venv packages
 demo-down: venv
 	$(BIN)/python -m tests.demo down
 
+UNIT_TESTS := $(PYTEST) --numprocesses=auto --dist=loadfile tests/unit
 test-unit: venv
-	$(PYTEST) --numprocesses=auto --dist=loadfile tests/unit
+	$(UNIT_TESTS) -m 'not slow'
 
-test: packages test-unit
+test: venv packages
+	$(UNIT_TESTS)
 	$(PYTEST) tests/demo
 
 test-system: venv packages test-packages

@@ -29,6 +29,7 @@ settings.register_profile(
 )
 settings.load_profile("orchestr8")
 
+gc.set_threshold(20_000)  # with the default, garbage collection takes 7% of the time of the unit tests
 signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ.update(QUICK_START)
 os.environ.pop("SUDO_UID", None)  # setup commands would write to the kubeconfig of the user who ran `sudo make test`

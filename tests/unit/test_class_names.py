@@ -3,12 +3,15 @@
 import ast
 from collections import defaultdict
 
+import pytest
+
 from tests import ROOT
 
 SOURCE = ROOT / "orchestr8"
 VERSIONS = "api/workloads/autoscaling_v1.py"  # an older API version of the same kinds reuses their names
 
 
+@pytest.mark.slow
 def test_no_two_public_classes_share_a_name():
     files = defaultdict(list)
     for path in sorted(SOURCE.rglob("*.py")):

@@ -55,6 +55,7 @@ def test_docker_archive_gets_a_generated_manifest(tmp_path: Path, image: Image) 
     )["rootfs"]["diff_ids"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "packed",
     [partial(gzip.compress, compresslevel=1), partial(bz2.compress, compresslevel=1), partial(lzma.compress, preset=0)],

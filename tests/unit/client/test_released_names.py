@@ -67,6 +67,7 @@ def test_an_incompatible_change_is_detected(line: str) -> None:
     assert not _still_works(line)
 
 
+@pytest.mark.slow
 def test_recorded_list_matches_the_archived_release_source(tmp_path: Path) -> None:
     previous.extract_source(tmp_path)
     printed = subprocess.check_output([sys.executable, public_names.__file__, str(tmp_path)], text=True)

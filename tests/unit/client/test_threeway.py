@@ -141,6 +141,7 @@ manifests = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(manifests, manifests)
 def test_result_matches_the_manifest_whatever_was_applied_before(before, now):

@@ -63,6 +63,7 @@ async def test_new_kinds_are_rejected_while_a_master_is_older(autojump_clock: Mo
         assert levels(cluster) == {kinds.LEVEL}
 
 
+@pytest.mark.slow
 async def test_level_is_raised_only_after_a_rollback_window(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for name in cluster.members:

@@ -26,6 +26,7 @@ def framed(body: bytes) -> bytes:
     return struct.pack(">I", len(body)) + body
 
 
+@pytest.mark.slow
 @given(st.lists(values, max_size=5), st.data())
 def test_values_decode_however_the_bytes_are_split(sent, data):
     wire = b"".join(encode(value) for value in sent)

@@ -231,6 +231,7 @@ def histories(draw: st.DrawFn) -> list[Command]:
     return commands
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(histories(), st.data())
 def test_masters_agree_regardless_of_batching_and_restarts(commands: list[Command], data: st.DataObject) -> None:

@@ -227,6 +227,7 @@ _json = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(["Pod", "Event", "Lease", "Secret", "ConfigMap"]),
     st.dictionaries(_fields, _json),
@@ -259,6 +260,7 @@ def test_corrupt_log_entry_does_not_crash(log: list[list[Any]], place: int, flip
         assert state.apply(bytes(entry)) is not None
 
 
+@pytest.mark.slow
 @given(_logs)
 def test_a_snapshot_taken_anywhere_in_a_log_leads_to_the_same_state(log: list[list[Any]]) -> None:
     whole, half = State(), State()
@@ -273,6 +275,7 @@ def test_a_snapshot_taken_anywhere_in_a_log_leads_to_the_same_state(log: list[li
     assert whole.digest() == loaded.digest()
 
 
+@pytest.mark.slow
 @given(_logs)
 def test_indexes_agree_with_a_full_search(log: list[list[Any]]) -> None:
     state = State()
@@ -317,6 +320,7 @@ def test_stored_json_equals_the_encoding_with_its_revision(obj: Any, meta: dict[
     assert kept.json == codec.encode(with_metadata(obj, resource_version="1")) == codec.encode(kept.obj)
 
 
+@pytest.mark.slow
 @given(_logs)
 def test_state_can_be_read_at_every_past_revision(log: list[list[Any]]) -> None:
     state = State()
@@ -334,6 +338,7 @@ def test_state_can_be_read_at_every_past_revision(log: list[list[Any]]) -> None:
         assert past.pods_on("n1") == on_node
 
 
+@pytest.mark.slow
 @given(_logs, st.sampled_from(["", "x", "y"]), st.sampled_from(["", "a", "b"]), st.integers(1, 3))
 def test_pages_match_the_full_list_at_every_revision(
     log: list[list[Any]], namespace: str, name: str, limit: int

@@ -151,6 +151,7 @@ def test_valid_objects_are_written():
     assert "fd96::10" in v6 and "fd70::5" in v6 and "fd00::" in policy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", OBJECTS)
 def test_no_field_can_inject_a_line(kind):
     tried = 0

@@ -35,6 +35,7 @@ def _doubled(first: str, double: str, last: str) -> str:
     return f"cel.bind(x, {first}, " + f"cel.bind(x, {double}, " * 40 + last + ")" * 41
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -76,6 +77,7 @@ ODD_VALUES = (
 )
 
 
+@pytest.mark.slow
 def test_odd_arguments_and_corrupted_expressions_raise_only_expected_errors() -> None:
     rng = random.Random(14)
     for (name, _), overloads in OVERLOADS.items():

@@ -116,6 +116,7 @@ def test_functions(expression: str) -> None:
     assert compile_expression(expression, ()).evaluate({}) is True
 
 
+@pytest.mark.slow
 def test_expensive_evaluation_hits_the_cost_limit() -> None:
     expression = compile_expression("self.all(a, self.all(b, self.all(c, a + b + c >= 0)))", ("self",))
     with pytest.raises(EvaluationFailed, match="cost limit exceeded"):

@@ -67,6 +67,7 @@ def nouns(cls: type[ApiStruct], depth: int) -> st.SearchStrategy[Any]:
     return build()
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.sampled_from(kinds.KINDS).flatmap(lambda kind: nouns(kind.cls, 5)))
 def test_every_object_round_trips(obj: Any) -> None:
@@ -89,6 +90,7 @@ def is_within(small: Any, large: Any) -> bool:
     return bool(small == large) or isinstance(small, list)
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(st.sampled_from(kinds.KINDS).flatmap(lambda kind: nouns(kind.cls, 4)))
 def test_reading_adds_no_fields_and_is_idempotent(obj: Any) -> None:
@@ -259,6 +261,7 @@ json_values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.sampled_from(["Pod", "Service", "Deployment", "Node"]), st.data())
 def test_any_json_is_an_object_or_a_bad_request(kind: str, data: st.DataObject) -> None:

@@ -79,6 +79,7 @@ async def trouble(seed: int) -> str:
     return ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS), ids=lambda seed: f"seed-{seed}")
 async def test_random_requests_cause_no_errors_or_schema_mismatches(seed: int) -> None:
     assert await trouble(seed) == ""

@@ -52,6 +52,7 @@ def test_packet_test_cases_match_the_naive_model(case):
     _check([*NINE, *CASES[case]])
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(st.lists(anything, min_size=4, max_size=14))
 def test_random_policies_match_the_naive_model(objects):

@@ -296,6 +296,7 @@ objects = st.one_of(
 steps = st.lists(st.tuples(st.sampled_from(["put", "put", "delete", "tell"]), objects), min_size=15, max_size=60)
 
 
+@pytest.mark.slow
 @settings(max_examples=120, deadline=None)
 @given(steps)
 def test_changes_always_add_up_to_the_full_set(script: list[tuple[str, Any]]) -> None:

@@ -181,6 +181,7 @@ pods_strategy = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(nodes_strategy, pods_strategy)
 def test_optimised_search_matches_the_naive_search(nodes: list[dict], pods: list[dict]) -> None:

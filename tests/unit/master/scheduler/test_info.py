@@ -136,6 +136,7 @@ steps = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(steps)
 def test_incremental_cache_matches_a_rebuilt_one(script: list[tuple[str, Any]]) -> None:

@@ -50,6 +50,7 @@ async def reaches(network: TlsNetwork, address: str) -> bool:
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("server", "clients"),
     [

@@ -75,6 +75,7 @@ async def audited(cluster: Cluster, seconds: float = limits.AUDIT_SECONDS + 60) 
     return leader.auditor.result
 
 
+@pytest.mark.slow
 async def test_clean_audit_is_reported_to_all_masters(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         failed = failures(cluster)
@@ -88,6 +89,7 @@ async def test_clean_audit_is_reported_to_all_masters(autojump_clock: MockClock)
             assert status is not None and status.seconds_ago < limits.AUDIT_SECONDS and not status.differing
 
 
+@pytest.mark.slow
 async def test_diverged_follower_stops_and_the_others_continue(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         failed = failures(cluster)
@@ -159,6 +161,7 @@ async def test_writes_are_rejected_until_a_majority_agrees(autojump_clock: MockC
         await cluster.propose(leader, put("after"))
 
 
+@pytest.mark.slow
 async def test_idle_cluster_writes_no_audit_entries(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         index = (await audited(cluster)).index

@@ -209,6 +209,7 @@ def power_cut_after(disk: SimDisk, changes: int) -> Iterator[None]:
         setattr(disk, name, verb)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changes", range(16))
 async def test_a_power_cut_leaves_the_old_cluster_or_the_new(autojump_clock: MockClock, changes: int) -> None:
     async with running() as cluster:

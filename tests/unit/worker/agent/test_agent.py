@@ -575,6 +575,7 @@ async def forwarded(connection: object, **params: object) -> None:
         await stream.receive()
 
 
+@pytest.mark.slow
 @pytest.mark.conformance("Ephemeral Container, update ephemeral containers")
 async def test_ephemeral_container_runs_once_and_is_not_restarted(autojump_clock: MockClock) -> None:
     async with world() as w:

@@ -38,6 +38,7 @@ async def test_passing_liveness_probe_causes_no_restart(asked: dict[str, Any], a
         assert len(requests) > 10 and w.cluster.restarts("uid-web") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "asked",
     [

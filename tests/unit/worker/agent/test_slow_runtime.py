@@ -44,6 +44,7 @@ async def test_slow_pings_keep_new_pods_off_but_the_node_stays_ready(autojump_cl
         assert w.cluster.ready("uid-web") and w.cluster.restarts("uid-web") == 0
 
 
+@pytest.mark.slow
 async def test_a_runtime_that_answers_only_pings_is_reported_as_slow(autojump_clock: MockClock) -> None:
     async with world() as w:
         await run_pod(w, "true")
@@ -63,6 +64,7 @@ async def test_a_listing_that_times_out_at_startup_leaves_the_node_ready(autojum
         assert await observe(w, 200) == {("True", "False")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["hangs", "gone"])
 async def test_an_exec_probe_does_not_fail_because_of_the_runtime(how: str, autojump_clock: MockClock) -> None:
     async with world() as w:

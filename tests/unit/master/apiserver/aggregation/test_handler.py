@@ -158,6 +158,7 @@ async def test_metrics_server_replaces_the_built_in_metrics_api(api: Api, autoju
         assert (await call(api, "GET", nodes)).value["kind"] == "NodeMetricsList"
 
 
+@pytest.mark.slow
 async def test_watch_limit_does_not_block_other_requests(api: Api, autojump_clock: object) -> None:
     async def for_ever(send: Any) -> None:
         await send(b"{}\n")

@@ -95,6 +95,7 @@ async def test_pagination_continues_across_namespaces(api: Api) -> None:
     assert _names(first) + _names(second) == ["a", "b", "a", "b"]
 
 
+@pytest.mark.slow
 @pytest.mark.conformance(
     "API Chunking, server should support continue listing from the last key even if the original version has been"
     " compacted away"

@@ -174,6 +174,7 @@ async def test_watch_closes_after_timeout_seconds(autojump_clock: object, api: A
         assert seen.ended and seen.events == []
 
 
+@pytest.mark.slow
 async def test_expired_revision_gets_a_410_error_event(api: Api) -> None:
     start = await _revision(api)
     _fill_history(api)

@@ -308,6 +308,7 @@ def test_plan_for_a_stale_spec_conflicts():
         world.apply(txn)
 
 
+@pytest.mark.slow
 @pytest.mark.conformance("Deployment Rollover")
 @settings(max_examples=60, deadline=None)
 @given(st.data())

@@ -81,6 +81,7 @@ class Life(Cluster):
         self.delete(pod, grace_seconds=0)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     seed=st.integers(0, 2**32),

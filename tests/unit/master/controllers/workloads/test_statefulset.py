@@ -347,6 +347,7 @@ def test_retention_policy_sets_the_owners_of_claims() -> None:
     assert owners("data-db-0") == [owner.metadata.uid]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.data())
 def test_rolling_update_always_respects_max_unavailable(data: st.DataObject) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -116,6 +117,7 @@ def made_of(nodes: list[tuple[bool, str]], pods: list[dict[str, Any]]) -> tuple[
     return hosts, [asking(f"p{i}", preempts=False, **each) for i, each in enumerate(pods)]
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(nodes_strategy, pods_strategy, st.data())
 def test_feasible_nodes_match_the_naive_definition(

@@ -183,6 +183,7 @@ async def test_disk_pressure_evicts_the_pod_that_wrote_most(autojump_clock: Mock
         assert w.cluster.phase("uid-reader") == "Running"
 
 
+@pytest.mark.slow
 async def test_node_admits_pods_soon_after_disk_space_is_freed(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.host.storage_available_bytes = 0

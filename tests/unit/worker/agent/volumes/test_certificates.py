@@ -76,6 +76,7 @@ class Signer:
         return {file.data for file in self.w.host.files["uid-web", "t"].values()}
 
 
+@pytest.mark.slow
 async def test_key_and_certificate_are_renewed_at_the_refresh_time(autojump_clock: MockClock) -> None:
     async with world(masters=("m1",)) as w:
         signer = Signer(w)
@@ -91,6 +92,7 @@ async def test_key_and_certificate_are_renewed_at_the_refresh_time(autojump_cloc
         assert len(signer.held() - first) == 2 and w.cluster.restarts("uid-web") == 0
 
 
+@pytest.mark.slow
 async def test_denied_request_is_retried_after_a_delay(autojump_clock: MockClock) -> None:
     async with world(masters=("m1",)) as w:
         signer = Signer(w)

@@ -51,6 +51,7 @@ class Desk:
         return str(bearer_tokens.read_claims(AUTHORITY.certificate, token, dict)["jti"])
 
 
+@pytest.mark.slow
 async def test_token_is_renewed_before_it_expires(autojump_clock: MockClock) -> None:
     async with world(masters=("m1",)) as w:
         desk = Desk(w)
@@ -65,6 +66,7 @@ async def test_token_is_renewed_before_it_expires(autojump_clock: MockClock) -> 
         assert w.cluster.restarts("uid-web") == 0
 
 
+@pytest.mark.slow
 async def test_token_survives_an_agent_restart_without_masters(
     autojump_clock: MockClock,
 ) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -25,6 +26,7 @@ def settled(nodes: list[Node], generation: int) -> list[NodeRoute]:
     return reports
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from(["look", "hear", "shake", "ask"]), st.integers(0, NODES - 1)), max_size=60))
 def test_rotation_completes_without_losing_connectivity(steps: list[tuple[str, int]]) -> None:
     """Run random steps.

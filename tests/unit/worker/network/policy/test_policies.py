@@ -40,6 +40,7 @@ from tests.support.network.services import nft_model
 changes = st.lists(st.tuples(st.sampled_from(["put", "put", "remove", "tell"]), anything), max_size=12)
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.lists(anything, min_size=4, max_size=14), changes)
 def test_rules_allow_exactly_what_the_policies_allow(begin: list[Any], script: list[tuple[str, Any]]) -> None:
