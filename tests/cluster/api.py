@@ -29,6 +29,8 @@ patience = 1.0  # scales every timeout here; the demo raises it, because it ofte
 # About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
 QUICK_CURVE = "prime256v1"
 _LONGEST_PAUSE_SECONDS = 0.1
+_FAILOVER_SECONDS = 2.0  # how long a master may be silent when there is a safe alternative to waiting
+_HANG_SECONDS = 30.0  # how long it may be silent otherwise; a busy machine can stall any process for seconds
 _KEEP_SECONDS = 1.0  # reconnect often, since only a new connection reveals a rejected certificate
 
 PODS = "/api/v1/namespaces/default/pods"
@@ -57,14 +59,14 @@ class _Request(NamedTuple):
     path: str
     payload: str | None
     media_type: str
-    timeout_seconds: float
+    timeout_seconds: float | None
 
 
 class _Kept:
     """Connections that the polls of one wait reuse, since a handshake costs more than most requests."""
 
     def __init__(self) -> None:
-        self.connections: dict[tuple[ssl.SSLContext, str, float], http.client.HTTPSConnection] = {}
+        self.connections: dict[tuple[ssl.SSLContext, str], http.client.HTTPSConnection] = {}
         self.since = time.monotonic()
 
     def close(self) -> None:
@@ -106,9 +108,14 @@ class Api:
         body: object = None,
         *,
         media_type: str = "application/json",
-        timeout_seconds: float = 2,
+        timeout_seconds: float | None = None,
     ) -> dict[str, Any]:
-        """Send a request. Raise Refused on an error status, or Unreachable if every master fails or times out."""
+        """Send a request. Raise Refused on an error status, or Unreachable if every master fails or times out.
+
+        Without ``timeout_seconds``, a master that is slow to connect is skipped, but a slow response is awaited,
+        because sending a write again would apply it twice. Reads inside ``until`` time out quickly, since they are
+        repeated.
+        """
         kept = _kept.get() if method == "GET" else None
         payload = None if body is None else json.dumps(body)
         return self._inside(self._try_all, _Request(method, path, payload, media_type, timeout_seconds), kept)
@@ -121,32 +128,47 @@ class Api:
         port = urlsplit(self._servers[0]).port
         connection = http.client.HTTPSConnection(master_ip, port, context=self._context)
         connection.request("GET", path, headers={"Accept": "application/json"})
-        answer = connection.getresponse()
-        if answer.status != 200:
-            raise Refused(answer.status, answer.read().decode(errors="replace"))
-        return connection, answer
+        response = connection.getresponse()
+        if response.status != 200:
+            raise Refused(response.status, response.read().decode(errors="replace"))
+        return connection, response
 
     def _try_all(self, request: _Request, kept: _Kept | None) -> dict[str, Any]:
         errors = []
-        for server in list(self._servers):
+        servers = list(self._servers)
+        response_seconds = request.timeout_seconds or (_FAILOVER_SECONDS if kept else _HANG_SECONDS)
+        for server in servers:
+            is_last = server == servers[-1]
+            connect_seconds = response_seconds if is_last else request.timeout_seconds or _FAILOVER_SECONDS
+            started = time.monotonic()
             try:
-                return self._ask(server, request, kept)
+                return self._send(server, request, kept, connect_seconds, response_seconds)
             except (OSError, http.client.HTTPException, Replaced) as error:
                 errors.append(f"{server}: {error!r}")
-                self._servers.remove(server)
-                self._servers.append(server)
+            except Refused as error:
+                # A master without a quorum gives up after waiting for a leader. Another one may have a quorum.
+                if is_last or error.code not in (503, 504) or time.monotonic() - started < connect_seconds:
+                    raise
+                errors.append(f"{server}: {error!r}")
+            self._servers.remove(server)
+            self._servers.append(server)
         raise Unreachable("; ".join(errors))
 
-    def _ask(self, server: str, request: _Request, kept: _Kept | None) -> dict[str, Any]:
-        place, key = urlsplit(server), (self._context, server, request.timeout_seconds)
+    def _send(
+        self, server: str, request: _Request, kept: _Kept | None, connect_seconds: float, response_seconds: float
+    ) -> dict[str, Any]:
+        url, key = urlsplit(server), (self._context, server)
         connection = (kept and kept.connections.pop(key, None)) or http.client.HTTPSConnection(
-            place.hostname or "", place.port, timeout=request.timeout_seconds * patience, context=self._context
+            url.hostname or "", url.port, timeout=connect_seconds * patience, context=self._context
         )
         try:
+            if connection.sock is None:
+                connection.connect()
+            connection.sock.settimeout(response_seconds * patience)
             headers = {"Content-Type": request.media_type, "Accept": "application/json"}
             connection.request(request.method, request.path, request.payload, headers)
-            answer = connection.getresponse()
-            text = answer.read()
+            response = connection.getresponse()
+            text = response.read()
         except BaseException:
             connection.close()
             raise
@@ -154,36 +176,36 @@ class Api:
             kept.connections[key] = connection
         else:
             connection.close()
-        if answer.status >= 300 and answer.headers.get_content_type() == "text/plain":
-            raise Refused(answer.status, text.decode())  # kube-apiserver's response for a group it does not know yet
+        if response.status >= 300 and response.headers.get_content_type() == "text/plain":
+            raise Refused(response.status, text.decode())  # kube-apiserver's response for a group it does not know yet
         value: dict[str, Any] = json.loads(text) if text else {}
-        if answer.status >= 300:
+        if response.status >= 300:
             kind = Replaced if value.get("reason") == "MasterReplaced" else Refused
-            raise kind(answer.status, value.get("message", ""))
+            raise kind(response.status, value.get("message", ""))
         return value
 
 
 def until(
-    what: str, look: Callable[[], T], *, holds: Callable[[T], object], seconds: float = 30, step: float = 0.02
+    what: str, poll: Callable[[], T], *, holds: Callable[[T], object], seconds: float = 30, step: float = 0.02
 ) -> T:
-    """Poll ``look`` until its result satisfies ``holds``, and return the result. API errors are retried.
+    """Poll ``poll`` until its result satisfies ``holds``, and return the result. API errors are retried.
 
     The interval starts at ``step`` and grows, because polling takes CPU time from the cluster.
     """
-    began = time.monotonic()
-    deadline = began + seconds * patience
+    started = time.monotonic()
+    deadline = started + seconds * patience
     seen: T | Exception
     with _keeping_connections() as kept:
         while True:
             try:
-                seen = look()
+                seen = poll()
                 if holds(seen):
                     return seen
             except (Unreachable, Refused) as error:
                 seen = error
             if time.monotonic() > deadline:
-                raise AssertionError(f"not within {seconds * patience:g} s: {what}; at last: {str(seen)[:3000]}")
-            time.sleep(max(step, min(_LONGEST_PAUSE_SECONDS, (time.monotonic() - began) / 10)))
+                raise AssertionError(f"not within {seconds * patience:g} s: {what}; last value: {str(seen)[:3000]}")
+            time.sleep(max(step, min(_LONGEST_PAUSE_SECONDS, (time.monotonic() - started) / 10)))
             if time.monotonic() > kept.since + _KEEP_SECONDS:
                 kept.close()
 
