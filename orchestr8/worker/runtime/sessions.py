@@ -36,8 +36,7 @@ from orchestr8.worker.runtime.client import error_message, open_request, poll_pa
 from orchestr8.worker.runtime.logs import follow_output
 from orchestr8.worker.runtime.processes import process_age_seconds
 
-_RESIZE_TRIES = 5
-_RESIZE_PAUSE_SECONDS = 0.01
+_RESIZE_SECONDS = 3
 _CLOSE_SECONDS = 5
 _CHANNELS = {1: "stdout", 2: "stderr"}
 
@@ -65,13 +64,16 @@ class PodmanStreams:
             await self._stream.send_eof()
 
     async def resize(self, columns: int, rows: int) -> None:
-        """Resize the terminal. Retry a few times, because Podman may not be ready just after the start."""
-        for _ in range(_RESIZE_TRIES):
-            query = {"w": str(columns), "h": str(rows)}
+        """Resize the terminal. Retry for a while, because Podman may not be ready just after the start."""
+        if not self._tty:
+            return
+        query = {"w": str(columns), "h": str(rows)}
+        deadline = trio.current_time() + _RESIZE_SECONDS
+        for pause in poll_pauses():
             status, _ = await request(self._socket_path, "POST", f"{self._path}/resize", query=query)
-            if status < 400:
+            if status < 400 or trio.current_time() >= deadline:
                 return
-            await trio.sleep(_RESIZE_PAUSE_SECONDS)
+            await trio.sleep(pause)
 
     async def receive(self) -> tuple[str, bytes] | None:
         while not self._ready:
