@@ -205,10 +205,11 @@ async function overviewTab(view) {
       fill(labels, labelFacts(pod));
       containers.show(exists ? containersOf(pod) : []);
       // The explanation runs the scheduler's filters for every node, so request it only when the pod's state changes.
-      const [before, news] = [explained, `${podState(pod).word} ${restartsOf(pod)}`];
-      explained = news;
+      const scheduled = pod.status?.conditions?.find(({ type }) => type === "PodScheduled");
+      const [before, state] = [explained, `${podState(pod).word} ${restartsOf(pod)} ${scheduled?.status}`];
+      explained = state;
       if (!exists || podState(pod).tone === "ok") return fill(problem);
-      return news !== before && findProblem();
+      return state !== before && findProblem();
     }),
   ]);
   return h(
