@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.api import until
 from tests.cluster.clients.programs import Program, kubeconfig_of
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.lab.inside import entered
+from tests.cluster.space import Space
 
 
 @pytest.fixture(scope="package")
@@ -28,10 +30,16 @@ def namespace(shared_cluster: Cluster, tmp_path: Path, request: pytest.FixtureRe
     """
     name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:50].strip("-")
     kubectl = Program("kubectl", shared_cluster.kubeconfig, tmp_path)
+    shared_cluster.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}}, timeout_seconds=60)
+    space = Space(shared_cluster.api, name)
+    until(
+        "the controllers have created the namespace's default objects",
+        lambda: space.get("ServiceAccount", "default") and space.get("ConfigMap", "kube-root-ca.crt"),
+        holds=bool,
+    )
     with entered(shared_cluster.lab.segment):
-        kubectl("apply", "-f", "-", stdin=f"apiVersion: v1\nkind: Namespace\nmetadata: {{name: {name}}}\n")
         yield name
-        kubectl("delete", "namespace", name, "--timeout=50s")
+        kubectl("delete", "namespace", name, "--timeout=100s")
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from tests.cluster.api import until
 from tests.support.go import QUICK_START
 
 BIN = Path(sys.executable).parent
-_COMMAND_SECONDS = 60
+_COMMAND_SECONDS = 120
 _SCREEN_SECONDS = 30.0
 
 
