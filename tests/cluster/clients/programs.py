@@ -66,9 +66,10 @@ class Program:
     def out(self, *words: str) -> str:
         return self(*words).stdout.strip()
 
-    def until(self, words: Sequence[str], holds: Callable[[str], bool]) -> str:
+    def until(self, words: Sequence[str], holds: Callable[[str], bool], *, seconds: float = 30) -> str:
         """Rerun the program until its output satisfies ``holds``, and return the output."""
-        return until(f"`{self.name} {' '.join(words)}` says it", lambda: self.out(*words), holds=holds, step=0.2)
+        what = f"`{self.name} {' '.join(words)}` prints the expected output"
+        return until(what, lambda: self.out(*words), holds=holds, seconds=seconds, step=0.2)
 
     @contextmanager
     def running(self, *words: str, env: dict[str, str] | None = None) -> Iterator[subprocess.Popen[str]]:
@@ -131,13 +132,16 @@ class Terminal:
 
     def draws(self, text: str) -> None:
         """Wait until the text is on the screen of a program that redraws only changed cells."""
+        screen = pyte.Screen(*reversed(termios.tcgetwinsize(self._slave)))
+        stream, parsed = pyte.Stream(screen), 0
 
-        def is_there() -> bool:
-            screen = pyte.Screen(*reversed(termios.tcgetwinsize(self._slave)))
-            pyte.Stream(screen).feed(self.shown)
-            return any(text in line for line in screen.display)
+        def is_on_screen() -> bool:
+            nonlocal parsed
+            new_output, parsed = self.shown[parsed:], len(self.shown)
+            stream.feed(new_output)
+            return bool(new_output) and any(text in line for line in screen.display)
 
-        self._read_until(is_there, f"{text!r} is on the screen")
+        self._read_until(is_on_screen, f"{text!r} is on the screen")
 
     def types_until(self, keys: str, text: str) -> None:
         """Retype the keys until the text appears, because the program may not be ready for them yet."""
@@ -160,7 +164,7 @@ class Terminal:
 
     def ends(self) -> int:
         """Wait until the program exits, read its remaining output, and return its exit code."""
-        self._read_until(lambda: self._process.poll() is not None, "the program ends")
+        self._read_until(lambda: self._process.poll() is not None, "the program exits")
         while self._read(0):
             pass
         return self._process.returncode
