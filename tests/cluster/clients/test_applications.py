@@ -43,14 +43,14 @@ def test_guestbook_writes_to_primary_and_reads_from_replicas(kubectl: Program) -
     address = kubectl.out("get", "service", "front", "-o", "jsonpath={.spec.clusterIP}")
 
     def ask(query: str = "") -> str:
-        script = f"wget -q -O - 'http://{address}/cgi-bin/say{query}' || true"
+        script = f"timeout 10 wget -q -O - 'http://{address}/cgi-bin/say{query}' || true"
         return kubectl.out("exec", "guest", "--", "sh", "-c", script)
 
-    until("the entry is kept", lambda: ask("?hello"), holds=lambda output: "hello" in output)
-    until("the entry is read", ask, holds=lambda output: "hello" in output)
+    until("the primary stores the entry", lambda: ask("?hello"), holds=lambda output: "hello" in output, seconds=60)
+    until("a replica returns the entry", ask, holds=lambda output: "hello" in output, seconds=60)
     kubectl("delete", "deployment,service", "--all", "--timeout=50s")
     until(
-        "all has gone",
+        "only the guest pod remains",
         lambda: kubectl.out("get", "pods", "-o", "name"),
         holds=lambda remaining: remaining == "pod/guest",
     )
@@ -79,7 +79,7 @@ def test_replication_controller_scales_and_each_pod_serves(kubectl: Program) -> 
         kubectl("scale", "rc", "old", f"--replicas={replicas}")
         expected = f"{replicas} {replicas}"
         until(
-            f"{replicas} are ready",
+            f"{replicas} replicas are ready",
             lambda: kubectl.out(*ready),
             holds=lambda output, expected=expected: output == expected,
         )  # type: ignore[misc]

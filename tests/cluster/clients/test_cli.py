@@ -229,9 +229,12 @@ def test_delete_waits_until_the_pod_is_gone(cli: Program, kubectl: Program) -> N
     _runs(kubectl, slowly)
     assert cli.out("delete", "pod", "p") == "pod/p deleted"
     cli("get", "pod/p", code=3)
-    _runs(kubectl, slowly)
-    cli("delete", "pod/p", "--no-wait")
-    assert "Terminating" in cli.out("get", "pod", "p")
+    _runs(kubectl, pod("p", "trap '' TERM; sleep 1000", terminationGracePeriodSeconds=600))
+    try:
+        cli("delete", "pod/p", "--no-wait")
+        assert "Terminating" in cli.out("get", "pod", "p")
+    finally:
+        kubectl("delete", "pod", "p", "--force", "--ignore-not-found")
 
 
 @pytest.mark.parametrize("cascade", ["background", "foreground", "orphan"])
@@ -320,7 +323,7 @@ def test_logs_of_several_pods_are_prefixed(cli: Program) -> None:
     names = [name.removeprefix("pod/") for name in _names(cli, "pods")]
     expected = sorted(f"[{name}/main] started on {name}" for name in names)
     for words in (("deploy/web",), ("-l", "app=web")):
-        assert sorted(cli.out("logs", *words).splitlines()) == expected
+        cli.until(("logs", *words), lambda text: sorted(text.splitlines()) == expected)
     with cli.running("logs", "-f", "deploy/web") as follow:
         assert follow.stdout is not None
         assert sorted(follow.stdout.readline().rstrip() for _ in names) == expected
@@ -350,7 +353,7 @@ def test_exec_with_a_terminal(cli: Program, kubectl: Program) -> None:
         terminal.type("\x03")
         terminal.shows("interrupted")
         assert terminal.ends() == 7
-        assert terminal.echoes, "the terminal is as it was"
+        assert terminal.echoes, "the terminal mode was not restored"
 
 
 def test_exec_in_a_pod_that_has_no_node(cli: Program, kubectl: Program) -> None:
@@ -387,7 +390,8 @@ def test_why_shows_the_node_of_a_running_pod(cli: Program, kubectl: Program) -> 
 
 
 def test_status_and_version_of_a_healthy_cluster(cli: Program) -> None:
-    output = cli.out("status")
+    # Warnings that an earlier test caused, such as slow fsyncs, take up to a minute to expire.
+    output = cli.until(("status",), lambda text: text.startswith("Cluster healthy"), seconds=120)
     assert re.match(r"Cluster healthy: m[123] is the leader in term \d+, revision \d+", output)
     assert all(re.search(rf"^{name} +10\.77\.0\.", output, re.MULTILINE) for name in ("m1", "m2", "m3"))
     assert len(re.findall(r"^w[12] +Ready", output, re.MULTILINE)) == 2
@@ -429,7 +433,7 @@ def test_viewer_can_read_but_not_write(cli: Program, kubectl: Program, viewer_ku
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "says"),
+    ("words", "code", "message"),
     [
         (("get", "pod/none"), 3, 'pods "none" not found'),
         (("get", "podz"), 1, "did you mean pod?"),
@@ -448,10 +452,10 @@ def test_viewer_can_read_but_not_write(cli: Program, kubectl: Program, viewer_ku
     ],
 )
 def test_errors_name_their_subject_and_set_the_exit_code(
-    cli: Program, words: tuple[str, ...], code: int, says: str
+    cli: Program, words: tuple[str, ...], code: int, message: str
 ) -> None:
     done = cli(*words, code=code)
-    assert says in done.stderr and done.stdout == ""
+    assert message in done.stderr and done.stdout == ""
 
 
 def test_apply_into_a_missing_namespace_fails(cli: Program) -> None:

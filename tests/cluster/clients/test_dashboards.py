@@ -42,7 +42,7 @@ def test_k9s(kubectl: Program) -> None:
     _rolled_out(kubectl, OTHER_IMAGE)
     _rolled_out(kubectl, IMAGE)
     (pod,) = until(
-        "one pod is left", lambda: kubectl.out("get", "pods", "-o", "name").split(), holds=lambda all: len(all) == 1
+        "one pod is left", lambda: kubectl.out("get", "pods", "-o", "name").split(), holds=lambda pods: len(pods) == 1
     )
     settings = kubectl.home / ".config" / "k9s"
     settings.mkdir(parents=True)
@@ -96,11 +96,16 @@ def test_kubernetes_web_view(web_view: Path, kubectl: Program) -> None:
     options = (f"--port={port}", f"--kubeconfig-path={kubectl.kubeconfig}", "--show-container-logs")
     code = {"PYTHONPATH": str(web_view)}
     with replace(kubectl, name="python").running("-m", "kube_web", *options, env=code) as server:
-        cluster = re.findall(r'href="(/clusters/[^/"]+)"', until("it serves", lambda: page("/clusters"), holds=bool))[0]
+        clusters = until("the server responds", lambda: page("/clusters"), holds=bool, seconds=60)
+        cluster = re.findall(r'href="(/clusters/[^/"]+)"', clusters)[0]
         here = f"{cluster}/namespaces/{kubectl.namespace}"
         assert kubectl.namespace in page(cluster)
         assert all(each in page(f"{cluster}/nodes?join=metrics") for each in ("w1", "w2", "CPU Usage"))
         assert all(each in page(f"{here}/deployments,pods") for each in (pod, "1/1", "Running"))
-        assert all(each in page(f"{here}/deployments/web") for each in (pod, "ScalingReplicaSet"))
-        assert "started" in page(f"{here}/deployments/web/logs")
+        until(
+            "the Deployment's page shows its pod and its event",
+            lambda: page(f"{here}/deployments/web"),
+            holds=lambda html: pod in html and "ScalingReplicaSet" in html,
+        )
+        until("the log is shown", lambda: page(f"{here}/deployments/web/logs"), holds=lambda html: "started" in html)
         assert f"{here}/deployments/web" in page("/search?q=web&type=deployments")

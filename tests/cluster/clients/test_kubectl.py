@@ -183,7 +183,7 @@ def test_kubectl_get_watch_streams_changes(kubectl: Program) -> None:
 
 def test_describe_pods_deployments_services_and_nodes(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(), service())
-    assert "Scaled up replica set" in kubectl.out("describe", "deployment", "web")
+    kubectl.until(("describe", "deployment", "web"), lambda output: "Scaled up replica set" in output)
     name = kubectl.out("get", "pods", "-o", "name").splitlines()[0]
     started = ("get", "events", "--field-selector", f"reason=Started,involvedObject.name={name.removeprefix('pod/')}")
     _until(kubectl, (*started, "-o", "jsonpath={.items[*].message}"), "Started container main")
@@ -227,8 +227,10 @@ def test_stuck_rollout_keeps_old_pods_and_can_be_undone(kubectl: Program) -> Non
     _rolled_out(kubectl, deployment(replicas=1))
     before = kubectl.out("get", "pods", "-o", "name")
     kubectl("set", "image", "deployment/web", f"main={NO_IMAGE}")
-    result = kubectl("rollout", "status", "deployment/web", "--timeout=2s", code=1)
-    assert "1 old replicas are pending termination" in result.stdout and "timed out" in result.stderr
+    with kubectl.running("rollout", "status", "deployment/web", "--timeout=30s") as status:
+        assert status.stdout is not None
+        assert any("1 old replicas are pending termination" in line for line in status.stdout)
+    assert "timed out" in kubectl("rollout", "status", "deployment/web", "--timeout=2s", code=1).stderr
     failing = ("get", "pods", "-l", "app=web", "--no-headers")
     kubectl.until(failing, lambda text: "ErrImagePull" in text or "ImagePullBackOff" in text)
     assert before in kubectl.out("get", "pods", "--field-selector=status.phase=Running", "-o", "name").splitlines()
@@ -247,7 +249,7 @@ def test_changes_wait_while_a_rollout_is_paused(kubectl: Program) -> None:
     assert len(kubectl.out("get", "replicasets", "-o", "name").splitlines()) == 1
     kubectl("rollout", "resume", "deployment/web")
     kubectl("rollout", "status", "deployment/web", "--timeout=30s")
-    assert len(kubectl.out("get", "replicasets", "-o", "name").splitlines()) == 2, "both changes are one revision"
+    assert len(kubectl.out("get", "replicasets", "-o", "name").splitlines()) == 2, "both changes must form one revision"
 
 
 def test_scale_with_stale_current_replicas_fails(kubectl: Program) -> None:
@@ -404,8 +406,11 @@ def test_logs_follow_tail_and_previous(kubectl: Program) -> None:
 
 @pytest.mark.conformance("Kubectl, logs")
 def test_logs_since_time_and_duration(kubectl: Program) -> None:
-    _apply(kubectl, pod("p", "echo one; sleep 1.1; echo two; sleep 1000"))
+    _apply(kubectl, pod("p", f"echo one; {WAIT}; echo two; sleep 1000"))
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
+    _until(kubectl, ("logs", "p"), "one")
+    _until(kubectl, ("logs", "p", "--since=1s"), "")  # so the next line gets a timestamp in a later second
+    kubectl("exec", "p", "--", *LET_GO)
     _until(kubectl, ("logs", "p"), "one\ntwo")
     moment = kubectl.out("logs", "p", "--timestamps", "--tail=1").split()[0]
     assert kubectl.out("logs", "p", f"--since-time={moment.partition('.')[0]}Z") == "two"
@@ -416,9 +421,9 @@ def test_logs_since_time_and_duration(kubectl: Program) -> None:
 def test_logs_of_a_deployment_and_of_all_pods_with_a_label(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(script="echo started on $(hostname); sleep 1000"))
     names = {name.removeprefix("pod/") for name in kubectl.out("get", "pods", "-o", "name").split()}
+    expected = sorted(f"[pod/{name}/main] started on {name}" for name in names)
+    kubectl.until(("logs", "-l", "app=web", "--prefix"), lambda output: sorted(output.splitlines()) == expected)
     assert kubectl.out("logs", "deployment/web").removeprefix("started on ") in names
-    output = kubectl.out("logs", "-l", "app=web", "--prefix").splitlines()
-    assert sorted(output) == sorted(f"[pod/{name}/main] started on {name}" for name in names)
 
 
 def test_logs_of_a_container_that_has_not_started(kubectl: Program) -> None:
@@ -469,8 +474,9 @@ def test_cordon_drain_and_uncordon(kubectl: Program) -> None:
         assert "SchedulingDisabled" in kubectl.out("get", "node", node)
         kubectl("drain", node, "--ignore-daemonsets", "--force", "--pod-selector=app=web", "--timeout=60s")
         kubectl("rollout", "status", "deployment/web", "--timeout=30s")
-        live = kubectl.out("get", "pods", "-o", "jsonpath={.items[*].spec.nodeName}").split()
-        assert len(live) == 4 and node not in live
+        # The Deployment's status may still describe the evicted pods, whose replacements then have no node yet.
+        nodes = ("get", "pods", "-o", "jsonpath={.items[*].spec.nodeName}")
+        kubectl.until(nodes, lambda output: len(output.split()) == 4 and node not in output.split())
     finally:
         kubectl("uncordon", node)
     assert "SchedulingDisabled" not in kubectl.out("get", "node", node)

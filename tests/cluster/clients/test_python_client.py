@@ -8,11 +8,13 @@ from __future__ import annotations
 import contextlib
 import gc
 import itertools
+import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import pytest
 
+from tests.cluster.api import until
 from tests.cluster.clients.objects import AT_TERMINAL, LET_GO, WAIT, deployment, pod
 from tests.cluster.clients.programs import Program
 
@@ -49,9 +51,9 @@ def test_create_read_update_patch_delete(api: Any, kubectl: Program) -> None:
     read = core.read_namespaced_config_map("c", here)
     read.data["b"] = "2"
     assert core.replace_namespaced_config_map("c", here, read).data == {"a": "1", "b": "2"}
-    with pytest.raises(ApiException) as overtaken:
+    with pytest.raises(ApiException) as conflict:
         core.replace_namespaced_config_map("c", here, read)
-    assert overtaken.value.status == 409
+    assert conflict.value.status == 409
     assert core.patch_namespaced_config_map("c", here, {"data": {"a": None}}).data == {"b": "2"}
     output = core.delete_namespaced_config_map("c", here)
     assert output["status"] == "Success" and output["details"]["uid"] == created.metadata.uid
@@ -68,7 +70,7 @@ def test_every_list_can_be_read_as_typed_objects(api: Any, kubectl: Program) -> 
     assert apps.list_replica_set_for_all_namespaces().items
     assert core.list_node().items and core.list_namespace().items
     assert core.list_pod_for_all_namespaces(field_selector="status.phase=Running").items
-    assert core.list_namespaced_event(kubectl.namespace).items
+    until("an event is recorded", lambda: core.list_namespaced_event(kubectl.namespace).items, holds=bool)
     assert core.list_namespaced_service_account(kubectl.namespace).items
     core.list_service_for_all_namespaces()
     core.list_endpoints_for_all_namespaces()
@@ -183,8 +185,9 @@ def test_exec_with_a_terminal(api: Any, kubectl: Program) -> None:
     )
     session.write_channel(RESIZE_CHANNEL, '{"Width":132,"Height":50}')
     session.write_stdin("word\n")
-    printed = ""
+    printed, deadline = "", time.monotonic() + 60
     while "<word>" not in printed or "50 132" not in printed:
+        assert session.is_open() and time.monotonic() < deadline, f"the terminal printed only {printed!r}"
         printed += session.read_stdout(timeout=20)
     session.write_stdin("\x03")
     session.run_forever(timeout=20)
@@ -228,7 +231,7 @@ def _until(events: Iterable[Any], holds: Callable[[Any], bool]) -> Iterator[Any]
         yield event
         if holds(event):
             return
-    raise AssertionError("the events ended before")
+    raise AssertionError("the watch ended before the expected event")
 
 
 def test_eviction_and_deletion_of_a_collection(api: Any, kubectl: Program) -> None:

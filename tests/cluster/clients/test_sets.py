@@ -48,7 +48,7 @@ def test_drain_honours_the_budget_and_skips_daemon_sets(kubectl: Program) -> Non
     node = kubectl.out("get", "pods", "-l", "app=web", "-o", _NODES)
     drain = ("drain", node, "--pod-selector=app in (web,log)", "--ignore-daemonsets")
     try:
-        refused = kubectl(*drain, "--timeout=2s", code=1).stderr
+        refused = kubectl(*drain, "--timeout=5s", code=1).stderr  # kubectl waits 5 s after a refusal anyway
         assert "Cannot evict pod as it would violate the pod's disruption budget" in refused
         assert kubectl.out("get", "pods", "-l", "app=web", "-o", _NODES) == node
         kubectl("patch", "pdb", "web", "--type=merge", "-p", '{"spec": {"minAvailable": 0}}')
