@@ -9,13 +9,14 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.cluster.api import until
 from tests.cluster.clients.objects import LET_GO, WAIT, config_map, deployment, pod
 from tests.cluster.clients.programs import Program
-from tests.cluster.cluster import Cluster
+from tests.cluster.cluster import API_PORT, Cluster
 
 
 @pytest.fixture(autouse=True)
-def whole_again(cluster: Cluster, namespace: str) -> Iterator[None]:
+def restart_masters(cluster: Cluster, namespace: str) -> Iterator[None]:
     """Restart all masters before the namespace is deleted, because deletion needs a quorum."""
     yield
     cluster.mend()
@@ -26,12 +27,39 @@ def runs(cli: Program, kubectl: Program) -> None:
     """Run a pod ``p`` that prints "one", and prints "two" after the test runs LET_GO."""
     cli("apply", "-f", "-", stdin=json.dumps(pod("p", f"echo one; {WAIT}; echo two; sleep 1000")))
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
+    kubectl.until(("logs", "p"), "one".__eq__)
+
+
+def _wait_for_new_quorum(cluster: Cluster) -> None:
+    """Wait until the other masters have noticed that the first one is down, and have a leader."""
+    first, *others = cluster.masters
+    until(
+        f"the masters have a quorum without {first.name}",
+        lambda: [cluster.api.at(master.ip).get("/orchestr8/v1/status") for master in others],
+        holds=lambda statuses: all(
+            status["quorum"] and not any(each["name"] == first.name and each["connected"] for each in status["masters"])
+            for status in statuses
+        ),
+    )
+
+
+def _wait_for_worker(cluster: Cluster, namespace: str) -> None:
+    """Wait until the second master reaches the worker of pod ``p``, which may have been connected to the first."""
+    server = f"--server=https://{cluster.masters[1].ip}:{API_PORT}"
+    until(
+        "the pod's worker has reconnected",
+        lambda: cluster.kubectl(server, "logs", "p", "-n", namespace, check=False),
+        holds=bool,
+        step=0.2,
+    )
 
 
 @pytest.mark.usefixtures("runs")
 def test_commands_fail_over_when_the_first_master_is_down(cluster: Cluster, cli: Program) -> None:
     first, *_ = cluster.masters
     cluster.kill(first.name, "master")
+    _wait_for_new_quorum(cluster)
+    _wait_for_worker(cluster, cli.namespace)
     assert "1/1     Running" in cli.out("get", "pod/p")
     assert cli.out("logs", "p") == "one"
     cli("exec", "p", "--", "sh", "-c", "exit 3", code=3)
@@ -52,7 +80,8 @@ def test_isolated_and_frozen_masters_are_skipped(cluster: Cluster, cli: Program)
     # Two of three masters are down. The third is tried last and reports its own view.
     assert "Cluster without a quorum: as seen by m3" in cli.out("status")
     cluster.mend()
-    assert "Cluster healthy" in cli.out("status")
+    # Warnings that the faults caused, such as a failed port probe or slow fsyncs, take up to a minute to expire.
+    cli.until(("status",), lambda text: "Cluster healthy" in text, seconds=120)
 
 
 def test_write_succeeds_right_after_the_leader_dies(cluster: Cluster, cli: Program) -> None:
@@ -70,9 +99,10 @@ def test_watch_resumes_on_another_master(cluster: Cluster, cli: Program) -> None
         assert watch.stdout is not None
         assert [watch.stdout.readline().split()[0] for _ in range(2)] == ["NAME", "web"]
         cli("rollout", "pause", "deploy/web")
-        assert watch.stdout.readline().split()[0] == "web", "it watches"
+        assert watch.stdout.readline().split()[0] == "web", "the watch did not report the change"
         cli("rollout", "resume", "deploy/web")
         cluster.kill(first.name, "master")
+        _wait_for_new_quorum(cluster)
         cli("scale", "deploy/web", "--replicas=1")
         while watch.stdout.readline().split()[1] != "1/1":
             pass
@@ -91,6 +121,7 @@ def test_logs_follow_exits_with_its_master_and_can_be_rerun(cluster: Cluster, cl
         rest, output = follow.communicate(timeout=30)
         assert rest == "" and follow.returncode == 6
         assert f"the connection to https://{first.ip}:6443 was lost" in output and "next:" in output
+    _wait_for_worker(cluster, cli.namespace)
     with cli.running("logs", "-f", "p") as follow:
         assert follow.stdout is not None
         assert follow.stdout.readline() == "one\n"
@@ -121,4 +152,4 @@ def test_status_works_and_writes_fail_without_quorum(cluster: Cluster, cli: Prog
     assert refused.stderr.count("Connection refused") == 3
     assert "next:  check on the masters: systemctl status orchestr8-master" in refused.stderr
     cluster.mend()
-    assert "1/1     Running   0" in cli.out("get", "pod/p"), "nothing of what was refused has been done"
+    assert "1/1     Running   0" in cli.out("get", "pod/p"), "the rejected deletion must have no effect"
