@@ -69,7 +69,7 @@ def test_token_session_ends_with_its_account_and_logout_covers_all_tabs(cluster,
     expect(tab.page.locator("#user")).to_have_text("system:serviceaccount:shop:login")
     assert tab.page.evaluate("document.cookie") == ""
     shop.delete("ServiceAccount", "login")
-    tab.page.get_by_role("link", name="Workloads").click()
+    tab.set_out("workloads")  # not a click: the live stream may already have opened the login dialog
     paste(tab, login_link(people["viewer"], visit.server()))
     expect(tab.page.locator("#user")).to_have_text("viewer")
 
@@ -102,6 +102,6 @@ def test_certificate_logs_in_automatically_but_not_cross_origin(cluster, people,
         assert answer.value.status == status
     socket = f"{visit.server().replace('https', 'wss')}/api/v1/namespaces/shop/pods/none/exec?command=id&stdout=1"
     for page, refusal in ((tab.page, "response code: 404"), (elsewhere.page, "Authentication failed")):
-        with page.expect_console_message(lambda message: "WebSocket" in message.text) as said:
+        with page.expect_console_message(lambda message: "WebSocket" in message.text) as logged:
             page.evaluate("(url) => void new WebSocket(url, 'v5.channel.k8s.io')", socket)
-        assert refusal in said.value.text
+        assert refusal in logged.value.text

@@ -6,6 +6,7 @@ import re
 
 from playwright.sync_api import expect
 
+from tests.cluster.api import until
 from tests.cluster.manifests import container, deployment, pod
 
 TALKER = r"""trap 'echo goodbye; exit 0' TERM
@@ -15,12 +16,19 @@ while true; do sleep 0.2; done"""
 SHOWN = r"ERROR <img src=x onerror=alert(1)></div>\u001b]0;title\u0007\u202egnp.exe " + "\ufffd"
 CRASHER = """[ -e /work/ran ] || { touch /work/ran; echo before the crash; exit 1; }
 seq 7000; sleep 999"""
+# The page reconnects after two seconds, so polling could miss the interruption.
+CLOSE_AND_RECORD_STATES = """() => {
+  const state = document.querySelector(".log-state .status").parentElement;
+  window.logStates = [];
+  new MutationObserver(() => logStates.push(state.innerText)).observe(state, { childList: true });
+  socket.close();
+}"""
 
 
 def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, visit):
     work = {"volumeMounts": [{"name": "work", "mountPath": "/work"}]}
     shop.create(
-        deployment("logs-talk", replicas=1, containers=[container(TALKER)]),
+        deployment("logs-talk", replicas=1, containers=[container(TALKER)], terminationGracePeriodSeconds=30),
         pod("logs-crash", container(CRASHER, **work), volumes=[{"name": "work", "emptyDir": {}}]),
     )
     tab = visit("member", "logs")
@@ -47,8 +55,12 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     expect(lines).to_have_text([re.compile(f"{first} \\(deleted\\) goodbye")])
     page.evaluate("() => { WebSocket = class extends WebSocket { last = (window.socket = this); }; }")
     page.get_by_label("Since").select_option("3600")
-    page.evaluate("socket.close()")
-    expect(page.get_by_text("interrupted, reconnecting")).to_be_visible()
+    page.evaluate(CLOSE_AND_RECORD_STATES)
+    until(
+        "the page reports the interruption",
+        lambda: page.evaluate("logStates"),
+        holds=lambda states: any("interrupted, reconnecting" in each for each in states),
+    )
     expect(page.get_by_text("following", exact=True)).to_be_visible()
     command = "orchestr8 logs deployment/logs-talk -n shop --all-containers -f --grep GOODBYE --since 60m --deleted"
     expect(page.locator(".page-command code")).to_have_text(command)

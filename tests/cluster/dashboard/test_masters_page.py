@@ -9,6 +9,7 @@ from tests.cluster.api import until
 from tests.cluster.manifests import config_map
 
 _PAGE_NAMES = "async () => (await import('/ui/frame/pages.js')).PAGES.map((each) => each.name)"
+_RELOAD_MS = 90_000  # the page reads certificates and backups once a minute, and a slow host may miss a read
 _OF_ONE_OBJECT = ("history", "edit")
 _USABLE_BUTTONS = "main button:visible:not([aria-disabled=true], [aria-pressed], [role=tab], th *)"
 _ONLY_READING = {"Copy", "Show", "Search", "Diff", "Show older", "Search older"}
@@ -37,17 +38,19 @@ def test_masters_page_for_admin_viewer_and_member(cluster, shop, visit):
     shop.create(config_map("masters"))  # causes an fsync for the page to report
     expect(page.get_by_role("table", name="Masters").get_by_text("connected")).to_have_count(3)
     expect(page.locator("main")).to_contain_text(re.compile(r"fsync p99[\d.]+ ms.*All hosts run the same version"))
-    expect(page.get_by_role("table", name="Certificates").get_by_role("row", name="w2 node in")).to_be_visible()
+    expect(page.get_by_role("table", name="Certificates").get_by_role("row", name="w2 node in")).to_be_visible(
+        timeout=_RELOAD_MS
+    )
     page.get_by_role("button", name="Back up now").first.click()
     expect(page.get_by_role("status")).to_contain_text("Backup created.")
-    expect(page.get_by_role("table", name="Backups")).to_contain_text("by hand")
+    expect(page.get_by_role("table", name="Backups")).to_contain_text("by hand", timeout=_RELOAD_MS)
     tab.check_accessibility()
     tab.screenshot("masters")
     follower = next(name for name in ("m1", "m2") if name != cluster.leader())
     page.get_by_role("button", name=f"Make {follower} leader").click()
     page.get_by_role("dialog").get_by_role("button", name=f"Make {follower} leader").click()
     expect(page.get_by_role("status")).to_contain_text(f"{follower} is now the leader.")
-    until(f"{follower} leads", cluster.leader, holds=lambda name: name == follower)
+    until(f"{follower} is the leader", cluster.leader, holds=lambda name: name == follower)
 
     page = visit("viewer", "masters").page
     expect(page.locator("main")).to_contain_text("Only administrators may list backups")
@@ -118,4 +121,5 @@ def test_header_reports_lost_master_and_quorum_and_session_survives(cluster, sho
         cluster.start_master(name)
     expect(header).to_have_text("live", timeout=60_000)
     expect(button).to_be_enabled()
+    cluster.wait_masters()
     shop.delete("Deployment", "lasting")

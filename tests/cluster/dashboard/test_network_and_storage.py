@@ -106,7 +106,8 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
     if who == "member":
         expect(tab.page.locator("main")).to_contain_text('cannot list resource "persistentvolumes"')
     else:
-        expect(row(tab, "Claims", "till-data")).to_contain_text("B of 10Mi")
+        # The page reads the usage every 30 seconds, and a slow node may miss a read.
+        expect(row(tab, "Claims", "till-data")).to_contain_text("B of 10Mi", timeout=90_000)
         expect(row(tab, "Volumes", "shop/till-data")).to_contain_text(f"node {till}/")
         expect(row(tab, "Storage classes", "local")).to_contain_text("default")
     check_commands(tab, "storage?namespace=shop")

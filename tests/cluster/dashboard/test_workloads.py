@@ -191,8 +191,14 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     expect(tab.page.locator("main")).to_contain_text(f"Pod {name} was not found")
 
 
+def _is_unschedulable(pod):
+    return any(each.get("reason") == "Unschedulable" for each in pod["status"].get("conditions", ()))
+
+
 def test_why_tab_hides_node_names_without_list_permission(shop, visit):
     shop.create(manifests.pod("waiting", nodeSelector={"disk": "gold"}))
+    # The page requests the explanation again only when the pod's state changes.
+    shop.pod_when("waiting", "is unschedulable", _is_unschedulable)
     viewer = visit("viewer", "pod/shop/waiting")
     expect(viewer.page.locator(".problem")).to_contain_text("cannot be scheduled")
     expect(viewer.page.get_by_role("link", name="Why")).to_have_attribute("href", "#/pod/shop/waiting?tab=why")
