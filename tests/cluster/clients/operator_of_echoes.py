@@ -13,13 +13,13 @@ GROUP, VERSION, PLURAL = "operators.example.com", "v1", "echoes"
 
 
 @kopf.on.startup()
-def quick(settings: kopf.OperatorSettings, **_: Any) -> None:
+def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
     settings.posting.enabled = False
     settings.persistence.finalizer = f"{GROUP}/cleanup"
 
 
 @kopf.on.create(GROUP, VERSION, PLURAL)
-async def made(spec: kopf.Spec, patch: kopf.Patch, **_: Any) -> None:
+async def on_create(spec: kopf.Spec, patch: kopf.Patch, **_: Any) -> None:
     patch.status["heard"] = spec["text"]
 
 
@@ -30,5 +30,5 @@ async def tick(status: kopf.Status, patch: kopf.Patch, **_: Any) -> None:
 
 
 @kopf.on.delete(GROUP, VERSION, PLURAL)
-async def gone(name: str, logger: kopf.Logger, **_: Any) -> None:
+async def on_delete(name: str, logger: kopf.Logger, **_: Any) -> None:
     logger.info(f"farewell {name}")

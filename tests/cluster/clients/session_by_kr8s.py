@@ -15,14 +15,14 @@ from tests.cluster.clients.objects import SAYS, page_spec, pod
 
 async def session() -> None:
     api = await kr8s.asyncio.api()
-    made = await objects.ConfigMap({"metadata": {"name": "c"}, "data": {"x": "1"}}, api=api)
-    await made.create()
-    await made.patch({"data": {"y": "2"}})
+    config_map = await objects.ConfigMap({"metadata": {"name": "c"}, "data": {"x": "1"}}, api=api)
+    await config_map.create()
+    await config_map.patch({"data": {"y": "2"}})
     assert (await objects.ConfigMap.get("c", api=api)).data == {"x": "1", "y": "2"}
     with pytest.raises(kr8s.ServerError) as twice:
-        await made.create()
+        await config_map.create()
     assert twice.value.response is not None and twice.value.response.status_code == 409
-    await made.delete()
+    await config_map.delete()
     with pytest.raises(kr8s.NotFoundError):
         await objects.ConfigMap.get("c", api=api, timeout=1)
     web = await objects.Pod({**pod("web"), "spec": page_spec()}, api=api)

@@ -43,7 +43,7 @@ def program() -> Path:
 
 
 @pytest.fixture(scope="module")
-def others_charts() -> Path:
+def third_party_charts() -> Path:
     """Return the directory of third-party networking, cloud and autoscaler charts."""
     return packages.folder(_MAGNUM, "magnum_cluster_api/charts")
 
@@ -148,9 +148,9 @@ def test_upgrade_overwrites_foreign_changes_only_when_forced(helm: Program, kube
 @pytest.mark.program("Chart of cluster-autoscaler", "only a dry run", "the API accepts the rendered objects")
 @pytest.mark.program("Chart of OpenStack's cloud controller", "only a dry run", "the API accepts the rendered objects")
 def test_rendered_third_party_charts_are_accepted(
-    helm: Program, kubectl: Program, others_charts: Path, chart: str, values: str
+    helm: Program, kubectl: Program, third_party_charts: Path, chart: str, values: str
 ) -> None:
-    rendered = helm("template", "r", str(others_charts / chart), f"--set={values}").stdout
+    rendered = helm("template", "r", str(third_party_charts / chart), f"--set={values}").stdout
     output = kubectl("apply", "--dry-run=server", "-f", "-", stdin=rendered).stdout
     assert output.count("created (server dry run)") == sum(map(bool, yaml.safe_load_all(rendered)))
 

@@ -50,12 +50,12 @@ def running(kubectl: Program, name: str, *arguments: str) -> Iterator[Callable[[
         subprocess.Popen(command, stdout=file, stderr=file, env={"PATH": "/usr/bin"}) as process,
     ):
 
-        def said() -> str:
+        def read_log() -> str:
             assert process.poll() is None, log.read_text()[-3000:]
             return log.read_text()
 
         try:
-            yield said
+            yield read_log
         finally:
             process.kill()
 
@@ -73,16 +73,16 @@ def test_kube_scheduler_binds_pods_that_select_it(cluster: Cluster, kubectl: Pro
         }
         (kubectl.home / "scheduler.yaml").write_text(yaml.safe_dump(config))
         here.create(pod("placed", schedulerName="theirs"))
-        with running(kubectl, "kube-scheduler", f"--config={kubectl.home}/scheduler.yaml") as said:
+        with running(kubectl, "kube-scheduler", f"--config={kubectl.home}/scheduler.yaml") as read_log:
             until(
-                "it binds the pod",
-                said,
+                "kube-scheduler binds the pod",
+                read_log,
                 holds=lambda log: "Successfully bound pod to node" in log,
                 seconds=60,
                 step=0.2,
             )
             here.pod_when("placed", "runs", is_live)
-            assert NOT_SYNCED.findall(said()) == []
+            assert NOT_SYNCED.findall(read_log()) == []
 
 
 @pytest.mark.program("kube-controller-manager", "only started", "as a read-only host process: syncs its informers")
@@ -100,16 +100,16 @@ def test_the_controller_manager_syncs_all_its_informers(cluster: Cluster, kubect
 
     with account(kubectl, "read-all") as kubeconfig:
         arguments = (f"--kubeconfig={kubeconfig}", "--leader-elect=false", "--kube-api-qps=200", "--kube-api-burst=200")
-        with running(kubectl, "kube-controller-manager", *arguments) as said:
+        with running(kubectl, "kube-controller-manager", *arguments) as read_log:
             last = {"garbage collector", "resource quota", "deployment", "attach detach", "resource_claim"}
             until(
                 "no controller waits for its informers",
-                lambda: progress(said()),
+                lambda: progress(read_log()),
                 holds=lambda seen: not seen[0] and last <= seen[1],
                 seconds=60,
                 step=0.2,
             )
-            assert NOT_SYNCED.findall(said()) == []
+            assert NOT_SYNCED.findall(read_log()) == []
     kubectl("delete", "clusterrole", "read-all")
 
 

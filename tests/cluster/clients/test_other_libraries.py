@@ -54,7 +54,7 @@ def test_kr8s(kubectl: Program) -> None:
 
 
 def test_prometheus_parses_the_metrics_of_every_master(shared_cluster: Cluster, kubectl: Program) -> None:
-    promised = {
+    expected = {
         "orchestr8_state_digest_mismatch": 0.0,
         "orchestr8_backup_failing": 0.0,
         "orchestr8_api_unforeseen_errors": 0.0,
@@ -62,6 +62,6 @@ def test_prometheus_parses_the_metrics_of_every_master(shared_cluster: Cluster, 
     for master in shared_cluster.masters:
         text = kubectl(f"--server=https://{master.ip}:6443", "get", "--raw", "/metrics").stdout
         families = {family.name: family for family in text_string_to_metric_families(text)}
-        assert {name: families[name].samples[0].value for name in promised} == promised
+        assert {name: families[name].samples[0].value for name in expected} == expected
         assert families["orchestr8_fsync_seconds"].type == "histogram"
         assert all(family.documentation and family.type != "unknown" for family in families.values())

@@ -33,7 +33,7 @@ _RUN_AXE = """async (runOnly) => {
 }"""
 _REPORT_VIOLATIONS = """addEventListener("securitypolicyviolation", (event) =>
   console.error(`the content security policy refused: ${event.violatedDirective} ${event.blockedURI}`));"""
-_OF_THE_NETWORK = ("Failed to load resource", "WebSocket connection to")
+_NETWORK_ERRORS = ("Failed to load resource", "WebSocket connection to")
 
 expect.set_options(timeout=_WAIT_MS)
 
@@ -42,7 +42,7 @@ def fetch_axe() -> None:
     """Download axe-core into .tmp, for `make test`."""
     with urllib.request.urlopen(_AXE_PACKAGE, timeout=60) as answer:
         package = answer.read()
-    assert sha256(package).hexdigest() == _AXE_SHA256, f"{_AXE_PACKAGE} is not the file that it was"
+    assert sha256(package).hexdigest() == _AXE_SHA256, f"{_AXE_PACKAGE} has an unexpected checksum"
     with tarfile.open(fileobj=BytesIO(package)) as archive:
         TMP.mkdir(exist_ok=True)
         _AXE_FILE.write_bytes(archive.extractfile("package/axe.min.js").read())
@@ -154,7 +154,7 @@ class Tab:
             self.page.screenshot(path=SCREENSHOTS / f"{name}-320.png", full_page=True, caret="initial")
 
     def _on_console(self, message: ConsoleMessage) -> None:
-        if message.type == "error" and not message.text.startswith(_OF_THE_NETWORK):
+        if message.type == "error" and not message.text.startswith(_NETWORK_ERRORS):
             self.errors.append(message.text)
 
 

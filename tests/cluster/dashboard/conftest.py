@@ -24,9 +24,9 @@ def browser(shared_cluster):
 @pytest.fixture(scope="package")
 def shop(shared_cluster) -> Iterator[Space]:
     """Create the namespace that "member" can edit. Tests name their objects after their page."""
-    with space(shared_cluster.api, SHOP) as made:
-        made.create(MEMBER_BINDING)
-        yield made
+    with space(shared_cluster.api, SHOP) as namespace:
+        namespace.create(MEMBER_BINDING)
+        yield namespace
 
 
 @pytest.fixture(scope="package")

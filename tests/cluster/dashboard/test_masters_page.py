@@ -10,9 +10,9 @@ from tests.cluster.manifests import config_map
 
 _PAGE_NAMES = "async () => (await import('/ui/frame/pages.js')).PAGES.map((each) => each.name)"
 _RELOAD_MS = 90_000  # the page reads certificates and backups once a minute, and a slow host may miss a read
-_OF_ONE_OBJECT = ("history", "edit")
+_SINGLE_OBJECT_PAGES = ("history", "edit")
 _USABLE_BUTTONS = "main button:visible:not([aria-disabled=true], [aria-pressed], [role=tab], th *)"
-_ONLY_READING = {"Copy", "Show", "Search", "Diff", "Show older", "Search older"}
+_READ_ONLY_BUTTONS = {"Copy", "Show", "Search", "Diff", "Show older", "Search older"}
 
 
 def _open_every_page(tabs, addresses, header):
@@ -28,7 +28,7 @@ def _open_every_page(tabs, addresses, header):
             expect(tab.page.locator("main > .stack"), address).to_contain_text(re.compile(r"\w+ \w+"))
             expect(tab.page.locator("#connection"), address).to_contain_text(header)
             usable |= {(address, label) for label in tab.page.locator(_USABLE_BUTTONS).all_inner_texts()}
-    writing = sorted(each for each in usable if each[1] not in _ONLY_READING)
+    writing = sorted(each for each in usable if each[1] not in _READ_ONLY_BUTTONS)
     assert not writing, str(writing)
 
 
@@ -71,7 +71,7 @@ def test_header_reports_lost_master_and_quorum_and_session_survives(cluster, sho
     tab, others = visit("admin", "masters"), [visit("member"), visit("viewer")]
     page = tab.page
     lasting = "shop/deployment/lasting"
-    addresses = [f"{name}/{lasting}" if name in _OF_ONE_OBJECT else name for name in page.evaluate(_PAGE_NAMES)]
+    addresses = [f"{name}/{lasting}" if name in _SINGLE_OBJECT_PAGES else name for name in page.evaluate(_PAGE_NAMES)]
     addresses += [f"workloads/{lasting}", f"pod/shop/{pod}", "nodes/w1"]
     header, button = page.locator("#connection"), page.get_by_role("button", name="Back up now").first
     expect(header).to_have_text("live")

@@ -71,7 +71,7 @@ def _try_edit(tab, who, control, kind):
 
 @pytest.mark.parametrize("who", ["admin", "member", "viewer"])
 def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
-    def look():
+    def check_accessibility_as_admin():
         if who == "admin":
             tab.check_accessibility()
 
@@ -79,20 +79,20 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
     expect(row(tab, "Services", "till-closed")).to_contain_text("No endpoints")
     expect(row(tab, "Services", "1 of 1 ready")).to_contain_text(["TCP 80 to 8080"])
     expect(tab.page.get_by_role("tab", name="Gateways")).to_have_count(0)
-    look()
+    check_accessibility_as_admin()
     open_tab(tab, "Ingresses")
     expect(row(tab, "Ingresses", "till.example/pay to till:80")).to_contain_text(
         re.compile("valid for.*no certificate")
     )
     _try_edit(tab, who, button(row(tab, "Ingresses", "till.example"), "Edit"), "Ingress")
-    look()
+    check_accessibility_as_admin()
 
     open_tab(tab, "Connectivity").get_by_label("Pod", exact=True).select_option("shop/till")
     expect(row(tab, "Incoming connections", "shop/cashier")).to_contain_text("TCP 8080")
     expect(row(tab, "Outgoing connections", "shop/cashier")).to_contain_text("blocked by the receiver")
     expect(tab.page.get_by_text("Only namespaces whose")).to_have_count(int(who == "member"))
     check_commands(tab, "network?namespace=shop")
-    look()
+    check_accessibility_as_admin()
 
     tab.go("network/shop/till")
     expect(row(tab, "Endpoints", "till")).to_contain_text(re.compile(f"Ready.*TCP 8080{till}"))
@@ -112,7 +112,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
         expect(row(tab, "Storage classes", "local")).to_contain_text("default")
     check_commands(tab, "storage?namespace=shop")
     _try_edit(tab, who, button(row(tab, "Claims", "till-data"), "Edit"), "PersistentVolumeClaim")
-    look()
+    check_accessibility_as_admin()
 
 
 @pytest.fixture
@@ -145,12 +145,12 @@ def test_gateways_tab_appears_when_its_kinds_are_served(cluster, till, visit, tw
     expect(row(tab, "Gateways", "main")).to_contain_text(re.compile("Pending.*http: HTTP 80.*valid for.*Secret till"))
 
     shared = rule([backend("till", weight=3), backend("next")], "/pay")
-    made = cluster.api.request("POST", f"{root}/httproutes", route(shared, name="shop/pay", parents=["main"]))
+    created = cluster.api.request("POST", f"{root}/httproutes", route(shared, name="shop/pay", parents=["main"]))
     expect(row(tab, "Routes", "pay")).to_contain_text("/pay to till:8080 (75 %), next:8080 (25 %)")
     fault = {"type": "ResolvedRefs", "status": "False", "reason": "BackendNotFound", "message": ""}
-    fault |= {"observedGeneration": 1, "lastTransitionTime": made["metadata"]["creationTimestamp"]}
+    fault |= {"observedGeneration": 1, "lastTransitionTime": created["metadata"]["creationTimestamp"]}
     parent = {"parentRef": {"name": "main"}, "controllerName": "example.com/other", "conditions": [fault]}
-    cluster.api.request("PUT", f"{root}/httproutes/pay/status", {**made, "status": {"parents": [parent]}})
+    cluster.api.request("PUT", f"{root}/httproutes/pay/status", {**created, "status": {"parents": [parent]}})
     expect(row(tab, "Routes", "pay")).to_contain_text("BackendNotFound")
     tab.check_accessibility()
     _try_edit(tab, "admin", button(row(tab, "Routes", "pay"), "Edit"), "HTTPRoute")

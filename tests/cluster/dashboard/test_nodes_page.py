@@ -35,7 +35,7 @@ def test_nodes_show_usage_and_can_be_cordoned_and_drained(cluster, shop, visit):
     }
     cluster.api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", **silent})
     try:
-        _look(shop, visit)
+        _check_read_only_views(shop, visit)
         _drain(cluster, shop, visit)
     finally:
         cluster.api.request("DELETE", f"{NODES}/nodes-silent")
@@ -43,7 +43,7 @@ def test_nodes_show_usage_and_can_be_cordoned_and_drained(cluster, shop, visit):
         shop.delete("Deployment", "nodes-held")
 
 
-def _look(shop, visit):
+def _check_read_only_views(shop, visit):
     shop.live_pods("nodes-held", 1)
     shop.live_pods("nodes-alone", 1)
     tab = visit("viewer", "nodes")

@@ -12,9 +12,9 @@ from tests.cluster.dashboard.browser import HOSTILE
 from tests.cluster.manifests import pod
 from tests.support.notifications.receivers import Webhook
 
-BESIDE_THE_HOSTS = "10.77.0.1"
-HURT = "pod shop/notifications-waits"
-WAITS = {
+CLIENT_ADDRESS = "10.77.0.1"
+AFFECTED_POD = "pod shop/notifications-waits"
+UNSCHEDULABLE = {
     "type": "PodScheduled",
     "status": "False",
     "reason": "Unschedulable",
@@ -36,15 +36,15 @@ def add(tab, what, **fields):
 
 def test_channels_are_added_tested_and_notified_of_problems(cluster, shop, visit):
     shop.create(pod("notifications-waits", schedulerName="nobody"))
-    status = shop.get("Pod", "notifications-waits") | {"status": {"phase": "Pending", "conditions": [WAITS]}}
+    status = shop.get("Pod", "notifications-waits") | {"status": {"phase": "Pending", "conditions": [UNSCHEDULABLE]}}
     cluster.api.request("PUT", shop.path("Pod", "notifications-waits", "status"), status)
-    with cluster.inside(Webhook, BESIDE_THE_HOSTS).serving() as hook:
+    with cluster.inside(Webhook, CLIENT_ADDRESS).serving() as hook:
         try:
             cluster.cli("notify", "add", "chat", f"http://{hook.place}/all")
             _as_member(cluster, visit("member", "notifications"), hook)
             _as_admin(cluster, visit("admin", "notifications"), hook)
             _as_viewer(visit("viewer", "notifications"))
-            _all_show_the_same(cluster, hook)
+            _check_alerts_match_status(cluster, hook)
             assert re.search(r"shop +team +webhook at \S+ +shop ", cluster.cli("notify", "list"))
             assert "sent a test message" in cluster.cli("notify", "test", "team", "-n", "shop")
         finally:
@@ -89,12 +89,12 @@ def _as_viewer(tab):
     expect(button(tab.page, "Add a webhook")).to_be_disabled()
 
 
-def _all_show_the_same(cluster, hook):
-    def told():
-        return {path: each for path, body in hook.got for each in body["opened"] if each["hurts"] == HURT}
+def _check_alerts_match_status(cluster, hook):
+    def alerts_by_path():
+        return {path: each for path, body in hook.got for each in body["opened"] if each["hurts"] == AFFECTED_POD}
 
-    heard = until("both channels are told", told, holds=lambda by_path: len(by_path) == 2, seconds=90)
-    (listed,) = (each for each in cluster.status()["problems"] if each["hurts"] == HURT)
-    assert heard == {"/all": listed, "/team": listed}
+    received = until("both channels are notified", alerts_by_path, holds=lambda by_path: len(by_path) == 2, seconds=90)
+    (listed,) = (each for each in cluster.status()["problems"] if each["hurts"] == AFFECTED_POD)
+    assert received == {"/all": listed, "/team": listed}
     assert HOSTILE.rstrip(".") in listed["cause"]
     assert {e["subject"]["namespace"] for path, body in hook.got if path == "/team" for e in body["opened"]} == {"shop"}

@@ -50,7 +50,7 @@ def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster
         expect(row(viewer, "Revisions", "current")).to_contain_text(re.compile(f"{MISSING}.*{who}never healthy"))
         tab = visit(who, PAGE)
         if who == "member":
-            _look_at_the_stuck_rollout(cluster, tab, viewer)
+            _check_stuck_rollout(cluster, tab, viewer)
         button(tab.page.locator(".page-head"), "Scale").click()
         tab.page.get_by_label("Replicas").fill(str(number))
         submit(tab, "Scale")
@@ -83,7 +83,7 @@ def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster
     expect(row(viewer, "Workloads", "rolling")).to_have_count(0)
 
 
-def _look_at_the_stuck_rollout(cluster, tab, viewer):
+def _check_stuck_rollout(cluster, tab, viewer):
     expect(row(tab, "Pods", re.compile("ErrImagePull|ImagePullBackOff"))).to_be_visible()
     expect(row(tab, "Revisions", "current")).to_contain_text(HOSTILE_SHOWN)
     expect(fact(tab, "Annotations")).to_contain_text(HOSTILE_SHOWN)

@@ -20,7 +20,7 @@ _SHOP = (
 @pytest.fixture(scope="package")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Run the pod "shop" on w1. It logs two lines, serves a metric, uses 20 MiB, is throttled and has a claim."""
-    with space(shared_cluster.api, "monitoring") as made:
+    with space(shared_cluster.api, "monitoring") as namespace:
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         shop = container(
             _SHOP,
@@ -29,9 +29,9 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
             volumeMounts=[{"name": "data", "mountPath": "/data"}],
         )
         volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
-        made.create(
+        namespace.create(
             {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": claim},
             pod("shop", shop, volumes=volumes, nodeSelector={"kubernetes.io/hostname": "w1"}),
         )
-        made.pod_when("shop", "runs", is_live)
-        yield made
+        namespace.pod_when("shop", "runs", is_live)
+        yield namespace

@@ -31,7 +31,7 @@ _META = "__meta_kubernetes"
 def _configuration(namespace: str) -> str:
     """Return the documented configuration, with shorter intervals and two more jobs."""
     documented = yaml.safe_load(EXAMPLE["ConfigMap"]["data"]["prometheus.yml"])
-    of_pods = {
+    pods_job = {
         "job_name": "pods",
         "metrics_path": "/metrics.txt",
         "kubernetes_sd_configs": [{"role": "pod", "namespaces": {"names": [namespace]}}],
@@ -41,7 +41,7 @@ def _configuration(namespace: str) -> str:
         ],
     }
     jobs = documented["scrape_configs"]
-    jobs += [jobs[-1] | {"job_name": "resource", "metrics_path": "/metrics/resource"}, of_pods]
+    jobs += [jobs[-1] | {"job_name": "resource", "metrics_path": "/metrics/resource"}, pods_job]
     return json.dumps(documented | {"global": {"scrape_interval": "5s", "evaluation_interval": "5s"}})
 
 
@@ -113,10 +113,10 @@ def test_discovers_and_scrapes_nodes_pods_and_masters(cluster: Cluster, here: Sp
 
 @pytest.mark.program("Prometheus", "ran its main job", "answers the resource usage queries of kube-prometheus")
 def test_kube_prometheus_queries_return_data(cluster: Cluster, here: Space, prometheus: str) -> None:
-    def answers(query: str, holds: Callable[[float], bool]) -> None:
+    def expect_value(query: str, holds: Callable[[float], bool]) -> None:
         path = f"{prometheus}/query?{urlencode({'query': query})}"
         until(
-            f"{query} has one answer, the right one",
+            f"{query} returns one series with the expected value",
             lambda: [float(series["value"][1]) for series in _data(here, path)["result"]],
             holds=lambda values: len(values) == 1 and holds(values[0]),
             seconds=90,
@@ -127,23 +127,27 @@ def test_kube_prometheus_queries_return_data(cluster: Cluster, here: Space, prom
     cadvisor = f'job="kubelet", metrics_path="/metrics/cadvisor", {shop}'
     claim = f'job="kubelet", metrics_path="/metrics", namespace="{here.name}", persistentvolumeclaim="data"'
     by_container = "sum by (namespace, pod, container)"
-    answers(f'{by_container} (irate(container_cpu_usage_seconds_total{{{cadvisor}, image!=""}}[5m]))', lambda n: n > 0)
+    expect_value(
+        f'{by_container} (irate(container_cpu_usage_seconds_total{{{cadvisor}, image!=""}}[5m]))', lambda n: n > 0
+    )
     for series in (f'{cadvisor}, container!="", image!=""', f'metrics_path="/metrics/resource", {shop}'):
-        answers(f"sum(container_memory_working_set_bytes{{{series}}})", lambda n: 20 * MIB < n < 40 * MIB)
+        expect_value(f"sum(container_memory_working_set_bytes{{{series}}})", lambda n: 20 * MIB < n < 40 * MIB)
     throttled, periods = (
         f'{by_container} (increase(container_cpu_cfs_{what}_total{{{cadvisor}, container!=""}}[5m]))'
         for what in ("throttled_periods", "periods")
     )
-    answers(f"{throttled} / {periods}", lambda share: 0 < share <= 1)
-    answers(f"sum by (pod) (rate(container_network_receive_bytes_total{{{cadvisor}}}[5m]))", lambda n: n > 0)
+    expect_value(f"{throttled} / {periods}", lambda share: 0 < share <= 1)
+    expect_value(f"sum by (pod) (rate(container_network_receive_bytes_total{{{cadvisor}}}[5m]))", lambda n: n > 0)
     available, capacity = (f"kubelet_volume_stats_{what}_bytes{{{claim}}}" for what in ("available", "capacity"))
-    answers(f"{available} / {capacity}", lambda share: 0 < share < 1)
-    answers('sum(kubelet_node_name{job="kubelet", metrics_path="/metrics"})', lambda n: n == len(cluster.workers))
-    answers('shop_orders_total{app="shop"}', lambda n: n == 2)
-    of_objects = f'job="kube-state-metrics", {shop}'
-    answers(f'kube_pod_container_resource_limits{{{of_objects}, resource="memory"}}', lambda n: n == 64 * MIB)
-    answers('count(kube_node_info{job="kube-state-metrics"})', lambda n: n == len(cluster.workers))
-    answers('sum(apiserver_request_total{job="apiserver", verb="POST", resource="pods", code="201"})', lambda n: n >= 2)
+    expect_value(f"{available} / {capacity}", lambda share: 0 < share < 1)
+    expect_value('sum(kubelet_node_name{job="kubelet", metrics_path="/metrics"})', lambda n: n == len(cluster.workers))
+    expect_value('shop_orders_total{app="shop"}', lambda n: n == 2)
+    state_labels = f'job="kube-state-metrics", {shop}'
+    expect_value(f'kube_pod_container_resource_limits{{{state_labels}, resource="memory"}}', lambda n: n == 64 * MIB)
+    expect_value('count(kube_node_info{job="kube-state-metrics"})', lambda n: n == len(cluster.workers))
+    expect_value(
+        'sum(apiserver_request_total{job="apiserver", verb="POST", resource="pods", code="201"})', lambda n: n >= 2
+    )
 
 
 @pytest.mark.program(
@@ -160,10 +164,10 @@ def test_alert_rules_evaluate_and_dashboard_queries_return_data(cluster: Cluster
 
     def without_data() -> list[str]:
         # Write something, because an idle cluster has no fsync latency to report.
-        here.patch("Pod", "shop", {"metadata": {"annotations": {"look": str(next(looks))}}})
+        here.patch("Pod", "shop", {"metadata": {"annotations": {"poll": str(next(polls))}}})
         return list(filter(is_empty, queries))
 
-    looks = itertools.count()
+    polls = itertools.count()
     assert len(queries) > 20
     until(
         "every query has data",
@@ -173,7 +177,7 @@ def test_alert_rules_evaluate_and_dashboard_queries_return_data(cluster: Cluster
         step=0.5,
     )
     rules = until(
-        "every rule has run",
+        "every rule has been evaluated",
         lambda: [rule for group in _data(here, f"{prometheus}/rules")["groups"] for rule in group["rules"]],
         holds=lambda rules: [rule["health"] for rule in rules] == ["ok"] * 15,
         seconds=90,

@@ -13,7 +13,7 @@ from tests.cluster.monitoring.accounts import account
 from tests.cluster.space import Object, Space
 
 UNPACKED = Path(__file__).resolve().parents[3] / ".tmp" / "rsyslog" / "usr"
-RIGHTS = {"apiGroups": [""], "resources": ["pods", "namespaces"], "verbs": ["get"]}
+PERMISSIONS = {"apiGroups": [""], "resources": ["pods", "namespaces"], "verbs": ["get"]}
 # rsyslog's built-in rules parse the pod, namespace and container from the file name.
 CONFIGURATION = """\
 global(workDirectory="{folder}")
@@ -41,15 +41,15 @@ def test_collects_pod_logs_with_labels(cluster: Cluster, here: Space, tmp_path: 
     records.touch()
     command = [str(UNPACKED / "sbin" / "rsyslogd"), "-n", "-iNONE", f"-f{tmp_path}/conf", f"-M{modules}"]
 
-    def of_shop() -> list[Object]:
+    def shop_records() -> list[Object]:
         whole_lines = records.read_text().split("\n")[:-1]
         return [record for record in map(json.loads, whole_lines) if record["about"]["pod_name"] == "shop"]
 
-    with account(here, "rsyslog", RIGHTS):
+    with account(here, "rsyslog", PERMISSIONS):
         (tmp_path / "token").write_text(cluster.kubectl("create", "token", "rsyslog", "-n", here.name).strip())
         with cluster.lab["w1"].popen(command, env={"LD_LIBRARY_PATH": str(modules.parent)}) as agent:
             try:
-                found = until("both lines are collected", of_shop, holds=lambda both: len(both) >= 2, seconds=60)
+                found = until("both lines are collected", shop_records, holds=lambda both: len(both) >= 2, seconds=60)
             finally:
                 agent.kill()
     without_times = sorted(record["line"].partition(" ")[2] for record in found)
