@@ -50,7 +50,7 @@ def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster
         expect(row(viewer, "Revisions", "current")).to_contain_text(re.compile(f"{MISSING}.*{who}never healthy"))
         tab = visit(who, PAGE)
         if who == "member":
-            _look_at_the_stuck_rollout(cluster, tab, viewer)
+            _check_stuck_rollout(cluster, tab, viewer)
         button(tab.page.locator(".page-head"), "Scale").click()
         tab.page.get_by_label("Replicas").fill(str(number))
         submit(tab, "Scale")
@@ -83,7 +83,7 @@ def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster
     expect(row(viewer, "Workloads", "rolling")).to_have_count(0)
 
 
-def _look_at_the_stuck_rollout(cluster, tab, viewer):
+def _check_stuck_rollout(cluster, tab, viewer):
     expect(row(tab, "Pods", re.compile("ErrImagePull|ImagePullBackOff"))).to_be_visible()
     expect(row(tab, "Revisions", "current")).to_contain_text(HOSTILE_SHOWN)
     expect(fact(tab, "Annotations")).to_contain_text(HOSTILE_SHOWN)
@@ -191,8 +191,14 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     expect(tab.page.locator("main")).to_contain_text(f"Pod {name} was not found")
 
 
+def _is_unschedulable(pod):
+    return any(each.get("reason") == "Unschedulable" for each in pod["status"].get("conditions", ()))
+
+
 def test_why_tab_hides_node_names_without_list_permission(shop, visit):
     shop.create(manifests.pod("waiting", nodeSelector={"disk": "gold"}))
+    # The page requests the explanation again only when the pod's state changes.
+    shop.pod_when("waiting", "is unschedulable", _is_unschedulable)
     viewer = visit("viewer", "pod/shop/waiting")
     expect(viewer.page.locator(".problem")).to_contain_text("cannot be scheduled")
     expect(viewer.page.get_by_role("link", name="Why")).to_have_attribute("href", "#/pod/shop/waiting?tab=why")
