@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -20,13 +21,10 @@ _TEXT = """\
 The tests run these third-party programs unmodified, from Debian, conda-forge or PyPI packages rather than from their
 official images. `python -m tests.tools.known_programs` generates this page from the tests' markers.
 
-| program | extent | what is tested | test |
-|---|---|---|---|
-{rows}
-
+{sections}
 ## Not tested
 
-{not_run}
+{not_run}.
 
 The interfaces that they need are implemented: the [kubelet API](kubelet-api.md),
 [aggregated API servers](../development/design/aggregated-servers.md) and
@@ -60,9 +58,17 @@ def runs() -> Iterator[Run]:
 def text() -> str:
     """Return the generated page."""
     ordered = sorted(runs(), key=lambda run: (EXTENTS.index(run.extent), run.program.lower()))
-    rows = [f"| {run.program} | {run.extent} | {run.what} | [{run.file.name}](../../{run.file}) |" for run in ordered]
-    not_run = [f"- {name}" for name in NOT_RUN if name not in {run.program for run in ordered}]
-    return _TEXT.format(rows="\n".join(rows), not_run="\n".join(not_run))
+    sections = [_section(extent, list(members)) for extent, members in groupby(ordered, key=lambda run: run.extent)]
+    not_run = [name for name in NOT_RUN if name not in {run.program for run in ordered}]
+    return _TEXT.format(sections="\n".join(sections), not_run=", ".join(not_run))
+
+
+def _section(extent: str, members: list[Run]) -> str:
+    """Return a heading and one list item per program, which links each use to its test."""
+    lines = [f"## {extent.capitalize()}\n"]
+    for program, uses in groupby(members, key=lambda run: run.program):
+        lines.append(f"- **{program}:** " + "; ".join(f"[{run.what}](../../{run.file})" for run in uses))
+    return "\n".join(lines) + "\n"
 
 
 if __name__ == "__main__":
