@@ -45,6 +45,13 @@ def test_partial_run_keeps_the_other_outcomes() -> None:
     assert known.items() <= outcomes_on(text(KUBERNETES, known)).items()
 
 
+@pytest.mark.parametrize("outcome", ["pass", NOT_RUN, "fail: too slow; see (the log)"])
+@pytest.mark.parametrize("suite", SUITES, ids=lambda suite: suite.page.name)
+def test_every_outcome_can_be_read_back_from_the_page(suite, outcome) -> None:
+    known = {(each.name, test): outcome for each in behaviours(suite.listed_in) for test in PROOFS.get(each.name, [])}
+    assert outcomes_on(text(suite, known)) == known
+
+
 def test_a_behaviour_passes_when_all_its_tests_do() -> None:
     assert worst(["pass", "pass"]) == "pass"
     assert worst(["pass", NOT_RUN]) == worst([]) == NOT_RUN
