@@ -113,7 +113,7 @@ def worst(outcomes: list[str]) -> str:
 
 
 def _section(title: str, links: Mapping[Behaviour, str]) -> str:
-    """Return a heading and its list. Behaviours named "SUBJECT, DETAIL" are nested under the subject that they share."""
+    """Return a heading and its list. Behaviours named "SUBJECT, DETAIL" are nested under their common subject."""
     uses = Counter(each.name.partition(", ")[0] for each in links if ", " in each.name)
     subjects: dict[str, list[tuple[str, str, str]]] = {"": []}
     for each, tests in links.items():
