@@ -50,9 +50,9 @@ def kube_scheduler(server: Server, folder: Path, namespace: str, objects: list[M
     space = {"name": namespace, "labels": {"resource.kubernetes.io/admin-access": "true"}}
     api.request("POST", "/api/v1/namespaces", {"metadata": space}, timeout_seconds=30)
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": namespace}}
-    its_node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": NODE, "labels": NODE_LABELS}}
-    made = [account, {**its_node, "status": {"capacity": {"pods": "100"}}}, *objects]
-    for each in made:
+    node_object = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": NODE, "labels": NODE_LABELS}}
+    created = [account, {**node_object, "status": {"capacity": {"pods": "100"}}}, *objects]
+    for each in created:
         api.request("POST", _path(each), each, timeout_seconds=30)
     config = {
         "apiVersion": "kubescheduler.config.k8s.io/v1",
@@ -71,7 +71,7 @@ def kube_scheduler(server: Server, folder: Path, namespace: str, objects: list[M
             yield api
         finally:
             process.kill()
-    for each in (each for each in made if "namespace" not in each["metadata"]):
+    for each in (each for each in created if "namespace" not in each["metadata"]):
         own, free = f"{_path(each)}/{each['metadata']['name']}", {"metadata": {"finalizers": None}}
         if each["kind"] == "PersistentVolume":
             api.request("PATCH", own, free, media_type="application/merge-patch+json", timeout_seconds=30)
@@ -89,15 +89,15 @@ def theirs(api: Api, pods: Sequence[Manifest], outcome: Outcome) -> list[Any]:
         # No controller is running to remove the node's not-ready taint.
         spec = {**pod["spec"], "schedulerName": pod["metadata"]["namespace"], "tolerations": [{"operator": "Exists"}]}
         api.request("POST", _path(pod), {**pod, "spec": spec}, timeout_seconds=30)
-        outcomes.append(until("it decides", partial(outcome, get, pod), holds=bool, seconds=60))
+        outcomes.append(until("kube-scheduler has decided", partial(outcome, get, pod), holds=bool, seconds=60))
     return outcomes
 
 
 async def ours(objects: Sequence[Manifest], pods: Sequence[Manifest], outcome: Outcome) -> list[Any]:
     """Like ``theirs``, for our scheduler. Requires an autojump clock."""
-    its_node = node(NODE, labels=NODE_LABELS)
-    its_node = change(its_node, status=change(its_node.status, declared_features=(CLAIMS_FEATURE,)))
-    async with scheduler(its_node, *map(stored, objects)) as store:
+    node_object = node(NODE, labels=NODE_LABELS)
+    node_object = change(node_object, status=change(node_object.status, declared_features=(CLAIMS_FEATURE,)))
+    async with scheduler(node_object, *map(stored, objects)) as store:
 
         def get(written: Manifest) -> Manifest:
             found = store.view().stored(written["kind"], written["metadata"]["namespace"], written["metadata"]["name"])

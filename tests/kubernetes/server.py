@@ -12,10 +12,12 @@ from __future__ import annotations
 
 import datetime as dt
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from http.client import HTTPSConnection
 from pathlib import Path
 from types import TracebackType
 
+from orchestr8.client import access
 from orchestr8.pki import ca, certificates, files, kubeconfig
 from tests.cluster.api import Api, until
 from tests.support.ports import free_port
@@ -109,12 +111,19 @@ class Server:
         """
         for program, process in zip(("etcd", PROGRAM.name), self._processes, strict=True):
             if process.poll() is not None:
-                said = (self._folder / f"{program}.log").read_text(errors="replace")[-2000:]
-                raise AssertionError(f"{program} ended with {process.returncode}: {said}")
+                log = (self._folder / f"{program}.log").read_text(errors="replace")[-2000:]
+                raise AssertionError(f"{program} exited with {process.returncode}: {log}")
         accounts = "/api/v1/namespaces/default/serviceaccounts"
         if not api.items(accounts):
             api.request("POST", accounts, {"metadata": {"name": "default"}})
-        return True
+        return self._has_finished_startup()
+
+    def _has_finished_startup(self) -> bool:
+        """Return whether the startup hooks have created the built-in objects, such as roles and the ServiceCIDR."""
+        context = access.ssl_context(access.load([self.kubeconfig]))
+        with closing(HTTPSConnection(self.url.removeprefix("https://"), timeout=60, context=context)) as connection:
+            connection.request("GET", "/readyz")
+            return connection.getresponse().read() == b"ok"
 
     def _write_identities(self) -> None:
         now = dt.datetime.now(dt.UTC)

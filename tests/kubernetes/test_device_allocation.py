@@ -137,13 +137,13 @@ def outcome(get: Get, pod: Manifest) -> Any:
 
 
 @pytest.fixture(scope="module")
-def beside(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
-    made = [each for case in CASES for each in objects(case)]
-    with kube_scheduler(kubernetes_server, tmp_path_factory.mktemp("scheduler"), SPACE, made) as api:
+def scheduler_api(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
+    created = [each for case in CASES for each in objects(case)]
+    with kube_scheduler(kubernetes_server, tmp_path_factory.mktemp("scheduler"), SPACE, created) as api:
         yield api
 
 
 @pytest.mark.parametrize("case", CASES)
-async def test_allocations_match_kube_scheduler(beside: Api, case: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_allocations_match_kube_scheduler(scheduler_api: Api, case: str, autojump_clock: trio.abc.Clock) -> None:
     pods, _ = pods_and_claims(case)
-    assert await ours(objects(case), pods, outcome) == theirs(beside, pods, outcome)
+    assert await ours(objects(case), pods, outcome) == theirs(scheduler_api, pods, outcome)

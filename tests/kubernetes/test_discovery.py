@@ -22,7 +22,9 @@ def built_in(both: Yardstick) -> list[dict[str, Any]]:
 
 
 async def test_every_stable_resource_is_served(both: Yardstick) -> None:
-    specs = until("it has registered its groups", lambda: built_in(both), holds=lambda specs: len(specs) > 20)
+    specs = until(
+        "kube-apiserver has registered its groups", lambda: built_in(both), holds=lambda specs: len(specs) > 20
+    )
     paths = [f"/apis/{each['group']}/{each['version']}" if each.get("group") else "/api/v1" for each in specs]
     missing = []
     for path in paths:

@@ -10,6 +10,7 @@ import pytest
 import trio
 import yaml
 
+from tests.cluster.api import until
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.cli.history import typed
 from tests.support.history.cluster import HistoryApi, establish_definitions
@@ -77,12 +78,12 @@ async def exported(cluster, file, namespace, options=""):
 
 async def test_export_round_trips_through_another_cluster(cluster, tmp_path):
     file = tmp_path / "cluster.yaml"
-    said = await exported(cluster, file, "shop")
-    assert "one Secret in plain text" in said and "one claim but no volume data" in said
+    output = await exported(cluster, file, "shop")
+    assert "one Secret in plain text" in output and "one claim but no volume data" in output
     assert file.stat().st_mode & 0o777 == 0o600 and "UNENCRYPTED SECRETS" in file.read_text().splitlines()[1]
     written = [(each["kind"], each["metadata"]["name"]) for each in yaml.safe_load_all(file.read_text())]
-    made = [(each["kind"], each["metadata"]["name"]) for each in objects("shop")]
-    assert written == [("ClusterSettings", "cluster"), ("Namespace", "other"), *made]
+    created = [(each["kind"], each["metadata"]["name"]) for each in objects("shop")]
+    assert written == [("ClusterSettings", "cluster"), ("Namespace", "other"), *created]
 
     api, cli = await cluster("target")
     text, revision = file.read_text(), api.store.revision
@@ -135,10 +136,14 @@ async def test_kubectl_applies_an_export_to_kubernetes(cluster, tmp_path, kubern
 
     first = await trio.to_thread.run_sync(kubectl, "apply", "-f", file)
     assert first.stdout.count(" created\n") == 17 and 'no matches for kind "Pet"' in first.stderr, first
-    await trio.to_thread.run_sync(kubectl, "wait", "--for=condition=Established", "crd/pets.applied.example.com")
+    # kubectl finds the kind through discovery, which is updated only after the definition is established.
+    discover = partial(kubectl, "api-resources", "--api-group=applied.example.com", "--output=name")
+    wait = partial(until, "discovery lists pets", discover, holds=lambda done: "pets." in done.stdout, seconds=60)
+    await trio.to_thread.run_sync(wait)
     second = await trio.to_thread.run_sync(kubectl, "apply", "-f", file)
     assert second.returncode == 0 and "pet.applied.example.com/tom created" in second.stdout, second
-    texts = kubernetes_server.api().get("/api/v1/namespaces/applied/configmaps/texts")["data"]
+    path = "/api/v1/namespaces/applied/configmaps/texts"
+    texts = kubernetes_server.api().request("GET", path, timeout_seconds=60)["data"]
     assert texts == next(each["data"] for each in objects("applied") if each["kind"] == "ConfigMap")
 
 

@@ -30,14 +30,16 @@ def outcome(get: Get, written: Manifest) -> str | None:
 
 
 @pytest.fixture(scope="module")
-def beside(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
-    made = [CSI_NODE, *(each for case in CASES for each in objects(case))]
-    with kube_scheduler(kubernetes_server, tmp_path_factory.mktemp("scheduler"), SPACE, made) as api:
+def scheduler_api(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
+    created = [CSI_NODE, *(each for case in CASES for each in objects(case))]
+    with kube_scheduler(kubernetes_server, tmp_path_factory.mktemp("scheduler"), SPACE, created) as api:
         yield api
 
 
 @pytest.mark.parametrize("case", CASES)
-async def test_both_schedulers_block_the_same_pods(beside: Api, case: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_both_schedulers_block_the_same_pods(
+    scheduler_api: Api, case: str, autojump_clock: trio.abc.Clock
+) -> None:
     _, claims, expected = CASES[case]
     pods = of_case(case, [pod(str(number), each) for number, each in enumerate(claims)])
-    assert await ours([CSI_NODE, *objects(case)], pods, outcome) == theirs(beside, pods, outcome) == expected
+    assert await ours([CSI_NODE, *objects(case)], pods, outcome) == theirs(scheduler_api, pods, outcome) == expected
