@@ -56,14 +56,15 @@ def root(release: str) -> Path:
 @cache
 def begin() -> dict[str, Future[Path]]:
     """Start building all root file systems concurrently in the background."""
+    # Not in the threads: the first call may run `apt-get update`, which fails while another one holds the lock.
+    sources = {release: debian_sources(release) for release in sorted(RELEASES, key=own_release().__ne__)}
     pool = ThreadPoolExecutor(max_workers=len(RELEASES))
-    begun = {release: pool.submit(_made, release) for release in sorted(RELEASES, key=own_release().__ne__)}
+    builds = {release: pool.submit(_cached_root, release, listed) for release, listed in sources.items()}
     pool.shutdown(wait=False)
-    return begun
+    return builds
 
 
-def _made(release: str) -> Path:
-    listed = debian_sources(release)
+def _cached_root(release: str, listed: list[str]) -> Path:
     return kept(release, [*_PACKAGES, *_MASKED, _FINISH, *listed], lambda folder: _make(release, folder, listed))
 
 
@@ -88,7 +89,7 @@ def _make(release: str, folder: Path, listed: list[str]) -> None:
     done = subprocess.run(
         command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAKE_SECONDS, check=False
     )
-    assert done.returncode == 0, f"mmdebstrap ended with {done.returncode}:\n{done.stdout[-3000:]}{done.stderr}"
+    assert done.returncode == 0, f"mmdebstrap exited with {done.returncode}:\n{done.stdout[-3000:]}{done.stderr}"
     for unit in _MASKED:
         (folder / "etc/systemd/system" / unit).symlink_to("/dev/null")
     (folder / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/packages ./\n")

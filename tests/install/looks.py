@@ -8,16 +8,31 @@ from typing import Any
 from tests.install.machine import Machine
 
 CONFIG_MAP = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"%s"},"data":{"a":"b"}}'
+# A running master renames and deletes files while `find` lists them.
+FIND_FOREIGN_FILES = "find /var/lib/orchestr8/master -ignore_readdir_race ! -user orchestr8"
 
 
-def status(host: Machine) -> dict[str, Any]:
-    answer: dict[str, Any] = json.loads(host.type("orchestr8 status -o json"))
+def status(host: Machine, *options: str) -> dict[str, Any]:
+    answer: dict[str, Any] = json.loads(host.text("orchestr8", "status", "-o", "json", *options))
     return answer
 
 
-def members(host: Machine) -> tuple[str, str]:
+def wait_for_leader(host: Machine, *, other_than: str | None = None) -> str:
+    """Return the leader's name. A master that is starting or in an election reports none for a while."""
+    leader = None
+
+    def is_elected() -> bool:
+        nonlocal leader
+        leader = status(host)["leader"]
+        return leader not in (None, other_than)
+
+    host.wait_for("a leader is elected", is_elected)
+    return str(leader)
+
+
+def members(host: Machine, *options: str) -> tuple[str, str]:
     """Return the masters and the nodes, with "?" after any that is disconnected, a learner or not ready."""
-    answer = status(host)
+    answer = status(host, *options)
     masters = (each["name"] + "?" * (not each["connected"] or each["role"] == "learner") for each in answer["masters"])
     return " ".join(masters), " ".join(sorted(each["name"] + "?" * (not each["ready"]) for each in answer["nodes"]))
 
@@ -40,10 +55,10 @@ def containers(host: Machine) -> list[str]:
 
 def traces(host: Machine) -> set[str]:
     """List the contents of every place where orchestr8 could leave something on a host."""
-    looks = (
+    commands = (
         *("nft list tables", "ip -o link show type veth", "ip -o link show type vxlan", "ip -o address show dev lo"),
         *("ip rule", "ip route show table all", "podman pod ls -q", "podman images -q", "getent passwd orchestr8"),
         "ls -A /root/.kube 2>&1",
         "find /etc /root /run /usr/local /var/cache /var/lib -name '*orchestr8*' -not -path '*/containers/storage/*'",
     )
-    return set(host.type("; ".join([*looks, "true"])).splitlines())
+    return set(host.type("; ".join([*commands, "true"])).splitlines())

@@ -21,6 +21,7 @@ from pathlib import Path
 from tests.cluster.lab import CommandFailed, Host, HostProcess, Lab, LabFailed, cgroups, traces
 
 _MOUNTED = "/run/system"  # mount point of the system's disk on its lab host
+_COMMAND_SECONDS = 600
 _POLL_SECONDS = 0.2
 _LONGEST_PAUSE_SECONDS = 2.0
 _REBOOTED = 129  # when a container reboots, the kernel kills its init with SIGHUP; see reboot(2)
@@ -80,7 +81,7 @@ class Machine:
     # -- commands -----------------------------------------------------------------------------------
 
     def run(
-        self, *argv: str, check: bool = True, input: str | None = None, timeout_seconds: float = 300
+        self, *argv: str, check: bool = True, input: str | None = None, timeout_seconds: float = _COMMAND_SECONDS
     ) -> subprocess.CompletedProcess[str]:
         try:
             done = self._host.run(self._inside(argv), check=False, input=input, timeout_seconds=timeout_seconds)
@@ -133,7 +134,8 @@ class Machine:
 
     def put(self, source: Path, path: str) -> None:
         """Copy a local file or directory to the system's disk (not to /run or /tmp), preserving modes."""
-        self._host.run(["cp", "--recursive", "--preserve=mode", "--no-target-directory", str(source), _MOUNTED + path])
+        command = ["cp", "--recursive", "--preserve=mode", "--no-target-directory", str(source), _MOUNTED + path]
+        self._host.run(command, timeout_seconds=_COMMAND_SECONDS)
 
     def _inside(self, argv: Sequence[str]) -> list[str]:
         """Return the host command that runs ``argv`` in the system. crun exec is 30 times faster than Podman's."""
@@ -199,7 +201,7 @@ class Machine:
 
     def _reboot_when_asked(self, container: str) -> None:
         try:
-            waiting = self._host.popen(["podman", "wait", "--interval=1s", container], stdout=subprocess.PIPE)
+            waiting = self._host.popen(["podman", "wait", "--interval=3s", container], stdout=subprocess.PIPE)
         except LabFailed:  # it was already powered off
             return
         code = waiting.communicate()[0].strip()
@@ -216,13 +218,21 @@ class Machine:
         return dict(line.split("=", 1) for line in lines)
 
     def wait_for(self, what: str, holds: Callable[[], object], seconds: float = 120) -> None:
-        """Poll until ``holds()`` is true. Sleep twice as long as each check takes, because checks are expensive."""
+        """Poll until ``holds()`` is true. A command that fails, for example during an election, counts as false.
+
+        Sleep twice as long as each check takes, because checks are expensive.
+        """
         deadline = time.monotonic() + seconds
         while True:
-            began = time.monotonic()
-            if holds():
-                return
-            assert time.monotonic() < deadline, f"not within {seconds} s: {what}\n{self.journal()}{self._jobs()}"
+            began, failure = time.monotonic(), ""
+            try:
+                if holds():
+                    return
+            except CommandFailed as error:
+                failure = f"{error}\n"
+            assert time.monotonic() < deadline, (
+                f"not within {seconds} s: {what}\n{failure}{self.journal()}{self._jobs()}"
+            )
             time.sleep(min(max(_POLL_SECONDS, 2 * (time.monotonic() - began)), _LONGEST_PAUSE_SECONDS))
 
     def wait_until_booted(self) -> None:
@@ -230,8 +240,13 @@ class Machine:
         self.wait_for("systemd has booted", lambda: self._state() in ("running", "degraded"))
 
     def journal(self, units: Sequence[str] = ("orchestr8-master", "orchestr8-worker")) -> str:
+        """Return the last lines that the units have logged."""
         chosen = [f"--unit={unit}" for unit in units]
         return self.run("journalctl", "--no-pager", "--lines=60", *chosen, check=False).stdout
+
+    def full_log(self, unit: str) -> str:
+        """Return everything that a unit has logged so far, including the lines that journald had not yet stored."""
+        return self.type(f"journalctl --sync && journalctl --no-pager --unit={unit}")
 
     def main_pid(self, unit: str) -> str:
         return self.shown(unit, "MainPID")["MainPID"]

@@ -13,7 +13,7 @@ from tests.install import debian
 
 _RELEASE = "bookworm"
 _AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
-_REACHING = ("etc/resolv.conf", "etc/hosts", _AUTHORITIES)
+_NETWORK_FILES = ("etc/resolv.conf", "etc/hosts", _AUTHORITIES)
 _MAKE_SECONDS = 1200
 _LIBRARIES = (
     *("trio==0.35.0", "anyio==4.16.0", "pysyncobj==0.3.17", "podman==5.8.0", "msgpack==1.2.4", "structlog==26.1.0"),
@@ -43,7 +43,7 @@ def root() -> Path:
 def _make(bare: Path, folder: Path) -> None:
     """Install using this machine's network settings, then restore the original settings."""
     subprocess.run(["cp", "--archive", str(bare), str(folder)], check=True)
-    for path in _REACHING:
+    for path in _NETWORK_FILES:
         shutil.copyfile(f"/{path}", folder / path)
     (folder / "etc/apt/sources.list").write_text("\n".join(debian_sources(_RELEASE)))
     shutil.copy(previous.ARCHIVE, folder)
@@ -52,9 +52,11 @@ def _make(bare: Path, folder: Path) -> None:
         "PIP_CERT": f"/{_AUTHORITIES}",
         **{name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")},
     }
-    apart = ["unshare", "--mount", "--propagation=private", "--pid", "--fork", "--kill-child"]
+    unshare = ["unshare", "--mount", "--propagation=private", "--pid", "--fork", "--kill-child"]
     options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": _MAKE_SECONDS}
-    done = subprocess.run([*apart, "sh", "-ec", _ENTER, str(folder), _INSTALL], env=environment, check=False, **options)
+    done = subprocess.run(
+        [*unshare, "sh", "-ec", _ENTER, str(folder), _INSTALL], env=environment, check=False, **options
+    )
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr
-    for path in (*_REACHING, "etc/apt/sources.list"):
+    for path in (*_NETWORK_FILES, "etc/apt/sources.list"):
         shutil.copyfile(bare / path, folder / path)

@@ -113,8 +113,8 @@ def test_binary_runs_without_python_network_or_host_libraries(system, tmp_path):
     line = """if command -v python3; then exit 1; fi
         PYTHONHOME=/nowhere /mnt/orchestr8 kubectl version --client | head -n 1
         /var/cache/orchestr8/*/bin/python3 -I /mnt/self_check.py"""
-    apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child"]
-    kubectl, found = output(*apart, "sh", "-ec", ENTER, root, tmp_path, line).splitlines()
+    unshare = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child"]
+    kubectl, found = output(*unshare, "sh", "-ec", ENTER, root, tmp_path, line).splitlines()
     assert kubectl.startswith("Client Version: v1.")
     assert json.loads(found) == {
         "addresses": ["127.0.0.8", "127.0.0.9"],

@@ -14,7 +14,7 @@ import pytest
 
 from tests.install import dist, previous_root, readme
 from tests.install.conftest import FILE
-from tests.install.looks import containers, members, ready_pods, status
+from tests.install.looks import containers, members, ready_pods, status, wait_for_leader
 from tests.install.machine import Machine, addresses, machines
 
 Hosts = dict[str, Machine]
@@ -59,7 +59,7 @@ NAMED = "daemonset/everywhere service/everywhere configmap/pages secret/password
 @pytest.fixture(scope="module")
 def hosts(root_of: Callable[[str], Path]) -> Iterator[Hosts]:
     with machines(previous_root.root(), addresses(*MASTERS, "w1")) as booted:
-        _set_up_as_its_readme_says(booted)
+        _set_up_previous_version(booted)
         yield booted
 
 
@@ -72,17 +72,18 @@ def test_failing_version_is_rolled_back_and_stops_the_upgrade(hosts: Hosts) -> N
     assert [host.type("cat /etc/systemd/system/orchestr8-master.service") for host in hosts.values()] == units
     for host in hosts.values():
         assert host.type("readlink /usr/local/bin/orchestr8") == "/opt/orchestr8/bin/orchestr8"
-    hosts["m1"].wait_for("all are there", lambda: members(hosts["m1"]) == ("m1 m2 m3", "m3 w1"))
+    hosts["m1"].wait_for("all members are ready", lambda: members(hosts["m1"]) == ("m1 m2 m3", "m3 w1"))
 
 
 def test_upgrade_migrates_all_hosts_to_the_binary_without_disruption(hosts: Hosts) -> None:
     ((name, line),) = readme.counted("upgrade of everything")
     master = hosts[name]
     master.put(dist.built(), FILE)
-    leader = status(master)["leader"]
     objects, running = _objects(master), _containers(hosts)
-    said = master.run("bash", "-c", f"cd; {line}", timeout_seconds=1200).stdout
-    order = [each.partition(":")[0] for each in said.splitlines() if ": runs " in each]
+    master.run(FILE, "--version")  # unpack now, because that load could cause an election after the leader is read
+    leader = wait_for_leader(master)
+    output = master.run("bash", "-c", f"cd; {line}", timeout_seconds=1200).stdout
+    order = [each.partition(":")[0] for each in output.splitlines() if ": runs " in each]
     names = {host.address: host.name for host in hosts.values()}
     assert [names.get(each, each) for each in order][2:] == [leader, "w1"]
     for host in hosts.values():
@@ -110,7 +111,7 @@ def test_cluster_create_adopts_and_extends_an_old_up_cluster(pair: Hosts) -> Non
     host.put(Path("/bin/busybox"), "/root/busybox")
     host.type("tar -c busybox | podman import --quiet - localhost/busybox:1")
     host.type("systemd-run --unit=up --setenv=HOME=/root --property=KillMode=process orchestr8 up --name first")
-    host.wait_for("it answers", lambda: " Ready " in host.run("orchestr8", "get", "nodes", check=False).stdout)
+    host.wait_for("the node is ready", lambda: " Ready " in host.run("orchestr8", "get", "nodes", check=False).stdout)
     host.run("orchestr8", "apply", "-f", "-", input=OBJECTS)
     host.wait_for("the pod runs", lambda: ready_pods(host) == ["first"])
     before = containers(host)
@@ -123,14 +124,14 @@ def test_cluster_create_adopts_and_extends_an_old_up_cluster(pair: Hosts) -> Non
     assert other.type("./orchestr8 cluster create --masters m1,m2 --dry-run") == "nothing to do"
 
 
-def _set_up_as_its_readme_says(hosts: Hosts) -> None:
+def _set_up_previous_version(hosts: Hosts) -> None:
     first = hosts["m1"]
     for host in hosts.values():
         host.type("orchestr8 install")
     others = " ".join(f"--member {name}={hosts[name].address}:7443" for name in MASTERS[1:])
     printed = first.type(f"orchestr8 master init --name m1 --address {first.address} {others}")
     first.type("systemctl enable --now --no-block orchestr8-master")
-    first.wait_for("it listens", lambda: first.type("ss -Hltn sport 7443"))
+    first.wait_for("the master is listening", lambda: first.type("ss -Hltn sport 7443"))
     for name in MASTERS[1:]:
         hosts[name].type(readme.pasted(f"orchestr8 join {first.address}:7443 o8.... --master --name {name}", printed))
         hosts[name].type("systemctl enable --now orchestr8-master")

@@ -14,7 +14,16 @@ import pytest
 
 from tests.install import debian, dist, readme
 from tests.install.conftest import FILE
-from tests.install.looks import CONFIG_MAP, containers, members, ready_pods, status, traces
+from tests.install.looks import (
+    CONFIG_MAP,
+    FIND_FOREIGN_FILES,
+    containers,
+    members,
+    ready_pods,
+    status,
+    traces,
+    wait_for_leader,
+)
 from tests.install.machine import Machine, addresses, machines
 
 Hosts = dict[str, Machine]
@@ -105,21 +114,22 @@ def test_quick_start_runs_a_container_and_uninstall_cleans_up(hosts: Hosts, bare
     host.write("/var/lib/dpkg/updates/0000", "")  # an interrupted dpkg leaves its journal
     _add_sudo_user(host)
     (_, init), (_, run) = readme.counted("first container")
-    first, then = readme.blocks("One host")
+    first, (*then, curl) = readme.blocks("One host")
     assert first == [init]
     assert _advice_for(host, init) == f"sudo {init}"
     host.write(FAULT % "master", TIMES_OUT_ONCE)
-    said = host.type_as("jo", f"sudo {init}").stdout
-    assert "Failed with result 'timeout'" in host.journal(["orchestr8-master"])
+    output = host.type_as("jo", f"sudo {init}").stdout
+    assert "Failed with result 'timeout'" in host.full_log("orchestr8-master")
     host.type_as("jo", run)
     host.wait_for("the container runs", lambda: ready_pods(host) == ["w2"])
     answers = [host.type_as("jo", line).stdout for line in then]
-    assert f"installing Debian packages: {debian.SPARE_PACKAGE}\n" in said
-    assert "completing an interrupted package installation" in said
+    assert f"installing Debian packages: {debian.SPARE_PACKAGE}\n" in output
+    assert "completing an interrupted package installation" in output
     assert host.type(f"command -v {debian.SPARE_PACKAGE}")
     assert "rolled out: 3 of 3 available" in answers[1]
     assert answers[2].count(" Running ") == 4
-    assert answers[3].startswith("Hello from pod web-")
+    # The node programs the node port shortly after the pods have become ready.
+    host.wait_for("a pod responds", lambda: host.type_as("jo", curl).stdout.startswith("Hello from pod web-"))
     assert host.type("stat -c '%U %a' ~jo/.kube ~jo/.kube/config").splitlines() == ["jo 700", "jo 600"]
     assert [host.run(FILE, *words, check=False).returncode for words in (["up"], init.split()[1:])] == [2, 4]
     host.type_as("jo", "sudo orchestr8 uninstall --all --yes")
@@ -174,7 +184,7 @@ def test_up_cluster_is_adopted_despite_failures_grows_and_survives_a_reboot(
     host.boot()
     read = in_pod + """'print(open("/data/note").read())'"""
     host.wait_for("the pod has its data", lambda: host.type_as("jo", read, check=False).stdout == "kept\n")
-    assert members(host) == ("first", "first")
+    host.wait_for("the node is ready", lambda: members(host) == ("first", "first"))
     host.type("orchestr8 uninstall --all --yes")
 
 
@@ -183,7 +193,7 @@ def test_cluster_is_ready_after_the_five_documented_commands(cluster: Hosts) -> 
     (on_the_page,) = readme.blocks("Three masters and workers", "docs/guide/install.md")
     assert on_the_page == [f"{name}# {line}" for name, line in readme.counted("cluster")]
     for name in MASTERS:
-        assert cluster[name].type("find /var/lib/orchestr8/master ! -user orchestr8") == ""
+        assert cluster[name].type(FIND_FOREIGN_FILES) == ""
     # must work under the real units' restrictions
     checked = cluster["m1"].run("orchestr8", "doctor", "--all", check=False)
     assert checked.returncode in (0, 1) and not re.search("not checked|unknown", checked.stdout), checked.stdout
@@ -192,17 +202,17 @@ def test_cluster_is_ready_after_the_five_documented_commands(cluster: Hosts) -> 
 
 
 def test_leader_transfers_leadership_before_it_stops(cluster: Hosts) -> None:
-    before = status(cluster["m1"])
-    leader = cluster[before["leader"]]
+    leader = cluster[wait_for_leader(cluster["m1"])]
+    before = status(leader)
     leader.run("systemctl", "stop", "orchestr8-master")
-    terms = [int(term) for term in re.findall(r'"term": (\d+)', leader.journal(["orchestr8-master"]))]
-    assert terms[-1] > before["term"], "it ended without having heard of the next term"
-    assert status(leader)["leader"] not in (leader.name, None)
+    terms = [int(term) for term in re.findall(r'"term": (\d+)', leader.full_log("orchestr8-master"))]
+    assert terms[-1] > before["term"], "the leader exited before it saw the next term"
+    wait_for_leader(leader, other_than=leader.name)
     other = cluster[next(name for name in MASTERS if name != leader.name)]
     refused = other.run("orchestr8", "leave", check=False)
     assert (refused.returncode, f"first bring back {leader.name}" in refused.stderr) == (4, True), refused.stderr
     leader.run("systemctl", "start", "orchestr8-master")
-    leader.wait_for("all are there again", lambda: members(leader) == ("m1 m2 m3", "w1 w2"))
+    leader.wait_for("all members are ready", lambda: members(leader) == ("m1 m2 m3", "w1 w2"))
 
 
 def test_one_command_drains_and_reboots(cluster: Hosts) -> None:
@@ -218,19 +228,13 @@ def test_worker_is_promoted_reboots_itself_as_leader_and_is_demoted(cluster: Hos
     worker = host.main_pid("orchestr8-worker")
     assert "master w1 is a voter" in master.type("orchestr8 node promote w1")
     assert (members(master), host.main_pid("orchestr8-worker")) == (("m1 m2 m3 w1", "w1 w2"), worker)
+    host.type("orchestr8 kubeconfig -o /root/own")
+    # With four voters, a reboot is rejected unless the new master is connected to all the others.
+    host.wait_for("w1 sees all members", lambda: members(host, "--kubeconfig=/root/own") == ("m1 m2 m3 w1", "w1 w2"))
     master.type("orchestr8 master transfer-leadership --to w1")
-    host.run(
-        "bash",
-        "-c",
-        "orchestr8 kubeconfig -o /root/own; orchestr8 drain w1 --reboot --kubeconfig /root/own",
-        check=False,
-    )
-    master.wait_for(
-        "the cluster has uncordoned it",
-        lambda: _boots(master) == 2,
-        seconds=300,
-    )
-    master.wait_for("all are there", lambda: members(master) == ("m1 m2 m3 w1", "w1 w2"))
+    host.run("orchestr8", "drain", "w1", "--reboot", "--kubeconfig", "/root/own", check=False)
+    master.wait_for("w1 is uncordoned after its reboot", lambda: _count_reboots(master) == 2, seconds=300)
+    master.wait_for("all members are ready", lambda: members(master) == ("m1 m2 m3 w1", "w1 w2"))
     worker = host.main_pid("orchestr8-worker")
     assert host.type("orchestr8 node demote w1 --kubeconfig /root/own") == "master w1 removed"
     assert (members(master), host.main_pid("orchestr8-worker")) == (("m1 m2 m3", "w1 w2"), worker)
@@ -239,7 +243,7 @@ def test_worker_is_promoted_reboots_itself_as_leader_and_is_demoted(cluster: Hos
     assert host.type("ls /var/lib/orchestr8") == "worker"
 
 
-def _boots(master: Machine) -> int:
+def _count_reboots(master: Machine) -> int:
     events = json.loads(master.type("orchestr8 get events -A -o json"))["items"]
     return sum(each.get("count", 1) for each in events if each["reason"] == "Rebooted")
 
@@ -249,7 +253,7 @@ def test_removed_worker_is_rejected_until_it_joins_again(cluster: Hosts) -> None
     assert master.type("orchestr8 node remove w1").endswith("node w1 removed")
     assert host.shown("orchestr8-worker", "UnitFileState") == {"UnitFileState": "disabled"}
     host.type("systemctl restart orchestr8-worker")
-    host.wait_for("it is refused", lambda: "may not use node.register" in host.journal(["orchestr8-worker"]))
+    host.wait_for("the worker is rejected", lambda: "may not use node.register" in host.journal(["orchestr8-worker"]))
     assert members(master) == ("m1 m2 m3", "w2")
     host.type("orchestr8 uninstall --purge --pods --yes")
     assert "node w1 is ready" in host.type("./" + master.type("orchestr8 token create"))
@@ -266,7 +270,7 @@ def test_worker_leaves_with_its_own_credentials_and_can_rejoin(cluster: Hosts) -
     assert all(each["schedulable"] for each in status(master)["nodes"])
     assert worker.type("orchestr8 leave --force").count(" evicted") == 4
     assert members(master) == ("m1 m2 m3", "w1")
-    master.wait_for("its pods run elsewhere", lambda: ready_pods(master) == ["w1"] * 3)
+    master.wait_for("the evicted pods run on w1", lambda: ready_pods(master) == ["w1"] * 3)
     assert worker.type("podman pod ls -q; nft list tables; cat /srv/data/kept") == "by its owner"
     assert worker.shown("orchestr8-worker", "UnitFileState") == {"UnitFileState": "disabled"}
     assert worker.type("orchestr8 leave") == "this host is not part of a cluster"
@@ -275,6 +279,7 @@ def test_worker_leaves_with_its_own_credentials_and_can_rejoin(cluster: Hosts) -
 
 def test_master_rejoins_with_one_command_after_disk_loss(cluster: Hosts) -> None:
     cluster["m3"].lose_disk()
+    wait_for_leader(cluster["m1"], other_than="m3")
     ((name, line),) = readme.counted("a master that lost its disk")
     cluster[name].type(line)
     assert members(cluster[name]) == ("m1 m2 m3", "w1 w2")
@@ -284,30 +289,30 @@ def test_master_rejoins_with_one_command_after_disk_loss(cluster: Hosts) -> None
 def test_backup_and_restore_work_under_systemd(cluster: Hosts) -> None:
     master = cluster["m1"]
 
-    def having() -> set[str]:
+    def masters_with_backups() -> set[str]:
         backups = json.loads(master.type("orchestr8 backup list -o json"))
         return {each["master"] for each in backups["masters"] if each.get("entries")}
 
-    master.wait_for("each master has a backup", lambda: having() == set(MASTERS))
+    master.wait_for("each master has a backup", lambda: masters_with_backups() == set(MASTERS))
     master.type("orchestr8 backup create")
     master.run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP % "too-late")
     assert "restored to" in master.type("orchestr8 backup restore latest --yes")
     names = master.type("orchestr8 get configmaps -o name")
     assert "before" in names and "too-late" not in names
     for name in MASTERS:
-        paths = cluster[name].type("cd /var/lib/orchestr8/master; find backups pki/recovery.key")
+        paths = cluster[name].type("cd /var/lib/orchestr8/master; find backups pki/recovery.key -ignore_readdir_race")
         assert ".o8b" in paths and "recovery.key" in paths
-        assert cluster[name].type("find /var/lib/orchestr8/master/backups -perm /077") == ""
+        assert cluster[name].type("find /var/lib/orchestr8/master/backups -ignore_readdir_race -perm /077") == ""
 
 
 def test_one_command_uninstalls_a_leader_that_runs_a_pod(cluster: Hosts, bare: dict[str, set[str]]) -> None:
     ((name, line),) = readme.counted("uninstall a host")
     master, host = cluster["m1"], cluster[name]
-    master.wait_for("all are there", lambda: members(master) == ("m1 m2 m3", "w1 w2"))
+    master.wait_for("all members are ready", lambda: members(master) == ("m1 m2 m3", "w1 w2"))
     host.type(master.type("orchestr8 token create"))
     host.write("/srv/data/kept", "by its owner")
     master.run("orchestr8", "apply", "-f", "-", input=POD % name)
-    master.wait_for("its pod runs", lambda: name in ready_pods(master))
+    master.wait_for("the pod runs", lambda: name in ready_pods(master))
     master.type(f"orchestr8 master transfer-leadership --to {name}")
     host.type(line)
     assert members(master) == ("m1 m3", "w1 w2")

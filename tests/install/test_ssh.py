@@ -77,11 +77,11 @@ def test_create_from_a_cluster_file_is_incremental_and_idempotent(hosts: Hosts) 
     hosts["w2"].write("/etc/sudoers.d/admin", "admin ALL=(ALL) NOPASSWD: ALL\n", mode="440")
     hosts["w2"].type("systemctl stop orchestr8-worker")
     masters = [hosts[name].main_pid("orchestr8-master") for name in MASTERS]
-    said = laptop.type("./orchestr8 cluster create")
-    assert "w2: start its worker" in said and "m3: node m3 is ready" in said and "install orchestr8" not in said
+    output = laptop.type("./orchestr8 cluster create")
+    assert "w2: start its worker" in output and "m3: node m3 is ready" in output and "install orchestr8" not in output
+    laptop.wait_for("all members are ready", lambda: members(hosts["m1"]) == ("m1 m2 m3", "m3 w1 w2"))
     assert laptop.type("./orchestr8 cluster create --dry-run") == "nothing to do"
     assert [hosts[name].main_pid("orchestr8-master") for name in MASTERS] == masters
-    laptop.wait_for("all are ready", lambda: members(hosts["m1"]) == ("m1 m2 m3", "m3 w1 w2"))
 
 
 def test_destroy_asks_first_and_leaves_nothing(hosts: Hosts, bare: dict[str, set[str]]) -> None:
@@ -90,7 +90,7 @@ def test_destroy_asks_first_and_leaves_nothing(hosts: Hosts, bare: dict[str, set
     assert declined.returncode == 130
     assert all(f"{name} (" in declined.stdout for name in (*MASTERS, *WORKERS))
     assert members(master) == ("m1 m2 m3", "m3 w1 w2")
-    master.run("orchestr8", "cluster", "destroy", input="y\n", timeout_seconds=600)
+    master.run("orchestr8", "cluster", "destroy", input="y\n")
     assert {name: traces(hosts[name]) for name in bare} == bare
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.install.conftest import ADDRESS, FILE
+from tests.install.looks import FIND_FOREIGN_FILES
 from tests.install.machine import Machine
 
 UNITS = Path(__file__).resolve().parents[2] / "systemd"
@@ -89,18 +90,16 @@ def test_install_creates_valid_disabled_units(installed: Machine) -> None:
 
 
 def test_containers_stop_after_the_worker_at_shutdown(installed: Machine) -> None:
-    installed.run("sh", "-c", "systemd-run --scope --unit=libpod-0abc sleep 60 >/dev/null 2>&1 & sleep 0.5")
-    assert (
-        "orchestr8-worker.service" in installed.text("systemctl", "show", "-P", "Before", "libpod-0abc.scope").split()
-    )
-    installed.run("systemctl", "stop", "libpod-0abc.scope")
+    """The query runs inside the scope that it asks about, so the scope is sure to exist."""
+    before = installed.type("systemd-run --scope --unit=libpod-0abc systemctl show -P Before libpod-0abc.scope")
+    assert "orchestr8-worker.service" in before.split()
 
 
 def test_uninitialised_master_suggests_master_init(installed: Machine) -> None:
     assert installed.run("systemctl", "start", "orchestr8-master", check=False).returncode != 0
     installed.run("systemctl", "stop", "orchestr8-master")
-    installed.wait_for("it says so", lambda: "run `orchestr8 master init`" in installed.journal(["orchestr8-master"]))
-    assert "Traceback" not in installed.journal(["orchestr8-master"])
+    _wait_for_master_log(installed, "run `orchestr8 master init`")
+    assert "Traceback" not in installed.full_log("orchestr8-master")
 
 
 def test_systemctl_start_returns_once_the_master_is_serving(master: Machine) -> None:
@@ -114,7 +113,7 @@ def test_master_runs_unprivileged_and_owns_its_state(master: Machine) -> None:
     status = master.text("cat", f"/proc/{master.main_pid('orchestr8-master')}/status")
     fields = dict(line.split(":\t", 1) for line in status.splitlines() if ":\t" in line)
     assert (fields["CapBnd"], fields["NoNewPrivs"], fields["Seccomp"]) == ("0000000000000000", "1", "2")
-    assert master.text("find", "/var/lib/orchestr8/master", "!", "-user", "orchestr8") == ""
+    assert master.type(FIND_FOREIGN_FILES) == ""
     assert master.text("stat", "-c", "%a %U", "/var/lib/orchestr8/master", "/etc/orchestr8/master.toml").split() == [
         *("700", "orchestr8"),
         *("644", "root"),
@@ -122,16 +121,17 @@ def test_master_runs_unprivileged_and_owns_its_state(master: Machine) -> None:
 
 
 def test_master_starts_despite_root_owned_state_files(master: Machine) -> None:
+    master.run("systemctl", "stop", "orchestr8-master")
     master.run("chown", "-R", "root:root", "/var/lib/orchestr8/master/raft")
-    master.run("systemctl", "restart", "orchestr8-master")
-    assert master.text("find", "/var/lib/orchestr8/master", "!", "-user", "orchestr8") == ""
+    master.run("systemctl", "start", "orchestr8-master")
+    assert master.type(FIND_FOREIGN_FILES) == ""
 
 
 def test_killed_master_restarts_with_its_state(master: Machine) -> None:
     master.run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP)
     before = master.main_pid("orchestr8-master")
     master.signal("-9", before)
-    master.wait_for("a new main process", lambda: _runs_as_another(master, "orchestr8-master", before))
+    master.wait_for("the master has restarted", lambda: _has_restarted(master, "orchestr8-master", before))
     assert master.shown("orchestr8-master", "NRestarts")["NRestarts"] != "0"
     assert '"a":"b"' in master.text("orchestr8", "get", "configmap", "kept", "-o", "json").replace(" ", "")
 
@@ -140,23 +140,28 @@ def test_a_reload_reads_the_log_level_and_keeps_the_process(master: Machine) -> 
     before = master.main_pid("orchestr8-master")
     master.write("/etc/orchestr8/master.d/log.toml", '[log]\nlevel = "debug"\n')
     master.run("systemctl", "reload", "orchestr8-master")
-    master.wait_for("it says so", lambda: "settings reloaded" in master.journal(["orchestr8-master"]))
+    _wait_for_master_log(master, "settings reloaded")
     master.write("/etc/orchestr8/master.d/log.toml", '[log]\nlevle = "info"\n')
     master.run("systemctl", "reload", "orchestr8-master")
-    master.wait_for("it names the mistake", lambda: "did you mean level?" in master.journal(["orchestr8-master"]))
+    _wait_for_master_log(master, "did you mean level?")
     master.run("rm", "/etc/orchestr8/master.d/log.toml")
-    master.wait_for("active", lambda: master.shown("orchestr8-master", "ActiveState")["ActiveState"] == "active")
+    master.wait_for(
+        "the reload is complete", lambda: master.shown("orchestr8-master", "ActiveState")["ActiveState"] == "active"
+    )
     assert master.main_pid("orchestr8-master") == before
 
 
 def test_watchdog_restarts_a_hung_master(master: Machine) -> None:
-    master.write("/etc/systemd/system/orchestr8-master.service.d/test.conf", "[Service]\nWatchdogSec=2\n")
+    drop_ins = "/etc/systemd/system/orchestr8-master.service.d"
+    master.write(f"{drop_ins}/test.conf", "[Service]\nWatchdogSec=8\n")
     master.run("systemctl", "daemon-reload")
     master.run("systemctl", "restart", "orchestr8-master")
     before = master.main_pid("orchestr8-master")
     master.signal("-STOP", before)
-    master.wait_for("the watchdog restarts it", lambda: _runs_as_another(master, "orchestr8-master", before))
-    assert "Watchdog timeout" in master.journal(["orchestr8-master"])
+    master.wait_for("the watchdog restarts it", lambda: _has_restarted(master, "orchestr8-master", before))
+    # Restore the normal timeout, or the watchdog could kill a master that is merely slow in a later test.
+    master.type(f"rm -r {drop_ins} && systemctl daemon-reload && systemctl restart orchestr8-master")
+    assert "Watchdog timeout" in master.full_log("orchestr8-master")
 
 
 def test_the_worker_is_ready_and_its_node_registers(worker: Machine) -> None:
@@ -188,7 +193,7 @@ def test_processes_in_the_worker_cgroup_survive_its_restart(worker: Machine) -> 
     worker.run("systemctl", "restart", "orchestr8-worker")
     after = worker.main_pid("orchestr8-worker")
     worker.signal("-9", after)
-    worker.wait_for("it is started again", lambda: _runs_as_another(worker, "orchestr8-worker", after))
+    worker.wait_for("the worker has restarted", lambda: _has_restarted(worker, "orchestr8-worker", after))
     assert after != before
     worker.signal("-0", keeper)
     worker.signal("-TERM", keeper)
@@ -206,7 +211,7 @@ def test_dns_sockets_survive_a_worker_restart(worker: Machine) -> None:
     before, pid = sockets(), worker.main_pid("orchestr8-worker")
     assert len(before) == 2
     worker.signal("-9", pid)
-    worker.wait_for("it is started again", lambda: _runs_as_another(worker, "orchestr8-worker", pid))
+    worker.wait_for("the worker has restarted", lambda: _has_restarted(worker, "orchestr8-worker", pid))
     assert sockets() == before
 
 
@@ -218,8 +223,8 @@ def test_units_stop_cleanly(worker: Machine) -> None:
 
 
 def test_uninstall_removes_the_units_and_lists_the_kept_data(worker: Machine) -> None:
-    said = worker.text("orchestr8", "uninstall")
-    assert "not removed: /var/lib/orchestr8, /etc/orchestr8" in said
+    output = worker.text("orchestr8", "uninstall")
+    assert "not removed: /var/lib/orchestr8, /etc/orchestr8" in output
     for unit in ("orchestr8-master", "orchestr8-worker"):
         assert worker.shown(unit, "LoadState", "ActiveState") == {"LoadState": "not-found", "ActiveState": "inactive"}
     worker.run("test", "-d", "/var/lib/orchestr8/master")
@@ -240,13 +245,13 @@ def test_purge_removes_data_units_and_user(worker: Machine) -> None:
 
 
 def test_first_master_runs_without_a_quorum_and_lets_members_join(machine: Machine) -> None:
-    said = machine.text("orchestr8", "master", "init", "--name=m1", "--member=m2=10.9.0.2:7443")
-    assert "the cluster will have a quorum once these start: m2" in said
+    output = machine.text("orchestr8", "master", "init", "--name=m1", "--member=m2=10.9.0.2:7443")
+    assert "the cluster will have a quorum once these start: m2" in output
     # root writes the token, and the master's user must be able to read it
     line = machine.text("orchestr8", "token", "for-member", "m2")
     assert line.startswith(f"orchestr8 join {ADDRESS}:7443 ")
     joined = machine.type(f"{line} --data-dir /var/lib/m2 --config-dir /etc/m2")
-    assert "start it:" in joined, "with folders of its own nothing is started"
+    assert "start it:" in joined, "a join with custom directories must not start the unit"
     machine.run("systemctl", "stop", "orchestr8-master")
 
 
@@ -255,18 +260,25 @@ def test_unit_can_distinguish_a_stop_from_a_host_shutdown(machine: Machine) -> N
 
     This test powers the machine off.
     """
-    says = "systemctl is-system-running >/var/heard; grep -q stopping /var/heard && sleep 60"
-    unit = f"[Service]\nType=exec\nExecStart=/bin/sleep infinity\nExecStop=-/bin/sh -c '{says}'\nTimeoutStopSec=90\n"
-    machine.write("/etc/systemd/system/hears.service", unit)
+    on_stop = "systemctl is-system-running >/var/system-state; grep -q stopping /var/system-state && sleep 60"
+    unit = f"[Service]\nType=exec\nExecStart=/bin/sleep infinity\nExecStop=-/bin/sh -c '{on_stop}'\nTimeoutStopSec=90\n"
+    machine.write("/etc/systemd/system/observer.service", unit)
     machine.run("systemctl", "daemon-reload")
-    machine.run("systemctl", "start", "hears")
-    machine.run("systemctl", "stop", "hears")
-    assert machine.text("cat", "/var/heard") in ("running", "degraded")
-    machine.run("systemctl", "start", "hears")
+    machine.run("systemctl", "start", "observer")
+    machine.run("systemctl", "stop", "observer")
+    assert machine.text("cat", "/var/system-state") in ("running", "degraded")
+    machine.run("systemctl", "start", "observer")
     machine.run("systemctl", "poweroff", "--no-block", check=False)
-    machine.wait_for("it hears", lambda: machine.run("cat", "/var/heard", check=False).stdout.strip() == "stopping")
+    machine.wait_for(
+        "the unit sees the shutdown",
+        lambda: machine.run("cat", "/var/system-state", check=False).stdout.strip() == "stopping",
+    )
 
 
-def _runs_as_another(machine: Machine, unit: str, before: str) -> bool:
+def _wait_for_master_log(machine: Machine, text: str) -> None:
+    machine.wait_for(f"the master logs {text!r}", lambda: text in machine.full_log("orchestr8-master"))
+
+
+def _has_restarted(machine: Machine, unit: str, before: str) -> bool:
     shown = machine.shown(unit, "MainPID", "ActiveState")
     return shown["MainPID"] not in ("0", before) and shown["ActiveState"] == "active"

@@ -17,6 +17,7 @@ import pytest
 from orchestr8.release import file
 from orchestr8.release.versions import FOLDER, Versions
 from tests.install import debian, dist
+from tests.install.looks import wait_for_leader
 from tests.install.machine import Machine, machines
 
 HOSTS = {"m1": "10.9.0.1", "m2": "10.9.0.2", "m3": "10.9.0.3", "w1": "10.9.0.4", "w2": "10.9.0.5"}
@@ -31,7 +32,7 @@ _GET_PAGES = """while :; do for node in m2 w1; do
 done; sleep 0.3; done"""
 _WRITE_OBJECTS = """while :; do
   name=load-$((++count)); sleep 2
-  said=$(orchestr8 create configmap $name 2>&1) && echo ok || echo "failed, $(date +%T): $said"
+  output=$(orchestr8 create configmap $name 2>&1) && echo ok || echo "failed, $(date +%T): $output"
 done"""
 # Replace the versions directory with a 20 MB file system that has the same contents.
 _SMALL_DISK = f"""set -e; mkdir -p /mnt/small; mount -t tmpfs -o size=20m,mode=755 small /mnt/small; cd {FOLDER}
@@ -66,21 +67,23 @@ class Cluster:
         done = self.hosts[name].run(
             "timeout", str(_SECONDS), "sh", "-c", loop, check=False, timeout_seconds=2 * _SECONDS
         )
-        assert done.returncode == 0, f"never on {name}: {condition}\n{self._journals()}"
+        assert done.returncode == 0, f"timed out on {name}: {condition}\n{self._journals()}"
 
     def versions(self) -> dict[str, str]:
         """Return the version that each host's processes report."""
         status = self.get("status")
-        said = {(each["name"], each["version"].removeprefix("v")) for each in (*status["masters"], *status["nodes"])}
-        assert len(said) == len(HOSTS), said
-        return dict(said)
+        reported = {
+            (each["name"], each["version"].removeprefix("v")) for each in (*status["masters"], *status["nodes"])
+        }
+        assert len(reported) == len(HOSTS), reported
+        return dict(reported)
 
     def containers(self) -> set[tuple[Any, ...]]:
         statuses = (each for pod in self.get("get", "pods")["items"] for each in pod["status"]["containerStatuses"])
         return {(each["containerID"], each["restartCount"], each["state"]["running"]["startedAt"]) for each in statuses}
 
     def switches(self, name: str) -> int:
-        return self.hosts[name].run("journalctl", "--unit=orchestr8-upgrade").stdout.count("requested: switch")
+        return self.hosts[name].full_log("orchestr8-upgrade").count("requested: switch")
 
     @contextmanager
     def under_load(self, *loops: str) -> Iterator[None]:
@@ -97,7 +100,7 @@ class Cluster:
             lines = self.m1.text("cat", f"/root/load{number}.txt").splitlines()
             print(f"load {number}: {len(lines)} requests")
             assert [line for line in lines if line != "ok"] == []
-            assert len(lines) >= 10, "did not test"
+            assert len(lines) >= 10, "the loop sent too few requests"
         assert self.containers() == before
 
     def _journals(self) -> str:
@@ -114,19 +117,19 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
         for host in hosts.values():
             host.put(unpacked.folder, str(FOLDER))
         shutil.rmtree(unpacked.folder)
-        made, command = Cluster(hosts), f"{FOLDER}/{dist.version()}/bin/orchestr8"
-        made.m1.run(command, "master", "init", "--no-tokens", f"--address={made.m1.address}")
+        created, command = Cluster(hosts), f"{FOLDER}/{dist.version()}/bin/orchestr8"
+        created.m1.run(command, "master", "init", "--no-tokens", f"--address={created.m1.address}")
         for name, role in (("m2", "master"), ("m3", "master"), ("m2", "worker"), ("w1", "worker"), ("w2", "worker")):
-            token = made.m1.text("orchestr8", "token", "create", "--quiet", f"--role={role}")
+            token = created.m1.text("orchestr8", "token", "create", "--quiet", f"--role={role}")
             flags = ["--master"] if role == "master" else []
-            hosts[name].run(command, "join", *flags, f"{made.m1.address}:7443", input=token)
-        made.m1.run("orchestr8", "cordon", "w2")
+            hosts[name].run(command, "join", *flags, f"{created.m1.address}:7443", input=token)
+        created.m1.run("orchestr8", "cordon", "w2")
         hosts["w2"].run("systemctl", "disable", "--now", "orchestr8-worker")
         hosts["w2"].power_off()
-        made.m1.type("orchestr8 example | orchestr8 apply -f - --wait")
-        assert {pod["spec"]["nodeName"] for pod in made.get("get", "pods")["items"]} == {"m2", "w1"}
-        made.wait_until("m1", "orchestr8 get node w2 | grep NotReady")
-        yield made
+        created.m1.type("orchestr8 example | orchestr8 apply -f - --wait")
+        assert {pod["spec"]["nodeName"] for pod in created.get("get", "pods")["items"]} == {"m2", "w1"}
+        created.wait_until("m1", "orchestr8 get node w2 | grep NotReady")
+        yield created
 
 
 def test_rejected_upgrades_and_dry_runs_change_nothing(cluster: Cluster) -> None:
@@ -142,13 +145,13 @@ def test_rejected_upgrades_and_dry_runs_change_nothing(cluster: Cluster) -> None
     assert "has not upgraded this cluster" in cluster.upgrade("--rollback", code=3)
 
     plan = cluster.upgrade("/root/failing", "--dry-run")
-    leader = cluster.get("status")["leader"]
+    leader = wait_for_leader(m1)
     assert f"one at a time: {', '.join(sorted(MASTERS, key=leader.__eq__))}\n" in plan
     assert "at a time: w1\n  offline, upgraded when they return: w2\n" in plan
     assert cluster.record() is None
     for name in (*MASTERS, "w1"):
         assert cluster.hosts[name].type(
-            f"ls {FOLDER}; find /var/lib/orchestr8 -maxdepth 2 -name 'release-*'"
+            f"ls {FOLDER}; find /var/lib/orchestr8 -ignore_readdir_race -maxdepth 2 -name 'release-*'"
         ).split() == [
             dist.version(),
             "current",
@@ -157,7 +160,7 @@ def test_rejected_upgrades_and_dry_runs_change_nothing(cluster: Cluster) -> None
 
 def test_upgrade_survives_client_and_leader_loss_stops_on_failure_and_rolls_back(cluster: Cluster) -> None:
     m1, old, new = cluster.m1, dist.version(), dist.later()
-    leader = cluster.get("status")["leader"]
+    leader = wait_for_leader(m1)
     first = next(name for name in MASTERS if name != leader)
     with cluster.under_load(_GET_PAGES):
         assert "paused" in cluster.upgrade("/root/failing", "--pause-after", first)
@@ -168,11 +171,11 @@ def test_upgrade_survives_client_and_leader_loss_stops_on_failure_and_rolls_back
         m1.type(f"{_DETACHED} --unit=terminal orchestr8 upgrade --resume")
         cluster.wait_until("m1", "orchestr8 upgrade -o json | grep Switching")
         m1.run("systemctl", "stop", "terminal")
-        killed = cluster.hosts[cluster.get("status")["leader"]]
+        killed = cluster.hosts[wait_for_leader(m1)]
         killed.run("systemctl", "kill", "--signal=KILL", "orchestr8-master")
         cluster.wait_until("m1", "orchestr8 upgrade -o json")
-        said = cluster.upgrade(code=1)
-        assert f"worker w1: orchestr8-worker.service did not start ({dist.FAILURE}); rolled back to {old}" in said
+        output = cluster.upgrade(code=1)
+        assert f"worker w1: orchestr8-worker.service did not start ({dist.FAILURE}); rolled back to {old}" in output
         assert cluster.versions() == dict.fromkeys(HOSTS, old) | dict.fromkeys(MASTERS, new)
         assert [cluster.switches(name) for name in (*MASTERS, "w1")] == [1, 1, 1, 1]
         assert "orchestr8 upgrade --resume" in m1.run("orchestr8", "status").stderr
@@ -199,17 +202,17 @@ def test_upgrade_from_the_release_url_causes_no_downtime(cluster: Cluster) -> No
 def test_returning_node_is_upgraded_despite_a_full_disk_and_a_power_cut(cluster: Cluster) -> None:
     w2, old, new = cluster.hosts["w2"], dist.version(), dist.later(2)
 
-    def stopped() -> str:
+    def wait_until_stopped() -> str:
         cluster.wait_until("w2", """grep '"failure":"[^"]' /run/orchestr8/upgrade/outcome.json""")
         cluster.wait_until("m1", "orchestr8 upgrade -o json | grep Stopped")
         return cluster.upgrade(code=1)
 
-    def in_use() -> str:
+    def current_version() -> str:
         return w2.text("readlink", f"{FOLDER}/current")
 
     w2.boot()
     w2.type(f"{_SMALL_DISK}; systemctl enable --now orchestr8-worker")
-    assert f"worker w2: {new} needs" in stopped()
+    assert f"worker w2: {new} needs" in wait_until_stopped()
     w2.run("umount", "--lazy", str(FOLDER))
 
     # From now on, the new version hangs on this host before it starts, without reporting an error.
@@ -220,8 +223,8 @@ def test_returning_node_is_upgraded_despite_a_full_disk_and_a_power_cut(cluster:
     w2.type(f"mv {FOLDER}/{new}/bin {FOLDER}/{new}/away; rm {_DROP_IN}")
     w2.power_off()
     w2.boot()
-    assert f"the host went down before the new version was confirmed; rolled back to {old}" in stopped()
-    assert in_use() == old
+    assert f"the host went down before the new version was confirmed; rolled back to {old}" in wait_until_stopped()
+    assert current_version() == old
 
     w2.type(f"mv {FOLDER}/{new}/away {FOLDER}/{new}/bin")
     cluster.wait_until("m1", "orchestr8 get node w2 | grep -w Ready")

@@ -80,8 +80,8 @@ def test_example_runs_on_the_newest_libraries_without_installing_units(wheel: Pa
         assert f"{program} is inside {environment.parent}" in refused.stderr
         running = host.popen([program, "up"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         assert running.stdout is not None
-        with running.stdout as said:
-            assert any("is ready" in line for line in said)
+        with running.stdout as output:
+            assert any("is ready" in line for line in output)
             example = host.run([program, "example"]).stdout
             applied = host.run([program, "apply", "-f", "-", "--wait"], input=example, timeout_seconds=600)
             assert "rolled out: 3 of 3 available" in applied.stdout
