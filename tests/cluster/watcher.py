@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import http.client
 import json
+import socket
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from tests.cluster.api import Api
@@ -17,7 +19,7 @@ class Watcher:
 
     def __init__(self, api: Api, master: Host, path: str, revision: str) -> None:
         url = f"{path}?watch=1&allowWatchBookmarks=true&resourceVersion={revision}"
-        self._connection, self._answer = api.open_stream(master.ip, url)
+        self._connection, self._response = api.open_stream(master.ip, url)
         self.events: list[dict[str, Any]] = []
         self.ended = ""
         self._thread = threading.Thread(target=self._read)
@@ -32,23 +34,26 @@ class Watcher:
 
     def close(self) -> None:
         assert self._connection.sock is not None
-        self._connection.sock.shutdown(2)
+        # SSLSocket.shutdown would also remove the TLS layer, and the thread would then read encrypted bytes.
+        with suppress(OSError):  # the server may have reset the connection
+            socket.socket.shutdown(self._connection.sock, socket.SHUT_RDWR)
         self._thread.join()
         self._connection.close()
 
     def _read(self) -> None:
         try:
-            for line in self._answer:
-                self.events.append(json.loads(line))
+            for line in self._response:
+                if line.endswith(b"\n"):  # closing the watch can truncate the last event
+                    self.events.append(json.loads(line))
             self.ended = "the server ended it"
-        except OSError as error:
+        except (OSError, http.client.HTTPException) as error:
             self.ended = repr(error)
 
 
 @contextmanager
 def watching(api: Api, master: Host, path: str) -> Iterator[Watcher]:
     """Watch the collection at ``path``, starting at the current revision."""
-    revision = api.get(path)["metadata"]["resourceVersion"]
+    revision = api.get(f"{path}?limit=1")["metadata"]["resourceVersion"]
     watcher = Watcher(api, master, path, revision)
     try:
         yield watcher
