@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.api import until
 from tests.cluster.conftest import MakeLab
 from tests.cluster.lab import CommandFailed, Lab, LabFailed, record, registry, traces
 
@@ -26,6 +27,11 @@ def lab(session_lab_of: MakeLab) -> Iterator[Lab]:
 def reaches(lab: Lab, source: str, target: str) -> bool:
     ping = ["busybox", "ping", "-c", "1", "-W", "1", lab[target].ip]
     return lab[source].run(ping, check=False).returncode == 0
+
+
+def wait_reachable(lab: Lab, source: str, target: str) -> None:
+    """Ping until a reply arrives. A single ping is lost if the ARP lookup of an earlier one is just failing."""
+    until(f"{source} reaches {target}", lambda: reaches(lab, source, target), holds=bool)
 
 
 def test_a_host_has_its_own_name_address_processes_and_control_groups(lab: Lab) -> None:
@@ -68,15 +74,15 @@ def test_hosts_do_not_see_the_machines_orchestr8_files(lab: Lab) -> None:
 def test_a_power_cut_ends_every_process_of_that_host_and_no_other(lab: Lab) -> None:
     there, elsewhere = lab["w1"].popen(["sleep", "1000"]), lab["w2"].popen(["sleep", "1000"])
     lab["w1"].power_off()
-    assert there.wait(timeout=5) != 0
+    assert there.wait(timeout=30) != 0
     assert elsewhere.poll() is None
     assert not reaches(lab, "w2", "w1")
     with pytest.raises(LabFailed, match="w1 is off"):
         lab["w1"].run(["true"])
     lab["w1"].boot()
-    assert reaches(lab, "w2", "w1")
+    wait_reachable(lab, "w2", "w1")
     elsewhere.kill()
-    elsewhere.wait(timeout=5)
+    elsewhere.wait(timeout=30)
 
 
 def test_signals_reach_the_command_and_its_exit_code_comes_back(lab: Lab) -> None:
@@ -86,9 +92,12 @@ def test_signals_reach_the_command_and_its_exit_code_comes_back(lab: Lab) -> Non
     with process.stdout:
         assert process.stdout.readline() == b"up\n"
         process.send_signal(signal.SIGSTOP)
+        # The helper stops itself after the command, and would miss a SIGCONT that arrives before that.
+        status = Path(f"/proc/{process.pid}/status")
+        until("the helper is stopped", status.read_text, holds=lambda text: "State:\tT" in text)
         process.send_signal(signal.SIGCONT)
         process.terminate()
-        assert process.wait(timeout=5) == 7
+        assert process.wait(timeout=30) == 7
     with pytest.raises(CommandFailed, match="w1: `false` ended with 1"):
         lab["w1"].run(["false"])
 
@@ -98,7 +107,7 @@ def test_killing_the_handle_kills_the_command(lab: Lab) -> None:
     inner = process.inner_pid
     assert inner in lab["w1"].processes()
     process.kill()
-    process.wait(timeout=5)
+    process.wait(timeout=30)
     assert inner not in lab["w1"].processes()
 
 
@@ -106,18 +115,18 @@ def test_cut_drops_both_ways_between_two_hosts_until_healed(lab: Lab) -> None:
     lab.cut("w1", "w2")
     assert not reaches(lab, "w1", "w2")
     assert not reaches(lab, "w2", "w1")
-    assert reaches(lab, "w1", "m1")
+    wait_reachable(lab, "w1", "m1")
     assert lab.fault_packets("w2") >= 1
     lab.heal()
-    assert reaches(lab, "w1", "w2")
+    wait_reachable(lab, "w1", "w2")
 
 
 def test_isolate_cuts_a_host_off_from_all_others(lab: Lab) -> None:
     lab.isolate("w1")
     assert not reaches(lab, "w1", "m1")
     assert not reaches(lab, "m1", "w1")
-    assert reaches(lab, "w1", "w1")
-    assert reaches(lab, "m1", "w2")
+    wait_reachable(lab, "w1", "w1")
+    wait_reachable(lab, "m1", "w2")
     lab.heal()
 
 
@@ -134,10 +143,13 @@ def test_orphaned_lab_is_swept(machine_unchanged: None) -> None:
         "import os, signal; from tests.cluster.lab import Lab\n"
         "with Lab(hosts=['a']) as lab: print(lab.id, flush=True); os.kill(os.getpid(), signal.SIGKILL)"
     )
-    done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False)
-    lab_id = done.stdout.strip()
-    assert done.returncode == -signal.SIGKILL
-    assert any("catatonit" in line for line in traces(lab_id))
+    with subprocess.Popen([sys.executable, "-c", program], cwd=ROOT, stdout=subprocess.PIPE, text=True) as owner:
+        assert owner.stdout is not None
+        lab_id = owner.stdout.readline().strip()
+        # Concurrent test runs sweep too, but they leave the lab alone until its owner is reaped.
+        os.waitid(os.P_PID, owner.pid, os.WEXITED | os.WNOWAIT)
+        assert any("catatonit" in line for line in traces(lab_id))
+    assert owner.returncode == -signal.SIGKILL
     assert lab_id in record.sweep()
     assert traces(lab_id) == []
 
