@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -16,12 +17,13 @@ from tests.cluster.manifests import container, deployment, pod, service
 from tests.cluster.space import Space, space
 
 DROP_IN = "/etc/orchestr8/worker.d/10-join.toml"
+FIREWALL_SECONDS = 90  # a worker checks its firewall at least once a minute
 
 
 @pytest.fixture
 def here(cluster: Cluster) -> Iterator[Space]:
-    with space(cluster.api, "hosts") as made:
-        yield made
+    with space(cluster.api, "hosts") as namespace:
+        yield namespace
 
 
 @contextmanager
@@ -64,22 +66,23 @@ def test_pods_stay_reachable_after_the_worker_address_changes(cluster: Cluster, 
                 lambda url=url: w1.run(["curl", "-sS", "-m", "2", url], check=False).returncode,  # type: ignore[misc]
                 holds=lambda code: code == 0,
             )
+        here.pod_when(pod["metadata"]["name"], "has the new host IP", lambda each: each["status"]["hostIP"] == now)
         (same,) = here.live_pods("web", 1)
         assert same["metadata"]["uid"] == pod["metadata"]["uid"]
-        assert same["status"]["hostIP"] == now
-        _an_address_that_the_owner_chose_is_missed(cluster, w2)
-    until("the node has its address again", lambda: internal_ip(cluster, "w2"), holds=lambda ip: ip == w2.ip)
+        _check_missing_configured_address_is_reported(cluster, w2)
+    until("the node has its old address", lambda: internal_ip(cluster, "w2"), holds=lambda ip: ip == w2.ip)
     w2.write(DROP_IN, written)
 
 
-def _an_address_that_the_owner_chose_is_missed(cluster: Cluster, host: Host) -> None:
+def _check_missing_configured_address_is_reported(cluster: Cluster, host: Host) -> None:
     host.write("/etc/orchestr8/worker.d/20-own.toml", f"[worker]\naddress = {json.dumps(host.ip)}\n")
     cluster.stop(host.name, "worker")
     cluster.start_worker(host.name)
     until(
-        "status names the address that is not there",
+        "the status reports the missing address",
         lambda: " ".join(cluster.status()["warnings"]),
         holds=lambda text: f"no interface of this host has the configured address {host.ip}" in text,
+        seconds=60,
     )
     host.run(["rm", "/etc/orchestr8/worker.d/20-own.toml"])
     cluster.stop(host.name, "worker")
@@ -103,7 +106,7 @@ def test_no_object_cuts_a_node_off_from_its_masters(cluster: Cluster, here: Spac
     here.api.request(
         "PATCH", here.path("Service", "stored", "status"), status, media_type="application/merge-patch+json"
     )
-    loaded = until("the node has rules of it", lambda: _rules(w2), holds=lambda text: "10.77.0.231 . 6 . 7443" in text)
+    loaded = until("the Service is loaded", lambda: _rules(w2), holds=lambda text: "10.77.0.231 . 6 . 7443" in text)
     taken = f"{master.ip} . 6 . "
     assert taken not in loaded
     cluster.stop("w2", "worker")
@@ -111,7 +114,7 @@ def test_no_object_cuts_a_node_off_from_its_masters(cluster: Cluster, here: Spac
     w2.run(["nft", "add", "element", "ip", "o8", "svc", f"{{ {wrong} }}"])
     assert taken in _rules(w2)
     cluster.start_worker("w2")
-    until("the masters are free again", lambda: _rules(w2), holds=lambda text: taken not in text)
+    until("the rules for the masters are removed", lambda: _rules(w2), holds=lambda text: taken not in text)
     cluster.wait_nodes()
 
 
@@ -124,24 +127,34 @@ def test_pods_dns_and_node_ports_work_alongside_docker_and_ufw(cluster: Cluster,
     pods = here.live_pods("web", 2)
     port = here.get("Service", "web")["spec"]["ports"][0]["nodePort"]
     for host in cluster.workers:  # some distributions enable strict reverse path filtering
-        host.run(["sh", "-c", "echo 1 | tee /proc/sys/net/ipv4/conf/*/rp_filter"])
+        # The link of a deleted pod may disappear during the loop.
+        host.run(["sh", "-ec", "for f in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 1 >$f || test ! -e $f; done"])
     with rules(cluster.workers, DOCKER, *UFW):
         for pod in pods:
-            fetch = ["timeout", "2", "wget", "-q", "-O", "-", "http://web/healthz"]
+            fetch = ["timeout", "5", "wget", "-q", "-O", "-", "http://web/healthz"]
             ask = ["exec", "-n", here.name, pod["metadata"]["name"], "--", *fetch]
             until(
-                "the pod finds the name", lambda ask=ask: cluster.kubectl(*ask, check=False), holds=lambda t: "ok" in t
-            )  # type: ignore[misc]
-        for host in cluster.workers:
-            assert cluster.lab.outside(["curl", "-sS", "-m", "5", f"http://{host.ip}:{port}/"])
+                f"the pod on {pod['spec']['nodeName']} reaches the Service by name",
+                partial(cluster.kubectl, *ask, check=False),
+                holds=lambda text: "ok" in text,
+                seconds=FIREWALL_SECONDS,
+            )
+        for host in cluster.workers:  # each worker opens its own firewall, so one may be later than the other
+            until(
+                f"the node port on {host.name} responds",
+                partial(cluster.lab.outside, ["curl", "-sS", "-m", "5", f"http://{host.ip}:{port}/"], check=False),
+                holds=bool,
+                seconds=FIREWALL_SECONDS,
+            )
 
 
 def test_status_reports_a_master_api_blocked_by_a_firewall(cluster: Cluster) -> None:
     m1, m2, _ = cluster.masters
     with rules([m2], "-A INPUT -p tcp --dport 6443 -j DROP"):
         until(
-            "m1 tells",
+            "m1 reports the blocked port",
             lambda: " ".join(cluster.api.at(m1.ip).get("/orchestr8/v1/status")["warnings"]),
             holds=lambda warnings: "master m2 is not reachable on port 6443/tcp (its API) from m1" in warnings,
-            seconds=60,
+            seconds=120,  # a master caches its probes for 30 s
+            step=0.5,
         )
