@@ -10,9 +10,10 @@ import pytest
 from tests.cluster import containers
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.lab import Host
 from tests.cluster.manifests import config_map, deployment, pod, service
 from tests.cluster.space import Space, space
-from tests.cluster.traffic import traffic
+from tests.cluster.traffic import answering, traffic
 from tests.cluster.watcher import watching
 
 _NAME = re.compile(r"orchestr8-\S+\.o8b")
@@ -21,11 +22,13 @@ _NAME = re.compile(r"orchestr8-\S+\.o8b")
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Yield a namespace with a Service and pods that no restore may disturb."""
-    with space(shared_cluster.api, "backups") as made:
-        made.create(deployment("web", replicas=2), service("web"), pod("kept"))
-        made.live_pods("web", 2)
-        made.live_pods("kept", 1)
-        yield made
+    with space(shared_cluster.api, "backups") as namespace:
+        namespace.create(deployment("web", replicas=2), service("web"), pod("kept"))
+        namespace.live_pods("web", 2)
+        namespace.live_pods("kept", 1)
+        address, w1 = namespace.address("web"), shared_cluster.workers[0]
+        until("w1 reaches the Service", lambda: answering(w1, address, 4), holds=lambda names: "" not in names)
+        yield namespace
 
 
 def create_backup(cluster: Cluster) -> str:
@@ -56,17 +59,22 @@ def test_every_master_creates_a_backup_automatically(cluster: Cluster) -> None:
 def test_backup_is_found_on_any_master(cluster: Cluster) -> None:
     for host in cluster.masters[:0:-1]:  # the CLI tries m1 first
         name = until(
-            "its backup is the newest: names count whole seconds",
-            lambda host=host: cluster.api.at(host.ip).request("POST", "/orchestr8/v1/backups", {})["result"]["name"],
-            holds=lambda name: all(name[:26] > other[:26] for other in _backups_beside(cluster, name)),
+            "this master's backup is the newest (names have whole seconds)",
+            lambda host=host: _create_backup_on(cluster, host),
+            holds=lambda name: all(name[:26] > other[:26] for other in _other_backups(cluster, name)),
             step=0.3,
         )
         for what in ("latest", name):
             assert cluster.cli("backup", "verify", what).strip().endswith(f"by {host.name}")
 
 
-def _backups_beside(cluster: Cluster, name: str) -> list[str]:
-    masters = cluster.api.get("/orchestr8/v1/backups")["masters"]
+def _create_backup_on(cluster: Cluster, master: Host) -> str:
+    response = cluster.api.at(master.ip).request("POST", "/orchestr8/v1/backups", {}, timeout_seconds=60)
+    return str(response["result"]["name"])
+
+
+def _other_backups(cluster: Cluster, name: str) -> list[str]:
+    masters = cluster.api.request("GET", "/orchestr8/v1/backups", timeout_seconds=60)["masters"]
     names = [entry["name"] for each in masters for entry in each["entries"]]
     names.remove(name)
     return names
@@ -101,7 +109,7 @@ def test_restore_reverts_state_without_disturbing_running_pods(cluster: Cluster,
         (again,) = here.live_pods("doomed", 1)
         assert again["metadata"]["uid"] == doomed["metadata"]["uid"]
         until(
-            "the pods that the backup does not know are stopped",
+            "the pod created after the backup is stopped",
             lambda: [each for worker in cluster.workers for each in containers.running(worker, late)],
             holds=lambda remaining: not remaining,
         )
@@ -148,7 +156,7 @@ def fetch(cluster: Cluster, name: str) -> tuple[str, str]:
     return str(file), str(key)
 
 
-def begin_anew(cluster: Cluster, file: str, *options: str) -> dict[str, str]:
+def restore_on_m1(cluster: Cluster, file: str, *options: str) -> dict[str, str]:
     """Restore the backup on m1 and start it. Return the other masters' join commands by name."""
     first = cluster.masters[0]
     command = [ORCHESTR8, "master", "init", f"--restore={file}", f"--name={first.name}", *options]
@@ -177,7 +185,7 @@ def test_restore_without_quorum_and_other_masters_rejoin_automatically(cluster: 
     here.create(config_map("after-the-backup"))
     for master in cluster.masters:
         cluster.kill(master.name, "master")
-    begin_anew(cluster, file, "--force")
+    restore_on_m1(cluster, file, "--force")
     assert "m1 is the leader" in cluster.cli("status")
     here.create(config_map("by-the-first"))
     for master in cluster.masters[1:]:
@@ -187,7 +195,7 @@ def test_restore_without_quorum_and_other_masters_rejoin_automatically(cluster: 
         names = {obj["metadata"]["name"] for obj in cluster.api.at(master.ip).items(here.path("ConfigMap"))}
         assert names >= {"before-the-loss", "by-the-first"} and "after-the-backup" not in names
     cluster.kill("m1", "master")
-    until("another leads", cluster.leader, holds=lambda name: name != "m1", seconds=60)
+    until("another master leads", cluster.leader, holds=lambda name: name != "m1", seconds=60)
     here.create_through(config_map("by-the-others"))
     cluster.mend()
     here.live_pods("web", 2)
@@ -203,7 +211,7 @@ def test_restore_onto_wiped_masters_keeps_workers_running(cluster: Cluster, here
         for master in cluster.masters:
             cluster.kill(master.name, "master")
             master.run(["rm", "-rf", "/var/lib/orchestr8/master", "/etc/orchestr8"])
-        lines = begin_anew(cluster, file, f"--recovery-key-file={key}")
+        lines = restore_on_m1(cluster, file, f"--recovery-key-file={key}")
         assert sorted(lines) == ["m2", "m3"]
         for master in cluster.masters[1:]:
             master.run([ORCHESTR8, *lines[master.name].split()])
@@ -218,5 +226,5 @@ def test_restore_onto_wiped_masters_keeps_workers_running(cluster: Cluster, here
     here.live_pods("new", 2)
     here.delete("Deployment", "new")
     cluster.kill("m1", "master")
-    until("another leads", cluster.leader, holds=lambda name: name != "m1", seconds=60)
-    assert here.get("ConfigMap", "saved")
+    until("another master leads", cluster.leader, holds=lambda name: name != "m1", seconds=60)
+    until("the new leader serves the restored data", lambda: here.get("ConfigMap", "saved"), holds=bool)

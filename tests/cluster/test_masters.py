@@ -18,7 +18,7 @@ from tests.cluster.cluster import API_PORT, Cluster
 from tests.cluster.lab import Host
 from tests.cluster.manifests import config_map, deployment, service
 from tests.cluster.space import Space, space
-from tests.cluster.traffic import traffic
+from tests.cluster.traffic import answering, traffic
 from tests.cluster.watcher import Watcher, watching
 
 _WRITERS = 4
@@ -27,10 +27,16 @@ _WRITERS = 4
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Yield a namespace with a Service of three pods that runs throughout this module."""
-    with space(shared_cluster.api, "masters") as made:
-        made.create(deployment("web", replicas=3), service("web"))
-        made.live_pods("web", 3)
-        yield made
+    with space(shared_cluster.api, "masters") as namespace:
+        namespace.create(deployment("web", replicas=3), service("web"))
+        namespace.live_pods("web", 3)
+        address = namespace.address("web")
+        until(
+            "both workers reach the Service",
+            lambda: {name for worker in shared_cluster.workers for name in answering(worker, address, 4)},
+            holds=lambda names: "" not in names,
+        )
+        yield namespace
 
 
 @contextmanager
@@ -55,9 +61,15 @@ def others(cluster: Cluster, leader: str) -> list[Host]:
     return [master for master in cluster.masters if master.name != leader]
 
 
-def assert_all_there(here: Space, writes: dict[str, Any]) -> None:
+def stored_revisions(api: Api, here: Space) -> dict[str, str]:
+    """Return the revision of every ConfigMap by name. The writers create thousands, so the list can be slow."""
+    items = api.request("GET", here.path("ConfigMap"), timeout_seconds=60)["items"]
+    return {obj["metadata"]["name"]: obj["metadata"]["resourceVersion"] for obj in items}
+
+
+def assert_writes_stored(here: Space, writes: dict[str, Any]) -> None:
     """Check that every acknowledged write is stored at its acknowledged revision."""
-    stored = {obj["metadata"]["name"]: obj["metadata"]["resourceVersion"] for obj in here.objects("ConfigMap")}
+    stored = stored_revisions(here.api, here)
     lost = {name: revision for name, revision in writes["acknowledged"].items() if stored.get(name) != revision}
     assert not lost, f"{len(lost)} of {len(writes['acknowledged'])} acknowledged writes: {list(lost)[:5]}"
 
@@ -73,13 +85,15 @@ def test_leader_death_loses_no_acknowledged_write_or_watch_event(cluster: Cluste
     ):
         cluster.kill(leader, "master")
         here.create_through(config_map("after-the-leader"))
-        until("another leads", cluster.leader, holds=lambda name: name != leader)
-        until("the watch shows it", watcher.names, holds=lambda names: "after-the-leader" in names, seconds=60)
-        assert not watcher.ended, "the watch was cut: its client would have to start anew"
+        until("another master leads", cluster.leader, holds=lambda name: name != leader)
+        until(
+            "the watch delivers the write", watcher.names, holds=lambda names: "after-the-leader" in names, seconds=60
+        )
+        assert not watcher.ended, "the watch ended, so its client would have to list again"
     cluster.mend()
-    assert_all_there(here, writes)
+    assert_writes_stored(here, writes)
     revisions = watcher.revisions()
-    assert revisions == sorted(set(revisions)), "the watch went back or told something twice"
+    assert revisions == sorted(set(revisions)), "the watch reordered or repeated an event"
     acknowledged = {name for name, at in writes["acknowledged"].items() if int(at) <= revisions[-1]}
     assert acknowledged <= set(watcher.names()), "the watch has a gap"
     assert requests.sent and not requests.failed
@@ -90,14 +104,14 @@ def test_stopped_master_closes_watches_cleanly_and_they_resume_elsewhere(cluster
     leader = cluster.leader()
     with watching(cluster.api, cluster.lab[leader], here.path("ConfigMap")) as watcher:
         here.create(config_map("before-the-stop"))
-        until("the watch shows it", watcher.names, holds=lambda names: "before-the-stop" in names)
+        until("the watch delivers the write", watcher.names, holds=lambda names: "before-the-stop" in names)
         cluster.stop(leader, "master")
         until("the watch has ended", lambda: watcher.ended, holds=bool)
-    assert watcher.ended == "the server ended it", "it broke off, which clients take for an error"
+    assert watcher.ended == "the server ended it", "the watch was aborted, which clients treat as an error"
     here.create_through(config_map("after-the-stop"))
     resumed = Watcher(cluster.api, others(cluster, leader)[0], here.path("ConfigMap"), str(watcher.revisions()[-1]))
     try:
-        until("the next master tells the rest", resumed.names, holds=bool)
+        until("the resumed watch delivers an event", resumed.names, holds=bool)
     finally:
         resumed.close()
     assert resumed.names() == ["after-the-stop"]
@@ -108,12 +122,14 @@ def test_controllers_resume_after_the_leader_dies(cluster: Cluster, here: Space)
     here.live_pods("scaled", 1)
     leader = cluster.leader()
     cluster.kill(leader, "master")
-    until("another leads", cluster.leader, holds=lambda name: name != leader, seconds=60)
+    until("another master leads", cluster.leader, holds=lambda name: name != leader, seconds=60)
     # the kubeconfig may point to the dead master
     living = f"--server=https://{others(cluster, leader)[0].ip}:{API_PORT}"
     cluster.kubectl(living, "scale", "-n", here.name, "deployment/scaled", "--replicas=3", timeout_seconds=90)
     here.backends_when("scaled", {pod["status"]["podIP"] for pod in here.live_pods("scaled", 3)})
     here.delete("Deployment", "scaled")
+    # Later tests compare all running containers before and after a fault.
+    until("the pods are gone", lambda: here.pods("scaled"), holds=lambda pods: not pods, seconds=60)
 
 
 def test_frozen_leader_resumes_as_follower_and_catches_up(cluster: Cluster, here: Space) -> None:
@@ -121,7 +137,7 @@ def test_frozen_leader_resumes_as_follower_and_catches_up(cluster: Cluster, here
     process = cluster.processes[f"{leader}-master"]
     with writing(cluster, here.name) as writes:
         process.send_signal(signal.SIGSTOP)
-        until("another leads", cluster.leader, holds=lambda name: name != leader, seconds=60)
+        until("another master leads", cluster.leader, holds=lambda name: name != leader, seconds=60)
         here.create_through(config_map("while-it-was-frozen"))
         process.send_signal(signal.SIGCONT)
         cluster.wait_masters()
@@ -129,7 +145,7 @@ def test_frozen_leader_resumes_as_follower_and_catches_up(cluster: Cluster, here
         path = here.path("ConfigMap", "while-it-was-frozen")
         until("the old leader has the write", lambda: thawed.get(path), holds=bool, seconds=60)
     assert cluster.leader() != leader
-    assert_all_there(here, writes)
+    assert_writes_stored(here, writes)
 
 
 def test_isolated_leader_rejects_writes_and_the_majority_continues(cluster: Cluster, here: Space) -> None:
@@ -139,19 +155,21 @@ def test_isolated_leader_rejects_writes_and_the_majority_continues(cluster: Clus
     with writing(cluster, here.name) as writes:
         for other in rest:
             cluster.lab.cut(leader, other.name)
-        elected = until("another leads", lambda: _leader_of(majority), holds=lambda name: name and name != leader)
-        until("the old leader knows that it is alone", lambda: _leader_of(alone), holds=lambda name: not name)
+        elected = until(
+            "another master leads", lambda: _leader_of(majority), holds=lambda name: name and name != leader
+        )
+        until("the old leader reports no quorum", lambda: _leader_of(alone), holds=lambda name: not name)
         with pytest.raises(Refused) as refused:
             alone.request("POST", here.path("ConfigMap"), config_map("never"), timeout_seconds=20)
         assert refused.value.code in (503, 504)
         old = alone.items(f"{here.path('Pod')}?resourceVersion=0&labelSelector=app%3Dweb")
-        assert len(old) == 3, "what it has in memory is still told when that is asked for"
-        here.create_through(config_map("while-it-was-cut-off"))
+        assert len(old) == 3, "the isolated master does not serve stale reads"
+        Space(majority, here.name).create_through(config_map("while-it-was-cut-off"))
         cluster.lab.heal()
         cluster.wait_masters()
-        assert _leader_of(alone) == _leader_of(majority) == elected, "its return disturbs the one that leads"
-    assert_all_there(here, writes)
-    assert "never" not in {obj["metadata"]["name"] for obj in here.objects("ConfigMap")}
+        assert _leader_of(alone) == _leader_of(majority) == elected, "the old leader's return caused an election"
+    assert_writes_stored(here, writes)
+    assert "never" not in stored_revisions(here.api, here)
 
 
 def test_isolated_follower_does_not_affect_the_others(cluster: Cluster, here: Space) -> None:
@@ -160,12 +178,12 @@ def test_isolated_follower_does_not_affect_the_others(cluster: Cluster, here: Sp
     for each in (leader, other.name):
         cluster.lab.cut(cut.name, each)
     alone = cluster.api.at(cut.ip)
-    until("it knows that it is alone", lambda: _leader_of(alone), holds=lambda name: not name)
-    here.create_through(config_map("without-a-follower"))
+    until("the follower reports no quorum", lambda: _leader_of(alone), holds=lambda name: not name)
+    Space(cluster.api.at(other.ip), here.name).create_through(config_map("without-a-follower"))
     cluster.lab.heal()
     cluster.wait_masters()
     path = here.path("ConfigMap", "without-a-follower")
-    until("it has the write", lambda: alone.get(path), holds=bool)
+    until("the follower has the write", lambda: alone.get(path), holds=bool)
     assert (cluster.leader(), cluster.status()["term"]) == (leader, term)
 
 
@@ -173,17 +191,16 @@ def test_killing_all_masters_loses_no_acknowledged_write(cluster: Cluster, here:
     pods = {each for worker in cluster.workers for each in containers.running(worker)}
     with writing(cluster, here.name) as writes, traffic(cluster.workers[1], here.address("web")) as requests:
         here.create_through(config_map("before-the-end"))
-        for process in [cluster.processes.pop(f"{master.name}-master") for master in cluster.masters]:
+        processes = [cluster.processes.pop(f"{master.name}-master") for master in cluster.masters]
+        for process in processes:
             process.kill()
-        until("nobody answers", lambda: _answers(cluster), holds=lambda anybody: not anybody)
+        for process in processes:  # a master holds its ports and its state directory until it has exited
+            process.wait(timeout=30)
+        until("no master responds", lambda: _answers(cluster), holds=lambda anybody: not anybody)
         cluster.mend()
         here.create_through(config_map("after-the-end"))
-    assert_all_there(here, writes)
-    answers = [
-        {obj["metadata"]["name"]: obj["metadata"]["resourceVersion"] for obj in cluster.api.at(master.ip).items(path)}
-        for master in cluster.masters
-        for path in [here.path("ConfigMap")]
-    ]
+    assert_writes_stored(here, writes)
+    answers = [stored_revisions(cluster.api.at(master.ip), here) for master in cluster.masters]
     assert answers[0] == answers[1] == answers[2]
     assert requests.sent and not requests.failed
     assert pods == {each for worker in cluster.workers for each in containers.running(worker)}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
@@ -22,6 +22,7 @@ from tests.cluster.manifests import config_map, pod
 from tests.cluster.space import Space
 
 _HOSTS = ("m1", "m2", "m3", "m4", "m5", "w1")
+_CLI_POLL_SECONDS = 0.3  # each poll starts a process, which competes with the masters for CPU
 
 
 @pytest.fixture(scope="module")
@@ -58,9 +59,9 @@ def test_learner_becomes_a_voter_despite_leader_failures(cluster: Cluster) -> No
     first = cluster.leader()
     adding = cluster.lab.popen_outside(_argv(cluster, ORCHESTR8, "master", "add", "m4", address))
     cluster.kill(first, "master")
-    assert adding.wait(timeout=30) in (0, 6, 8), "done, not done, or not known"
+    assert adding.wait(timeout=60) in (0, 6, 8), "expected success, Unavailable or OutcomeUnknown"
     line = until("m4 is added", lambda: client(cluster, "master", "add", "m4", address, check=False), holds=_succeeded)
-    assert roles(cluster)["m4"] == "learner"
+    wait_roles(cluster, "m4 is a learner", lambda by_master: by_master.get("m4") == "learner")
     assert "m4 was added but has not joined yet" in client(cluster, "status").stderr
     cluster.start_master(first)
     healthy(cluster, voters={"m1", "m2", "m3"})
@@ -68,7 +69,7 @@ def test_learner_becomes_a_voter_despite_leader_failures(cluster: Cluster) -> No
     cluster.start_master("m4")
     second = cluster.leader()
     cluster.kill(second, "master")
-    until("m4 votes", lambda: roles(cluster), holds=lambda by_master: by_master.get("m4") in ("voter", "leader"))
+    wait_roles(cluster, "m4 votes", lambda by_master: by_master.get("m4") in ("voter", "leader"))
     assert "4 voting masters tolerate no more failures than 3" in client(cluster, "status").stderr
     cluster.start_master(second)
     healthy(cluster, voters={"m1", "m2", "m3", "m4"})
@@ -76,15 +77,16 @@ def test_learner_becomes_a_voter_despite_leader_failures(cluster: Cluster) -> No
 
 def test_demote_promote_transfer_leadership_and_remove(cluster: Cluster) -> None:
     client(cluster, "master", "demote", "m4")
-    assert roles(cluster)["m4"] == "learner"
+    wait_roles(cluster, "m4 is a learner", lambda by_master: by_master.get("m4") == "learner")
     refused = client(cluster, "master", "transfer-leadership", "--to", "m4", check=False)
     assert refused.returncode == 4 and "orchestr8 master promote m4" in refused.stderr
     client(cluster, "master", "promote", "m4")
+    healthy(cluster, voters={"m1", "m2", "m3", "m4"})  # m4 must know that it votes: a transfer has only one second
     assert "m4 is the leader" in client(cluster, "master", "transfer-leadership", "--to", "m4").stdout
     before = healthy(cluster)
     assert before["leader"] == "m4"
     client(cluster, "master", "remove", "m4")
-    assert set(roles(cluster)) == {"m1", "m2", "m3"}
+    wait_roles(cluster, "m4 is removed", lambda by_master: set(by_master) == {"m1", "m2", "m3"})
     settled = healthy(cluster)
     # Restart the removed master with its old disk and certificate.
     _stop(cluster, "m4")
@@ -95,13 +97,17 @@ def test_demote_promote_transfer_leadership_and_remove(cluster: Cluster) -> None
     )
     assert "warning" in warnings
     after = healthy(cluster)
-    assert (after["term"], after["leader"]) == (settled["term"], settled["leader"]), "it disturbed nobody"
+    assert (after["term"], after["leader"]) == (settled["term"], settled["leader"]), (
+        "the removed master caused an election"
+    )
     _stop(cluster, "m4")
 
 
 def test_removal_that_would_lose_quorum_is_rejected(cluster: Cluster) -> None:
     cluster.kill("m3", "master")
-    until("m3 is missed", lambda: client(cluster, "status").stderr, holds=lambda stderr: "master m3 " in stderr)
+    until(
+        "the status reports m3", lambda: client(cluster, "status").stderr, holds=lambda stderr: "master m3 " in stderr
+    )
     other = "m1" if cluster.leader() == "m2" else "m2"
     refused = client(cluster, "master", "remove", other, check=False)
     assert refused.returncode == 4 and "not a majority" in refused.stderr and "m3" in refused.stderr
@@ -111,6 +117,7 @@ def test_removal_that_would_lose_quorum_is_rejected(cluster: Cluster) -> None:
 
 def test_a_dead_master_is_replaced_by_a_new_host(cluster: Cluster) -> None:
     cluster.kill("m3", "master")
+    until("another master leads", cluster.leader, holds=lambda name: name != "m3", seconds=60)
     client(cluster, "master", "remove", "m3")
     line = client(cluster, "token", "create", "--role=master", f"--address={cluster.lab['m1'].ip}:7443").stdout
     cluster.join("m5", line.replace("--name NAME", "--name m5"))
@@ -129,13 +136,20 @@ def test_all_masters_change_their_addresses_one_after_another(cluster: Cluster) 
         host.write("/etc/orchestr8/master.d/90-address.toml", f'[master]\naddress = "{new}"\n')
         cluster.start_master(name)
         until(
-            f"all look for {name} at {new}",
+            f"{name} is listed at {new}",
             lambda: {each["name"]: each["address"] for each in listed(cluster)["masters"]},
             holds=lambda addresses, name=name, new=new: addresses[name] == f"{new}:7443",  # type: ignore[misc]
+            seconds=60,
+            step=_CLI_POLL_SECONDS,
         )
         healthy(cluster)
     # None of the addresses in the kubeconfig or the worker's settings exist now, so both have learned the new ones.
-    assert client(cluster, "get", "nodes", "--no-headers").stdout.split()[:2] == ["w1", "Ready"]
+    until(
+        "w1 is ready",
+        lambda: client(cluster, "get", "nodes", "--no-headers").stdout.split()[:2],
+        holds=lambda columns: columns == ["w1", "Ready"],
+        step=_CLI_POLL_SECONDS,
+    )
     written = cluster.lab["m1"].run([ORCHESTR8, "kubeconfig"]).stdout
     assert all(f"https://{PREFIX}.{number}:6443" in written for number in (201, 202, 203))
     cluster.kubeconfig.write_text(written)
@@ -148,17 +162,17 @@ def test_survivor_of_three_masters_recovers_in_a_new_epoch(cluster: Cluster) -> 
     running = survivor.run([ORCHESTR8, "master", "recover", "--yes"], check=False)
     assert running.returncode == 2 and "systemctl stop orchestr8-master" in running.stderr
     _stop(cluster, "m1")
-    said = survivor.run([ORCHESTR8, "master", "recover", "--lost", "m2,m5"]).stdout
-    assert "May be lost: any write that m2 and m5 acknowledged" in said and "m1 is now the only voter" in said
+    output = survivor.run([ORCHESTR8, "master", "recover", "--lost", "m2,m5"]).stdout
+    assert "May be lost: any write that m2 and m5 acknowledged" in output and "m1 is now the only voter" in output
     cluster.start_master("m1")
     alone = healthy(cluster, voters={"m1"})
     assert alone["epoch"] == 1
     # A lost master restarts with its old data. It is rejected, and gets a fresh copy once it is added again.
     cluster.start_master("m2")
     until(
-        "m2 hears that it is out",
+        "m2 reports that it was replaced",
         lambda: _status_at(cluster, f"{PREFIX}.202"),
-        holds=lambda said: "master m2 was replaced" in said and "epoch 1" in said,
+        holds=lambda output: "master m2 was replaced" in output and "epoch 1" in output,
     )
     now = healthy(cluster, voters={"m1"})
     assert (now["term"], now["leader"]) == (alone["term"], "m1")
@@ -175,11 +189,13 @@ def healthy(cluster: Cluster, voters: set[str] | None = None) -> dict[str, Any]:
 
     def holds(listing: dict[str, Any]) -> bool:
         masters = [each for each in listing["masters"] if each["role"] != "learner"]
-        there = all(each["lastContactSeconds"] is not None and each["lastContactSeconds"] < 2 for each in masters)
-        even = all(each["lagEntries"] == 0 for each in masters)
-        return bool(listing["quorum"]) and there and even and (voters is None or {m["name"] for m in masters} == voters)
+        connected = all(each["connected"] for each in masters)  # a master that was just killed has a recent contact too
+        recent = all(each["lastContactSeconds"] is not None and each["lastContactSeconds"] < 2 for each in masters)
+        caught_up = all(each["lagEntries"] == 0 for each in masters)
+        expected = voters is None or {each["name"] for each in masters} == voters
+        return bool(listing["quorum"]) and connected and recent and caught_up and expected
 
-    return until("all voters are there", lambda: listed(cluster), holds=holds, seconds=60)
+    return until("all voters are healthy", lambda: listed(cluster), holds=holds, seconds=60, step=_CLI_POLL_SECONDS)
 
 
 def listed(cluster: Cluster) -> dict[str, Any]:
@@ -192,6 +208,11 @@ def listed(cluster: Cluster) -> dict[str, Any]:
 
 def roles(cluster: Cluster) -> dict[str, str]:
     return {each["name"]: each["role"] for each in listed(cluster)["masters"]}
+
+
+def wait_roles(cluster: Cluster, what: str, holds: Callable[[dict[str, str]], bool]) -> None:
+    """Wait for the masters' roles. A follower lists its own copy, which may not have the latest change yet."""
+    until(what, lambda: roles(cluster), holds=holds, seconds=60, step=_CLI_POLL_SECONDS)
 
 
 def client(

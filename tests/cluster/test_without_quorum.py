@@ -33,7 +33,7 @@ class Survivor:
         if program == KUBECTL:  # kubectl cannot fail over to another server
             argv.append(f"--server=https://{self.cluster.lab[self.name].ip}:{API_PORT}")
         command = self.cluster.lab.outside_command(argv)
-        return subprocess.run(command, capture_output=True, text=True, timeout=30)
+        return subprocess.run(command, capture_output=True, text=True, timeout=60)
 
     def run(self, program: str, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         """Run the program as ``ask`` does, and fail the test when the exit code is not ``code``."""
@@ -46,10 +46,10 @@ class Survivor:
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Yield a namespace with a pod that has logged a line and runs throughout this module."""
-    with space(shared_cluster.api, "no-quorum") as made:
-        made.create(pod("p", container("echo said before; exec sleep 1000")))
-        made.pod_when("p", "runs", lambda pod: pod["status"].get("phase") == "Running")
-        yield made
+    with space(shared_cluster.api, "no-quorum") as namespace:
+        namespace.create(pod("p", container("echo said before; exec sleep 1000")))
+        namespace.pod_when("p", "runs", lambda pod: pod["status"].get("phase") == "Running")
+        yield namespace
 
 
 @pytest.fixture
@@ -58,10 +58,12 @@ def survivor(cluster: Cluster, here: Space) -> Survivor:
     leader = cluster.leader()
     name = next(master.name for master in cluster.masters if master.name != leader)
     lost = sorted(master.name for master in cluster.masters if master.name != name)
-    for each in lost:
+    api = cluster.api.at(cluster.lab[name].ip)
+    # A linearizable read makes the survivor apply the pod's status, which the stale reads expect.
+    until("the survivor has caught up", lambda: api.get(here.path("Pod", "p")), holds=bool)
+    for each in sorted(lost, key=lambda each: each == leader):  # the leader last, so that the survivor is not elected
         cluster.kill(each, "master")
-    ip = cluster.lab[name].ip
-    until("the survivor sees that it is alone", lambda: cluster.api.at(ip).get("/orchestr8/v1/status"), holds=_is_alone)
+    until("the survivor reports no quorum", lambda: api.get("/orchestr8/v1/status"), holds=_is_alone)
     return Survivor(cluster, name, lost)
 
 

@@ -44,8 +44,8 @@ class Writer:
                         self.tried += 1
                         wanted = ConfigMap(metadata=ObjectMeta(name=name, namespace=self._namespace), data={"of": name})
                         with trio.fail_after(_ANSWER_SECONDS):
-                            made = await client.create(wanted)
-                        self.acknowledged[name] = made.metadata.resource_version
+                            created = await client.create(wanted)
+                        self.acknowledged[name] = created.metadata.resource_version
                         self.first.set()
                 except (Orchestr8Error, trio.TooSlowError):
                     self._first_server += 1
