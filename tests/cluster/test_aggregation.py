@@ -72,6 +72,7 @@ def test_an_autoscaler_follows_the_metric_of_an_adapter(cluster: Cluster) -> Non
         try:
             cluster.kubectl("wait", "--for=condition=Available", f"apiservice/v1beta1.{GROUP}", "apiservice/v1.apps")
             assert '"30"' in cluster.kubectl("get", "--raw", f"/apis/{GROUP}/v1beta1/namespaces/{here.name}/queue")
-            until("it is scaled", lambda: here.get("Deployment", "work")["spec"]["replicas"], holds=lambda n: n == 3)
+            # The autoscaler runs every 15 s, and its first run may come before the adapter is available.
+            here.when("Deployment", "work", "is scaled to 3", lambda each: each["spec"]["replicas"] == 3, seconds=90)
         finally:
             cluster.api.request("DELETE", f"{SERVICES}/v1beta1.{GROUP}")

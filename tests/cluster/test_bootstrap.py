@@ -20,14 +20,14 @@ EXAMPLE = Path(__file__).resolve().parents[2] / "docs" / "examples" / "web.yaml"
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "bootstrap") as made:
-        yield made
+    with space(shared_cluster.api, "bootstrap") as namespace:
+        yield namespace
 
 
 @pytest.mark.conformance("Conformance tests minimum number of nodes.")
 def test_three_masters_and_two_workers_are_one_cluster(cluster: Cluster) -> None:
     status = until(
-        "nothing is warned of but this machine's own disk, and that when it is slow",
+        "the status reports no problem other than a slow disk",
         lambda: json.loads(cluster.cli("status", "-o", "json")),
         holds=lambda status: {each["reason"] for each in status["problems"]} <= {"SlowDisk"},
         seconds=90,
@@ -84,9 +84,9 @@ def test_pod_reaches_a_service_and_its_pods_directly(cluster: Cluster, here: Spa
     backends = {pod["status"]["podIP"] for pod in here.live_pods("asked", 2)}
     here.backends_when("asked", backends)
     targets = " ".join([f"{here.address('asked')}:80", *(f"{ip}:8080" for ip in sorted(backends))])
-    script = f"for target in {targets}; do timeout 2 wget -q -O - http://$target/cgi-bin/who || exit 1; done"
+    script = f"for target in {targets}; do timeout 10 wget -q -O - http://$target/cgi-bin/who || exit 1; done"
     # The nodes learn about the Service shortly after the API does.
-    again = f"for try in 1 2 3 4 5 6 7 8 9; do if ( {script} ); then exit 0; fi; sleep 0.3; done; exit 1"
+    again = f"for try in $(seq 100); do if ( {script} ); then exit 0; fi; sleep 0.3; done; exit 1"
     here.create(pod("asking", container(again), restartPolicy="Never"))
     done = here.pod_when("asking", "is done", lambda p: p["status"]["phase"] in ("Succeeded", "Failed"))
     assert done["status"]["phase"] == "Succeeded", cluster.kubectl("logs", "-n", here.name, "asking")

@@ -84,7 +84,7 @@ def writing(cluster: Cluster, config: Path, masters: Sequence[str]) -> Iterator[
     assert len(outcomes) > len(apis) and not any(outcomes), [each for each in outcomes if each]
 
 
-class Kept:
+class SingleConnection:
     """A client that uses a single connection and never reconnects."""
 
     def __init__(self, cluster: Cluster, config: Path, host: str, port: int) -> None:
@@ -113,24 +113,23 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
     first, second = (each.name for each in own.masters if each.name != leader)
     old = kubeconfig(own, first, "old", "--admin", "jo")
     kubeconfig(own, first, "unused", "--viewer", "vera")
+    kubeconfig(own, first, f"{first}-root.kubeconfig")  # in advance: the rotation waits only briefly for the dead w2
     with traffic(own.lab["w1"], address, patience_seconds=10) as requests:
         with writing(own, old, [first, second]):
             own.kill("w2", "worker")
             as_root(own, first, "cert", "rotate-ca", "--no-wait")
-            until(
-                "the new CA is there", lambda: own.api.get("/orchestr8/v1/certificates")["authorities"][1:], holds=bool
-            )
+            until("the new CA exists", lambda: own.api.get("/orchestr8/v1/certificates")["authorities"][1:], holds=bool)
             own.kill(leader, "master")
-            said = as_root(own, first, "cert", "rotate-ca").stdout
-            assert "has a certificate from the new CA" in said and "\n  jo, vera\n" in said
-            assert f"--shut-out {leader},w2" in said
+            output = as_root(own, first, "cert", "rotate-ca").stdout
+            assert "has a certificate from the new CA" in output and "\n  jo, vera\n" in output
+            assert f"--shut-out {leader},w2" in output
             assert "CA is being rotated" in as_root(own, first, "status").stderr
             # It restarts without the new CA, like a master that has just joined or missed the whole rotation.
             own.lab[leader].run(["rm", "-f", "/var/lib/orchestr8/master/pki/authorities.json"])
             own.start_master(leader)
             own.start_worker("w2")
             until(
-                "those that were away have followed",
+                "the restarted hosts have caught up",
                 lambda: own.api.get("/orchestr8/v1/certificates")["rotation"]["line"],
                 holds=lambda line: line.startswith("both CAs are trusted"),
                 seconds=120,
@@ -138,7 +137,7 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
             own.wait_masters()
         new = kubeconfig(own, second, "new", "--admin", "jo")
         assert kubectl(own, old).split() == kubectl(own, new).split() == ["node/w1", "node/w2"]
-        kept = Kept(own, old, first, API_PORT)
+        kept = SingleConnection(own, old, first, API_PORT)
         assert kept.status(NODES) == 200
         own.api, own.kubeconfig = Api(own.inside, new), new
         own.kill(leader, "master")  # it misses the removal of the old CA, and must recover unaided
@@ -151,7 +150,7 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
     kept.close()
     assert "unknown authority" in kubectl(own, old) and "node/w2" in kubectl(own, new)
     report = until(
-        "all have dropped the old CA",
+        "all hosts have dropped the old CA",
         lambda: own.api.get("/orchestr8/v1/certificates"),
         holds=lambda report: report["rotation"]["finished"] and all("issuer" in each for each in report["hosts"]),
         seconds=90,
@@ -167,9 +166,14 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
 
 
 def _ask_as_pod(cluster: Cluster, pod: str) -> None:
-    files = cluster.kubectl("exec", pod, "--", "cat", f"{ACCOUNT}/ca.crt", f"{ACCOUNT}/token")
+    files = until(
+        "the pod's ca.crt contains a single CA",
+        lambda: cluster.kubectl("exec", pod, "--", "cat", f"{ACCOUNT}/ca.crt", f"{ACCOUNT}/token", check=False),
+        holds=lambda text: text.count("BEGIN CERTIFICATE") == 1,
+        seconds=90,
+        step=0.3,
+    )
     ca_pem, _, token = files.rpartition("\n")
-    assert ca_pem.count("BEGIN CERTIFICATE") == 1
     config = json.loads(cluster.kubectl("config", "view", "--raw", "-o", "json"))
     (cluster.lab.folder / "pod-ca.crt").write_text(ca_pem)
     config["clusters"][0]["cluster"] = {
@@ -183,7 +187,7 @@ def _ask_as_pod(cluster: Cluster, pod: str) -> None:
 
 def test_revocation_ends_access_on_open_connections(own: Cluster) -> None:
     ann = kubeconfig(own, "m1", "ann", "--user", "ann", "--group", "system:masters")
-    api, kubelet = Kept(own, ann, "m2", API_PORT), Kept(own, ann, "w1", KUBELET_PORT)
+    api, kubelet = SingleConnection(own, ann, "m2", API_PORT), SingleConnection(own, ann, "w1", KUBELET_PORT)
     assert (api.status(NODES), kubelet.status("/pods")) == (200, 200)
     connection, watch = Api(own.inside, ann).open_stream(own.lab["m3"].ip, f"{NODES}?watch=1")
     connection.sock.settimeout(_PATIENCE_SECONDS)
@@ -194,8 +198,8 @@ def test_revocation_ends_access_on_open_connections(own: Cluster) -> None:
         each.close()
     assert "You must be logged in" in kubectl(own, ann)
     assert "node/w1" in kubectl(own, kubeconfig(own, "m3", "ann", "--user", "ann", "--group", "system:masters"))
-    said = as_root(own, "m2", "cert", "revoke", "kubernetes-admin", "--force").stdout
-    assert "has a new certificate" in said and "w1" in as_root(own, "m2", "get", "nodes").stdout
+    output = as_root(own, "m2", "cert", "revoke", "kubernetes-admin", "--force").stdout
+    assert "has a new certificate" in output and "w1" in as_root(own, "m2", "get", "nodes").stdout
     own.kubeconfig = own.lab.folder / "m2-root.kubeconfig"
     own.api = Api(own.inside, own.kubeconfig)
 
@@ -203,15 +207,20 @@ def test_revocation_ends_access_on_open_connections(own: Cluster) -> None:
 def test_revoked_and_shut_out_node_can_rejoin(own: Cluster) -> None:
     own.cli("cert", "revoke", "system:node:w2")
     log = own.lab.folder / "w2-worker.log"
-    until("it is refused", log.read_text, holds=lambda text: "may not use node.register" in text)
-    until("it is missed", lambda: own.api.get(f"{NODES}/w2"), holds=lambda node: not is_ready(node), seconds=90)
-    said = as_root(own, "m2", "cert", "rotate-ca", "--overlap", "0", "--shut-out", "w2").stdout
-    assert "the old CA was dropped" in said and "join --force`:\n  w2\n" in said
+    until("w2 is rejected", log.read_text, holds=lambda text: "may not use node.register" in text)
+    until("w2 is not ready", lambda: own.api.get(f"{NODES}/w2"), holds=lambda node: not is_ready(node), seconds=90)
+    output = as_root(own, "m2", "cert", "rotate-ca", "--overlap", "0", "--shut-out", "w2").stdout
+    assert "the old CA was dropped" in output and "join --force`:\n  w2\n" in output
     own.kubeconfig = own.lab.folder / "m2-root.kubeconfig"
     own.api = Api(own.inside, own.kubeconfig)
     own.kill("w2", "worker")  # its log repeats a message only ten times a minute
     own.start_worker("w2")
-    until("it knows no master", log.read_text, holds=lambda text: "is not a master of this cluster" in text, seconds=90)
+    until(
+        "w2 distrusts the masters",
+        log.read_text,
+        holds=lambda text: "is not a master of this cluster" in text,
+        seconds=90,
+    )
     own.kill("w2", "worker")
     own.cli("delete", "node", "w2")
     own.join("w2", own.cli("token", "create").strip() + " --force")

@@ -24,11 +24,11 @@ SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 Report = dict[str, Any]
 
 
-def of_all(cluster: Cluster) -> Report:
+def check_cluster(cluster: Cluster) -> Report:
     return cluster.api.at(cluster.masters[0].ip).request("POST", "/orchestr8/v1/doctor", timeout_seconds=60)
 
 
-def on(host: Host, *words: str, prefix: tuple[str, ...] = ()) -> tuple[int, Report]:
+def check_host(host: Host, *words: str, prefix: tuple[str, ...] = ()) -> tuple[int, Report]:
     done = host.run([*prefix, ORCHESTR8, "doctor", "--json", *words], check=False)
     assert done.stdout, done.stderr
     return done.returncode, json.loads(done.stdout)
@@ -44,7 +44,7 @@ def failures_when(cluster: Cluster, *expected: tuple[str, str]) -> dict[tuple[st
     wanted = set(expected)
     return until(
         f"doctor finds {wanted}",
-        lambda: failures(of_all(cluster)),
+        lambda: failures(check_cluster(cluster)),
         holds=lambda found: set(found) == wanted,
         seconds=90,
     )
@@ -58,7 +58,7 @@ def as_client(cluster: Cluster, line: str, kubeconfig: object = None) -> subproc
     return subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
 
 
-def mend(cluster: Cluster, problem: dict[str, Any]) -> None:
+def apply_remedy(cluster: Cluster, problem: dict[str, Any]) -> None:
     """Run the remedy exactly as printed, on the hosts that the problem names or else as a client."""
     for name in problem["hosts"]:
         cluster.lab[name].run(["sh", "-ec", problem["remedy"]])
@@ -112,11 +112,11 @@ def test_blocked_ports_and_a_small_mtu_are_found_and_fixed(cluster: Cluster, ove
         assert "port 6443/tcp (its API) from m1, m3, w1, w2" in found[expected[0]]["cause"]
         with rules([cluster.lab["w1"]]):
             for each in expected:
-                mend(cluster, found[each])
+                apply_remedy(cluster, found[each])
             cluster.lab.fault("w2", "udp dport 4789 meta length > 1400 counter drop")
             found = failures_when(cluster, ("LargePacketsLost", "node w1"), ("LargePacketsLost", "node w2"))
     assert "packets of 1450 bytes are lost, 13" in found["LargePacketsLost", "node w1"]["cause"]
-    mend(cluster, found["LargePacketsLost", "node w1"])
+    apply_remedy(cluster, found["LargePacketsLost", "node w1"])
     failures_when(cluster)
     assert cluster.lab.fault_packets("w2") > 0
 
@@ -145,31 +145,37 @@ def test_a_worker_without_any_master_checks_itself(cluster: Cluster) -> None:
 
     def without_forwarding() -> dict[tuple[str, str], dict[str, Any]]:
         w1.run(["sysctl", "-w", "net.ipv4.ip_forward=0"])  # repeated in case the worker restores it first
-        return failures(on(w1)[1])
+        return failures(check_host(w1)[1])
 
-    found = until("doctor finds it", without_forwarding, holds=lambda found: ("NoForwarding", "node w1") in found)
-    mend(cluster, found["NoForwarding", "node w1"])
+    found = until(
+        "doctor reports NoForwarding", without_forwarding, holds=lambda found: ("NoForwarding", "node w1") in found
+    )
+    apply_remedy(cluster, found["NoForwarding", "node w1"])
     assert w1.run(["sysctl", "-n", "net.ipv4.ip_forward"]).stdout == "1\n"
     cluster.stop("w1", "worker")
     cluster.lab.isolate("w1")
-    exit_code, report = on(w1)
+    exit_code, report = check_host(w1)
     assert exit_code == 11
     assert set(failures(report)) == {("NotRunning", "node w1")} | {
         ("PortClosed", f"master {each.ip}") for each in cluster.masters
     }
-    (silent,) = (each for each in of_all(cluster)["hosts"] if each["notChecked"])
-    assert silent["name"] == "w1"
+    until(  # w2 may still be starting after an earlier test
+        "w1 is the only host that is not checked",
+        lambda: [each["name"] for each in check_cluster(cluster)["hosts"] if each["notChecked"]],
+        holds=lambda names: names == ["w1"],
+        seconds=90,
+    )
 
 
 def test_slow_disk_is_a_failure_only_on_a_configured_master(lab_of: MakeLab) -> None:
     with lab_of("h1") as lab:
         host, shim = lab["h1"], Shim(lab.folder, "disk")
         shim.slow_fsync(300)
-        exit_code, report = on(host, prefix=tuple(shim.prefix))
+        exit_code, report = check_host(host, prefix=tuple(shim.prefix))
         assert (exit_code, report["hosts"][0]["roles"]) == (1, ["master", "node"])
         assert "SlowDisk" in [each["reason"] for each in report["problems"]]
-        assert host.run(["test", "-e", "/var/lib/orchestr8"], check=False).returncode == 1, "nothing is changed"
+        assert host.run(["test", "-e", "/var/lib/orchestr8"], check=False).returncode == 1, "doctor changed the host"
         host.run([ORCHESTR8, "master", "init", f"--address={host.ip}"])
-        exit_code, report = on(host, prefix=tuple(shim.prefix))
+        exit_code, report = check_host(host, prefix=tuple(shim.prefix))
         failed = {each["reason"] for each in report["problems"] if each["severity"] == "failure"}
         assert (exit_code, failed) == (11, {"SlowDisk", "NotRunning", "NoMasterAnswers"})

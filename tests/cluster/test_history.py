@@ -21,8 +21,8 @@ def is_bound(claim):
 
 @pytest.fixture
 def space(cluster):
-    with new_space(cluster.api, "history") as made:
-        yield made
+    with new_space(cluster.api, "history") as namespace:
+        yield namespace
     cluster.cli("delete", "persistentvolume/history", "--ignore-not-found")
 
 
@@ -31,7 +31,7 @@ def test_deleted_namespace_is_restored_while_the_deleting_master_is_down(cluster
     victim = min(set(at) - {cluster.leader()})
     timeline = f"/orchestr8/v1/history/timeline?namespace={space.name}&limit=1000"
 
-    def told():
+    def read_timeline():
         return [f"{each['reason']}: {each['message']}" for each in cluster.api.get(timeline)["entries"]]
 
     probe = {"exec": {"command": ["false"]}, "periodSeconds": 1, "failureThreshold": 1}
@@ -39,10 +39,13 @@ def test_deleted_namespace_is_restored_while_the_deleting_master_is_down(cluster
     space.create(
         manifests.config_map("precious", recipe="42"), manifests.deployment("web", replicas=1, containers=[failing])
     )
-    lines = until(
-        "the exit is on the timeline", told, holds=lambda lines: "exited with code 7" in str(lines), seconds=60
+    expected = ("Placed: scheduled on w", "Unhealthy: Liveness probe failed", "exited with code 7")
+    until(  # the worker reports events and statuses separately
+        f"the timeline contains {expected}",
+        read_timeline,
+        holds=lambda lines: all(text in str(lines) for text in expected),
+        seconds=60,
     )
-    assert "Placed: scheduled on w" in str(lines) and "Unhealthy: Liveness probe failed" in str(lines)
     assert "exited with code 7" in cluster.cli("timeline", "deploy/web", "-n", space.name)
 
     exported = list(yaml.safe_load_all(cluster.cli("export", "-")))
@@ -62,9 +65,10 @@ def test_deleted_namespace_is_restored_while_the_deleting_master_is_down(cluster
     space.create({"kind": _CLAIM, "metadata": {"name": "data"}, "spec": {**fitting, "resources": {"requests": size}}})
     space.when(_CLAIM, "data", "is bound", is_bound)
 
-    at[victim].request("DELETE", f"/api/v1/namespaces/{space.name}")
+    at[victim].request("DELETE", f"/api/v1/namespaces/{space.name}", timeout_seconds=30)
     audit = ("audit", f"namespace/{space.name}", "--verb", "delete", "-o", "json")
-    assert [each["master"] for each in json.loads(cluster.cli(*audit))["entries"]] == [victim]
+    entries = until("the deletion is in the audit log", lambda: json.loads(cluster.cli(*audit))["entries"], holds=bool)
+    assert [each["master"] for each in entries] == [victim]
     cluster.kill(victim, "master")
     survivor = at[min(set(at) - {victim})]
     until(
@@ -77,13 +81,15 @@ def test_deleted_namespace_is_restored_while_the_deleting_master_is_down(cluster
     space.delete("Deployment", "web")
     assert space.get("ConfigMap", "precious")["data"] == {"recipe": "42"}
     assert space.when(_CLAIM, "data", "is bound again", is_bound)["spec"]["volumeName"] == "history"
-    problems = {each["name"]: each["problem"] for each in survivor.get("/orchestr8/v1/audit")["masters"]}
+    searched = survivor.request("GET", "/orchestr8/v1/audit", timeout_seconds=30)["masters"]
+    problems = {each["name"]: each["problem"] for each in searched}
     assert problems == {**dict.fromkeys(at, ""), victim: "it is not responding"}
 
     cluster.start_master(victim)
     cluster.wait_masters()
-    newest = survivor.get(timeline)["revision"]
-    first, *others = (api.get(f"{timeline}&before={newest}")["entries"] for api in at.values())
+    newest = survivor.request("GET", timeline, timeout_seconds=30)["revision"]
+    page = f"{timeline}&before={newest}"
+    first, *others = (api.request("GET", page, timeout_seconds=30)["entries"] for api in at.values())
     assert others == [first, first]
     assert [(each["reason"], each["author"], each["message"]) for each in first if each["name"] == "precious"] == [
         ("Created", "kubernetes-admin", ""),

@@ -36,7 +36,7 @@ OF_NETWORKS = {
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Run a pod on w1 that is throttled by its CPU limit, uses 20 MiB and has a claim."""
-    with space(shared_cluster.api, "kubelet") as made:
+    with space(shared_cluster.api, "kubelet") as namespace:
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         busy = container(
             "dd if=/dev/zero of=/dev/shm/held bs=1M count=20; while :; do :; done",
@@ -44,12 +44,12 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
             volumeMounts=[{"name": "data", "mountPath": "/data"}],
         )
         volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
-        made.create(
+        namespace.create(
             {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": claim},
             pod("busy", busy, volumes=volumes, nodeSelector={"kubernetes.io/hostname": "w1"}),
         )
-        made.pod_when("busy", "runs", is_live)
-        yield made
+        namespace.pod_when("busy", "runs", is_live)
+        yield namespace
 
 
 def ask(cluster: Cluster, path: str, token: str | None = None, method: str = "GET") -> tuple[int, str]:
@@ -84,10 +84,15 @@ def test_prometheus_and_metrics_server_find_their_series(cluster: Cluster, here:
     of_container = until(
         "the container holds its memory and is throttled",
         lambda: samples(ask(cluster, "/metrics/cadvisor")[1], **own, container="main"),
-        holds=lambda found: found.keys() >= OF_CONTAINERS and found[held].value > 20 * MIB,
+        holds=lambda found: (
+            found.keys() >= OF_CONTAINERS
+            and found[held].value > 20 * MIB
+            and found["container_memory_cache"].value >= 19 * MIB
+            and found["container_cpu_cfs_throttled_periods_total"].value > 0
+        ),
+        seconds=60,
     )
-    assert of_container["container_cpu_cfs_throttled_periods_total"].value > 0
-    assert of_container["container_memory_cache"].value >= 19 * MIB > of_container["container_memory_rss"].value
+    assert of_container["container_memory_rss"].value < 19 * MIB
     assert of_container["container_spec_memory_limit_bytes"].value == 64 * MIB and of_container[held].labels["image"]
     assert samples(ask(cluster, "/metrics/cadvisor")[1], **own, container="", interface="eth0").keys() >= OF_NETWORKS
     text = ask(cluster, "/metrics/resource")[1]

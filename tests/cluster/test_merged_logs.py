@@ -28,24 +28,32 @@ def test_logs_and_usage_outlive_their_pod_and_their_worker(cluster: Cluster) -> 
 
     with space(cluster.api, "talk") as here:
         for worker in cluster.workers:
-            talker = pod(f"on-{worker.name}", container(TALKER), nodeName=worker.name)
+            talker = pod(f"on-{worker.name}", container(TALKER), nodeName=worker.name, terminationGracePeriodSeconds=30)
             talker["metadata"]["labels"] = {"app": "talk"}
             here.create(talker)
         one, other = (f"on-{worker.name}" for worker in cluster.workers)
         hellos = [f"[{name}/main] WARN hello from {name}" for name in (one, other)]
-        until("both say hello", lambda: sorted(cli("logs -l app=talk --level warn")), holds=hellos.__eq__, seconds=60)
+        until(
+            "both pods log hello",
+            lambda: sorted(cli("logs -l app=talk --level warn")),
+            holds=hellos.__eq__,
+            seconds=60,
+            step=0.3,
+        )
         stamped = [line.split()[1] for line in cli("logs -l app=talk --timestamps")]
         assert len(stamped) == 2 * 8002 and [each[:26] for each in stamped] == sorted(each[:26] for each in stamped)
 
         here.delete("Pod", one)
-        before = until("the other is measured", used, holds=lambda now: one not in now and now[other], seconds=60)
+        before = until(
+            "only the remaining pod has usage", used, holds=lambda now: one not in now and now[other], seconds=60
+        )
         for worker in cluster.workers:
             cluster.stop(worker.name, "worker")
             cluster.start_worker(worker.name)
-        until("its history is back", used, holds=lambda now: now[other] >= before[other], seconds=60)
-        saved = f"{cluster.workers[1].name} has saved it"
+        until("the usage history is restored", used, holds=lambda now: now[other] >= before[other], seconds=60)
+        saved = f"{cluster.workers[1].name} did not save its usage history"
         assert cluster.workers[1].run(["test", "-s", STATE + "/usage-history"], check=False).returncode == 0, saved
-        kept = until("the deleted pod is read", lambda: cli(f"logs {one} --deleted"), holds=bool, seconds=60)
+        kept = until("the deleted pod's log is served", lambda: cli(f"logs {one} --deleted"), holds=bool, seconds=60)
         assert kept[-3:] == [f"long {7:020000}", f"WARN hello from {one}", f"ERROR goodbye from {one}"]
         assert 4_000 < len(kept) < 5_000
 

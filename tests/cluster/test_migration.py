@@ -19,18 +19,24 @@ LONG_SECONDS = 330  # longer than the commands' own timeouts, so that they can r
 
 @pytest.fixture
 def notes(cluster: Cluster) -> Iterator[Space]:
-    with space(cluster.api, "notes") as made:
-        yield made
+    with space(cluster.api, "notes") as namespace:
+        yield namespace
 
 
 @pytest.fixture
 def shop(cluster: Cluster) -> Iterator[Space]:
-    with space(cluster.api, "shop") as made:
-        yield made
+    with space(cluster.api, "shop") as namespace:
+        yield namespace
 
 
 def inside(cluster: Cluster, here: Space, deployment: str, line: str) -> str:
     return cluster.cli("exec", "-n", here.name, f"deploy/{deployment}", "--", "sh", "-c", f"{line} 2>&1; true")
+
+
+def wait_for_output(cluster: Cluster, here: Space, deployment: str, line: str, *texts: str) -> str:
+    """Run the command until it prints all ``texts``. DNS names and policies reach each node some time after the API."""
+    run = partial(inside, cluster, here, deployment, line)
+    return until(f"`{line}` prints {texts}", run, holds=lambda output: all(text in output for text in texts))
 
 
 def wait_for_page(cluster: Cluster, place: str, page: Path) -> None:
@@ -43,9 +49,9 @@ def wait_for_page(cluster: Cluster, place: str, page: Path) -> None:
 def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_path: Path) -> None:
     folder = shutil.copytree(EXAMPLES / "compose", tmp_path / "project")
     compose = partial(cluster.cli, "compose", "-f", str(folder / "compose.yaml"), timeout_seconds=LONG_SECONDS)
-    said = compose("--profile", "debug", "up", "--bind-node", "none")
-    assert said.index("job first-note is complete") < said.index("deployment.apps/note-store created")
-    assert said.index("deployment note-store rolled out") < said.index("deployment.apps/site created")
+    output = compose("--profile", "debug", "up", "--bind-node", "none")
+    assert output.index("job first-note is complete") < output.index("deployment.apps/note-store created")
+    assert output.index("deployment note-store rolled out") < output.index("deployment.apps/site created")
 
     def rows() -> dict[str, list[str]]:
         return {line.split()[0]: line.split() for line in compose("ps").splitlines()[1:]}
@@ -55,17 +61,18 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     assert first["site"][-1].endswith(":8088->8080/tcp")
     wait_for_page(cluster, first["site"][-1].partition("->")[0], folder / "index.html")
 
-    note = inside(cluster, notes, "site", "wget -q -O- $STORE/note")
-    assert note.startswith("written at ") and note.split()[-1].isdecimal(), "by its name, on a port that is not listed"
+    note = wait_for_output(cluster, notes, "site", "wget -q -O- $STORE/note", "written at ")
+    assert note.startswith("written at ") and note.split()[-1].isdecimal()  # by name, on an undeclared port
     assert inside(cluster, notes, "site", "cat /run/secrets/store_password") == "change me\n"
-    assert inside(cluster, notes, "site", "/www/cgi-bin/who").startswith("Content-Type"), "the image's, in a volume"
-    seen = inside(cluster, notes, "visitor", "wget -q -O- http://site:8080/; timeout 2 wget -O- note_store:5000/note")
-    assert "<h1>Notes</h1>" in seen and "Connecting to note_store:5000 (" in seen and "written" not in seen
+    assert inside(cluster, notes, "site", "/www/cgi-bin/who").startswith("Content-Type")  # copied from the image
+    visit = "wget -q -O- http://site:8080/; timeout 2 wget -O- note_store:5000/note"
+    seen = wait_for_output(cluster, notes, "visitor", visit, "<h1>Notes</h1>", "Connecting to note_store:5000 (")
+    assert "written" not in seen
     assert f"[{first['note_store'][1]}/note-store] " in compose("logs", "note_store")
 
     (folder / "index.html").write_text("<h1>New</h1>\n")
     compose("up")
-    now = rows()
+    now = until("the new site pod is listed", rows, holds=lambda found: found["site"][1] != first["site"][1])
     assert [name for name in first if now[name][1] != first[name][1]] == ["site"]
     wait_for_page(cluster, now["site"][-1].partition("->")[0], folder / "index.html")
 
@@ -85,7 +92,7 @@ def test_up_suggests_restart_no_for_a_service_that_exits(cluster: Cluster, shop:
         line = [*command, "-f", str(tmp_path / "compose.yaml"), "up"]
         return cluster.lab["m1"].run(line, check=False, timeout_seconds=LONG_SECONDS).stderr
 
-    until("up names the remedy", up, holds=lambda said: '`restart: "no"`' in said, seconds=120)
+    until("`up` suggests the fix", up, holds=lambda output: '`restart: "no"`' in output, seconds=120)
 
 
 def test_a_swarm_stack_is_converted_and_applied(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
@@ -96,7 +103,7 @@ def test_a_swarm_stack_is_converted_and_applied(cluster: Cluster, shop: Space, t
     for worker in cluster.workers:
         wait_for_page(cluster, f"{worker.ip}:8089", EXAMPLES / "swarm" / "index.html")
     assert inside(cluster, shop, "web", "cat /run/secrets/api_key") == "s3cret"
-    assert inside(cluster, shop, "web", "wget -q -O- http://tasks.agent:8080/healthz") == "ok\n"
+    assert wait_for_output(cluster, shop, "web", "wget -q -O- http://tasks.agent:8080/healthz", "ok\n") == "ok\n"
     assert shop.get("DaemonSet", "agent")["status"]["numberReady"] == len(cluster.workers)
 
 
@@ -112,4 +119,4 @@ def test_k3s_and_nomad_examples_run(cluster: Cluster, shop: Space, tmp_path: Pat
     pod = shop.pods("wiki")[0]["metadata"]["name"]
     cluster.cli("cp", "-n", shop.name, str(tmp_path / "pages"), f"{pod}:/www")
     ask = partial(inside, cluster, shop, "wiki", "wget -q -O- http://wiki/pages/start http://api/")
-    until("both answer by their names", ask, holds=lambda text: text == "from k3s\n<h1>API</h1>\n")
+    until("both Services respond by name", ask, holds=lambda text: text == "from k3s\n<h1>API</h1>\n")
