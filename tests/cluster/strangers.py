@@ -76,9 +76,9 @@ class Stranger:
             fields.setdefault("content_length", str(len(body)))
         lines = [f"{request} HTTP/1.1", *(f"{name.replace('_', '-')}: {value}" for name, value in fields.items())]
         data = "\r\n".join([*lines, "", ""]).encode("latin-1") + body
-        said = self._cluster.inside(self._say, API_PORT, data, identity, _is_whole_answer)
-        head, _, text = said.partition(b"\r\n\r\n")
-        assert head.startswith(b"HTTP/1.1 "), f"no answer to {request}: {said[:200]!r}"
+        response = self._cluster.inside(self._say, API_PORT, data, identity, _is_whole_answer)
+        head, _, text = response.partition(b"\r\n\r\n")
+        assert head.startswith(b"HTTP/1.1 "), f"no answer to {request}: {response[:200]!r}"
         return int(head.split()[1]), json.loads(text)
 
     def _say(self, port: int, data: bytes, identity: TlsIdentity | None, enough: Enough) -> bytes:

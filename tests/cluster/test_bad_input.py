@@ -26,13 +26,13 @@ NOW = dt.datetime.now(dt.UTC)
 
 
 @pytest.fixture(scope="module")
-def rested(shared_cluster: Cluster) -> None:
+def idle_cluster(shared_cluster: Cluster) -> None:
     """Wait until new nodes and the terminating pods of other tests have stopped writing."""
-    settled(shared_cluster, looks=50)
+    settled(shared_cluster, polls=50)
 
 
 @pytest.fixture
-def stranger(rested: None, cluster: Cluster) -> Iterator[Stranger]:
+def stranger(idle_cluster: None, cluster: Cluster) -> Iterator[Stranger]:
     """Yield a raw client, and check afterwards that it did no harm.
 
     The state must be unchanged, every master and worker must still be running, and no internal error may have occurred.
@@ -42,21 +42,22 @@ def stranger(rested: None, cluster: Cluster) -> Iterator[Stranger]:
     assert settled(cluster) == before
     assert all(process.poll() is None for process in cluster.processes.values())
     for master in cluster.masters:
-        metrics = cluster.kubectl(f"--server=https://{master.ip}:{API_PORT}", "get", "--raw", "/metrics")
-        assert "\norchestr8_api_unforeseen_errors_total 0\n" in metrics
+        connection, metrics = cluster.api.open_stream(master.ip, "/metrics")
+        with contextlib.closing(connection):
+            assert b"\norchestr8_api_unforeseen_errors_total 0\n" in metrics.read()
     cluster.api.request("POST", f"{CONFIG_MAPS}?dryRun=All", {"metadata": {"name": "goes-on"}})
     assert all(is_ready(node) for node in cluster.api.items(NODES))
 
 
-def settled(cluster: Cluster, looks: int = 3) -> list[int]:
-    """Wait until all masters stay at the same revision for ``looks`` polls, and return their revisions."""
+def settled(cluster: Cluster, polls: int = 3) -> list[int]:
+    """Wait until all masters stay at the same revision for ``polls`` polls, and return their revisions."""
     seen: list[list[int]] = []
 
-    def look() -> bool:
+    def is_stable() -> bool:
         seen.append([cluster.api.at(m.ip).get("/orchestr8/v1/status")["revision"] for m in cluster.masters])
-        return len(seen) >= looks and len({tuple(each) for each in seen[-looks:]}) == len(set(seen[-1])) == 1
+        return len(seen) >= polls and len({tuple(each) for each in seen[-polls:]}) == len(set(seen[-1])) == 1
 
-    until("the state rests", look, holds=bool, step=0.1)
+    until("the revision stops changing", is_stable, holds=bool, step=0.1)
     return seen[-1]
 
 
@@ -64,7 +65,7 @@ def logged(cluster: Cluster, host: Host, *words: str) -> None:
     """Wait until the master's log has a line that contains all these words."""
     log = cluster.lab.folder / f"{host.name}-master.log"
     until(
-        f"{log.name} says {words}",
+        f"{log.name} contains {words}",
         lambda: log.read_text().splitlines(),
         holds=lambda lines: any(all(word in line for word in words) for line in lines),
     )
@@ -89,8 +90,8 @@ def test_malformed_frame_is_reported_logged_and_closes_the_connection(cluster: C
         (frame(msgpack.packb({"what": "is this"})), "a frame must be a list"),
     ]
     for data, why in cases:
-        said = stranger.say(RPC_PORT, data)
-        assert said.startswith(WELCOME) and why.encode() in said
+        response = stranger.say(RPC_PORT, data)
+        assert response.startswith(WELCOME) and why.encode() in response
         logged(cluster, stranger.master, "connection closed", why)
     node = stranger.worker_identity(cluster.workers[0])
     for data, why in cases:
@@ -110,10 +111,10 @@ def test_untrusted_or_expired_certificate_fails_the_handshake(cluster: Cluster, 
             (stranger.made_identity(subject, elsewhere, NOW), "certificate verify failed"),
             (stranger.made_identity(subject, stranger.authority(), long_ago), "certificate has expired"),
         ):
-            said = b""
+            response = b""
             with contextlib.suppress(ssl.SSLError):
-                said = stranger.say(port, request, identity)
-            assert WELCOME not in said and b"HTTP" not in said
+                response = stranger.say(port, request, identity)
+            assert WELCOME not in response and b"HTTP" not in response
             logged(cluster, stranger.master, "handshake", why)
 
 
@@ -141,14 +142,14 @@ def test_plaintext_connection_is_rejected_and_logged(cluster: Cluster, stranger:
     request = b"GET /api HTTP/1.1\r\nhost: x\r\n\r\n"
     log = cluster.lab.folder / f"{stranger.master.name}-master.log"
 
-    def told() -> str:
+    def send_and_read_log() -> str:
         assert b"this port only accepts HTTPS" in stranger.say_plainly(API_PORT, request)
         assert WELCOME not in stranger.say_plainly(RPC_PORT, request)
         return "\n".join(line for line in log.read_text().splitlines() if "HTTP_REQUEST" in line)
 
     until(
-        "both are in the log, if only in the next minute: browsers of other tests may have used up this one's lines",
-        told,
+        "both rejections are logged (other tests may have exhausted this minute's log rate limit)",
+        send_and_read_log,
         holds=lambda lines: "TLS handshake failed" in lines and "handshake refused" in lines,
         seconds=70,
         step=0.5,
@@ -172,8 +173,8 @@ def test_used_token_is_rejected(cluster: Cluster) -> None:
     assert join(first, address, token, "spare")[0] == 0
     before = settled(cluster)
     for host, where in ((second, cluster.masters[1].ip), (first, cluster.masters[2].ip)):
-        code, said = join(host, f"{where}:{RPC_PORT}", token, "intruder")
-        assert code == 5 and "unknown or used token: create a new one with `orchestr8 token create`" in said
+        code, stderr = join(host, f"{where}:{RPC_PORT}", token, "intruder")
+        assert code == 5 and "unknown or used token: create a new one with `orchestr8 token create`" in stderr
         assert host.run(["ls", "/root/intruder"], check=False).returncode != 0
     assert settled(cluster) == before
 
@@ -195,8 +196,8 @@ def test_expired_foreign_or_wrong_role_token_is_rejected(cluster: Cluster) -> No
     ]
     for token, options, why in cases:
         name = "m2" if options else "intruder"
-        code, said = join(host, address, token, name, *options)
-        assert code != 0 and why in said, f"{token} {options}: {code} {said}"
+        code, stderr = join(host, address, token, name, *options)
+        assert code != 0 and why in stderr, f"{token} {options}: {code} {stderr}"
     assert settled(cluster) == before
     for token in (good, old.text()):
         cluster.api.request("DELETE", f"{secrets}/{join_tokens.object_name(join_tokens.parse(token).id)}")
@@ -208,11 +209,11 @@ def test_token_guessing_is_rate_limited_per_client(cluster: Cluster, stranger: S
     pinned = ca.spki_sha256(stranger.authority().certificate_pem)
     for _ in range(6):
         guess = join_tokens.new(random.SystemRandom(), pinned).text()
-        code, said = join(guesser, address, guess, "guesser")
+        code, stderr = join(guesser, address, guess, "guesser")
         assert code in (5, 6)
-    assert code == 6 and "failed attempts in a minute" in said
-    code, said = join(other, address, join_tokens.new(random.SystemRandom(), pinned).text(), "other")
-    assert code == 5, "others are heard"
+    assert code == 6 and "failed attempts in a minute" in stderr
+    code, stderr = join(other, address, join_tokens.new(random.SystemRandom(), pinned).text(), "other")
+    assert code == 5, "the limit also blocked another client"
 
 
 # -- the API --------------------------------------------------------------------------------------------------------
