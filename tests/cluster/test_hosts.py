@@ -17,7 +17,6 @@ from tests.cluster.manifests import container, deployment, pod, service
 from tests.cluster.space import Space, space
 
 DROP_IN = "/etc/orchestr8/worker.d/10-join.toml"
-FIREWALL_SECONDS = 90  # a worker checks its firewall at least once a minute
 
 
 @pytest.fixture
@@ -137,14 +136,12 @@ def test_pods_dns_and_node_ports_work_alongside_docker_and_ufw(cluster: Cluster,
                 f"the pod on {pod['spec']['nodeName']} reaches the Service by name",
                 partial(cluster.kubectl, *ask, check=False),
                 holds=lambda text: "ok" in text,
-                seconds=FIREWALL_SECONDS,
             )
         for host in cluster.workers:  # each worker opens its own firewall, so one may be later than the other
             until(
                 f"the node port on {host.name} responds",
                 partial(cluster.lab.outside, ["curl", "-sS", "-m", "5", f"http://{host.ip}:{port}/"], check=False),
                 holds=bool,
-                seconds=FIREWALL_SECONDS,
             )
 
 

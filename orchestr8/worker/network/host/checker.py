@@ -94,7 +94,7 @@ class HostChecker:
             forwards=await _ensure_at_least(_FORWARD, 1, 1) is None,
         )
         self._problems = find_problems(facts)
-        self._checked = (node, legacy, self._commands.foreign_rule_changes())
+        self._checked = state  # from before the check, which may have missed a rule that was added meanwhile
         self._next_check_at = now + (_LEGACY_SECONDS if any(legacy) else _CHECK_SECONDS)
         return self._problems
 
