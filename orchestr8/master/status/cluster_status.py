@@ -207,16 +207,19 @@ class ClusterStatus:
         with trio.move_on_after(_TIMEOUT_SECONDS):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._fetch_peer_problems)
+                nursery.start_soon(self._probe_api_ports, measured)  # a blocked port takes most of the time allowed
                 measured.usage = await self._nodes.usage()
                 self._clock_problems = await self._clocks.problems(measured.usage)
                 if self._encryption is not None:
                     measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
-                if self._api_ports is not None:
-                    known, connected = store.members().members, store.status().connected
-                    addresses = {name: known[name].address for name in connected if name in known}
-                    measured.problems += await self._api_ports.problems(addresses)
         measured.problems += await self._proxies.problems(store.view())
         return measured
+
+    async def _probe_api_ports(self, measured: _Measured) -> None:
+        if self._api_ports is not None:
+            known, connected = self._store.members().members, self._store.status().connected
+            addresses = {name: known[name].address for name in connected if name in known}
+            measured.problems.extend(await self._api_ports.problems(addresses))
 
     async def _fetch_peer_problems(self) -> None:
         for response in await self._nodes.workers.ask_masters(OWN_PROBLEMS_METHOD):
