@@ -124,14 +124,6 @@ def spend(stored_token: Secret | None, secret: str, role: str, now: dt.datetime,
     return msgspec.structs.replace(stored_token, data={**data, "uses": str(uses - 1).encode()})
 
 
-def is_expired(stored_token: Secret, now: dt.datetime) -> bool:
-    """Return whether the token has expired, so that its Secret can be deleted."""
-    try:
-        return now >= dt.datetime.fromisoformat(stored_token.data["expiration"].decode())
-    except (KeyError, ValueError, TypeError):
-        return False
-
-
 _TTL_MIN = dt.timedelta(minutes=15)
 _TTL_MAX = dt.timedelta(hours=1)
 
