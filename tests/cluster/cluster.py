@@ -100,13 +100,13 @@ class Cluster:
         """Send SIGKILL to the role's main process, and wait for it to exit."""
         process = self.processes.pop(f"{name}-{role}")
         process.kill()
-        process.wait(timeout=10)
+        process.wait(timeout=60)
 
     def stop(self, name: str, role: str) -> None:
         """Stop the role gracefully, as before an upgrade."""
         process = self.processes.pop(f"{name}-{role}")
         process.send_signal(signal.SIGTERM)
-        assert process.wait(timeout=30) == 0
+        assert process.wait(timeout=60) == 0
 
     def mend(self) -> None:
         """Undo all faults: boot every host, restore every link, start every role and wait for ready nodes."""

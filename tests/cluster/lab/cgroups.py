@@ -14,7 +14,7 @@ from pathlib import Path
 
 ROOT = Path("/sys/fs/cgroup")
 _PREFIX = "o8lab-"
-_REMOVE_SECONDS = 5.0
+_REMOVE_SECONDS = 60.0
 _CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids")  # the controllers that Podman uses on v2
 
 

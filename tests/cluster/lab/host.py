@@ -52,7 +52,7 @@ _REGISTRIES_CONF = """\
 location = "{registry}"
 insecure = true
 """
-_END_SECONDS = 10.0
+_HANG_SECONDS = 120.0  # unmounting a host's overlays syncs the whole disk, which other labs are writing to
 
 
 class CommandFailed(Exception):
@@ -73,7 +73,7 @@ class HostProcess(subprocess.Popen[Any]):
     @property
     def inner_pid(self) -> int:
         """Return the outside pid of the command, or 0 once it has exited."""
-        deadline = time.monotonic() + 2
+        deadline = time.monotonic() + _HANG_SECONDS
         while self.poll() is None and time.monotonic() < deadline:
             children = Path(f"/proc/{self.pid}/task/{self.pid}/children")
             try:
@@ -91,8 +91,18 @@ class HostProcess(subprocess.Popen[Any]):
         if not pid:
             return
         os.kill(pid, sig)
-        if sig in (signal.SIGCONT, signal.SIGKILL):
+        if sig == signal.SIGSTOP:
+            self._wait_until_stopped()
+        elif sig in (signal.SIGCONT, signal.SIGKILL):
             os.kill(self.pid, signal.SIGCONT)
+
+    def _wait_until_stopped(self) -> None:
+        """Wait for the helper to stop itself, because a SIGCONT that it receives earlier has no effect."""
+        deadline = time.monotonic() + _HANG_SECONDS
+        while self.poll() is None and Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()[0] != "T":
+            if time.monotonic() > deadline:
+                raise LabFailed(f"process {self.pid} did not stop")
+            time.sleep(0.002)
 
 
 class Host:
@@ -235,7 +245,7 @@ class Host:
     def reap(self) -> None:
         """Wait for all processes that this object started. Call it after killing the host's init."""
         for process in self._started:
-            process.wait(timeout=_END_SECONDS)
+            process.wait(timeout=_HANG_SECONDS)
         self._started.clear()
         self._init_pid = 0
 

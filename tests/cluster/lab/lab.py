@@ -66,7 +66,7 @@ class Lab:
         for host in self._hosts.values():
             host.reap()
         for process in self._outside:
-            process.wait(timeout=10)
+            process.wait(timeout=60)
 
     # -- parts --------------------------------------------------------------------------------------
 

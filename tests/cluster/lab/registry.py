@@ -22,7 +22,7 @@ storage:
   delete: {{enabled: true}}
 http: {{addr: "0.0.0.0:5000"}}
 """
-_START_SECONDS = 10.0
+_START_SECONDS = 60.0
 
 
 def start(lab: Lab) -> HostProcess:
