@@ -50,9 +50,15 @@ class Settings:
         self._api = api
 
     def set(self, **spec: Any) -> None:
-        self.clear()
+        """Replace the settings in one write, so that the nodes never fall back to the defaults in between."""
         body = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
-        self._api.request("POST", _SETTINGS, {**body, "spec": spec})
+        try:
+            self._api.request("POST", _SETTINGS, {**body, "spec": spec})
+        except Refused as refused:
+            if refused.code != 409:
+                raise
+            patch = [{"op": "add", "path": "/spec", "value": spec}]
+            self._api.request("PATCH", f"{_SETTINGS}/cluster", patch, media_type="application/json-patch+json")
 
     def clear(self) -> None:
         try:

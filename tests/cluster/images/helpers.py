@@ -39,8 +39,12 @@ def waiting(pod: dict[str, Any]) -> tuple[str, str]:
     return state.get("reason", ""), state.get("message", "")
 
 
-def fails_with(here: Space, name: str, *words: str, seconds: float = 30) -> str:
-    """Wait until the pod reports a pull error that contains all ``words``, and return the message."""
+def fails_with(here: Space, name: str, *words: str, seconds: float = 90) -> str:
+    """Wait until the pod reports a pull error that contains all ``words``, and return the message.
+
+    The first attempt can fail differently, for example before the node has applied the registry settings. The timeout
+    covers the retries after 10, 30 and 70 seconds.
+    """
     failing_pod = here.pod_when(
         name,
         f"fails to pull with {words}",

@@ -12,7 +12,7 @@ from tests.cluster.lab.images import Image
 from tests.cluster.space import Space
 
 _OBJECTS = "/apis/orchestr8.io/v1/loadedimages"
-_BLOBS = ["find", "/var/lib/orchestr8", "-path", "*image-blobs/*", "-type", "f"]
+_BLOBS = ["find", "/var/lib/orchestr8", "-ignore_readdir_race", "-path", "*image-blobs/*", "-type", "f"]
 _LISTED = ["podman", "images", "--format", "{{.Repository}}:{{.Tag}}"]
 
 
@@ -65,8 +65,9 @@ def test_offline_node_gets_the_image_later_and_remove_clears_all_nodes(cluster: 
     for worker in cluster.workers:
         until(
             f"{worker.name} has lost it",
-            lambda at=worker: at.run(_LISTED, check=False).stdout,
-            holds=lambda out: name not in out,
+            lambda at=worker: at.run(_LISTED, check=False),
+            holds=lambda result: result.returncode == 0 and name not in result.stdout,
+            step=0.2,
         )
     pods = {"loaded-w1", "loaded-w2", "docker-form"}
     for pod in pods:
@@ -80,6 +81,6 @@ def test_offline_node_gets_the_image_later_and_remove_clears_all_nodes(cluster: 
     for worker in cluster.workers:
         until(
             f"{worker.name} has no parts left",
-            lambda at=worker: at.run(_BLOBS).stdout,
-            holds=lambda out: not out,
+            lambda at=worker: at.run(_BLOBS, check=False),  # find fails if a directory is removed while it runs
+            holds=lambda result: result.returncode == 0 and not result.stdout,
         )

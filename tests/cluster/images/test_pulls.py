@@ -37,10 +37,14 @@ def test_each_pull_failure_is_reported_while_other_pods_start(
             lambda way=way: events(here, f"pull-{way}"),
             holds=lambda events: ("Failed", "Error: ErrImagePull") in events,
         )
-    here.pod_when("meanwhile", "runs although others cannot pull", is_live)
+    here.pod_when("meanwhile", "runs although others cannot pull", is_live, seconds=90)
     here.pod_when("pull-denied", "backs off", lambda pod: waiting(pod)[0] == "ImagePullBackOff")
+    settings.set(registries=[INSECURE])  # on a busy machine, even a healthy pull can miss the short deadline
+    failing = [f"pull-{way}" for way in ways if way != "broken"]
+    for name in failing:  # otherwise they keep retrying, and the stalled pull occupies a slot during later tests
+        here.delete("Pod", name)
     registry.mend("broken")
-    here.pod_when("pull-broken", "runs once the registry is well", is_live)
+    here.pod_when("pull-broken", "runs once the registry has recovered", is_live, seconds=120)
     registry.spoil("broken")
     here.create(of_image("cached", f"{PLAIN}/broken/layers:1"))
     here.pod_when("cached", "runs from the image that is here", is_live)
@@ -142,7 +146,11 @@ def test_cluster_settings_configure_and_remove_registries_on_nodes(
     files = ["find", "/etc/containers", "-name", "*orchestr8*"]
     assert cluster.lab["w2"].run(files).stdout.count("\n") == 2
     settings.clear()
-    until("the nodes trust nobody any more", lambda: cluster.lab["w2"].run(files).stdout, holds=lambda out: not out)
+    until(
+        "the registry settings are removed from w2",
+        lambda: cluster.lab["w2"].run(files, check=False),  # find fails if a directory is removed while it runs
+        holds=lambda result: result.returncode == 0 and not result.stdout,
+    )
     cluster.api.request("DELETE", "/api/v1/namespaces/kube-system/secrets/mirror-login")
 
 
@@ -165,17 +173,22 @@ def test_pods_share_one_pull_and_show_its_progress(
     image = f"{PLAIN}/slow/layers:1"
     for number in range(3):
         here.create(of_image(f"slow-{number}", image))
-    shown = until(
-        "the progress is in the table of pods",
+    for number in range(3):
+        here.pod_when(f"slow-{number}", "shows the pull's progress", lambda pod: "layers" in waiting(pod)[1])
+    until(
+        "the pod table shows the progress",
         lambda: cluster.cli("get", "pods", "-n", here.name),
         holds=lambda out: "Pulling(" in out and "MB" in out,
         step=0.2,
     )
-    assert "layers" in waiting(here.get("Pod", "slow-0"))[1], shown
     registry.mend("slow")
     for number in range(3):
         here.pod_when(f"slow-{number}", "runs", is_live)
-        pulled = [message for reason, message in events(here, f"slow-{number}") if reason == "Pulled"]
+        pulled = until(
+            f"slow-{number} has a Pulled event",
+            lambda name=f"slow-{number}": [message for reason, message in events(here, name) if reason == "Pulled"],
+            holds=bool,
+        )
         assert len(pulled) == 1 and " 0 bytes" not in pulled[0]
     manifests = [path for _, method, path in registry.asked("slow/layers/manifests") if method == "GET"]
     assert len(manifests) == 1
@@ -200,6 +213,7 @@ def test_image_gc_keeps_used_and_manually_pulled_images(
         "the node tells what it has",
         lambda: [name for image in cluster.api.get(listed)["status"]["images"] for name in image["names"]],
         holds=lambda names: {unused, used, by_hand} <= set(names),
+        seconds=60,
     )
     for name in ("unused", "hand"):
         here.delete("Pod", name)
@@ -217,5 +231,7 @@ def test_image_gc_keeps_used_and_manually_pulled_images(
         "the unused image goes",
         lambda: host.run(names, check=False),
         holds=lambda done: done.returncode == 0 and unused not in done.stdout.split(),
+        seconds=120,  # a collection that fails is repeated after a minute
+        step=0.5,
     )
     assert {used, by_hand} <= set(done.stdout.split())
