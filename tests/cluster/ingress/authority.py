@@ -16,6 +16,8 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Host
 
 _PORT, _MANAGEMENT, _DNS = 14000, 15000, 8053
+# Pebble rejects this percentage of valid nonces. An order fails after five rejections in a row, so keep it low.
+_ENVIRONMENT = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "5"}
 
 
 @dataclass(frozen=True)
@@ -58,7 +60,7 @@ def pebble(
     with log.open("w") as out:
         processes = [
             host.popen(dns, stdout=out, stderr=out),
-            host.popen(server, env={"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "20"}, stdout=out, stderr=out),
+            host.popen(server, env=_ENVIRONMENT, stdout=out, stderr=out),
         ]
         try:
             trust = authority.certificate_pem.decode()
@@ -72,7 +74,12 @@ def pebble(
                 except OSError:
                     return ""
 
-            issuer = until(f"pebble answers ({log})", root, holds=bool, seconds=20)
+            issuer = until(f"Pebble serves its root certificate ({log})", root, holds=bool)
+            until(  # a failed order is retried only after a minute
+                f"Pebble and its DNS server are listening ({log})",
+                lambda: host.run(["ss", "-Hlntu"]).stdout.split(),
+                holds=lambda fields: {f"{host.ip}:{_PORT}", f"{host.ip}:{_DNS}"} <= set(fields),
+            )
             yield Authority(f"https://{host.ip}:{_PORT}/dir", trust, issuer)
         finally:
             for process in processes:

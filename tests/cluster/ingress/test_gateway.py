@@ -130,5 +130,5 @@ def test_gateways_get_pool_addresses_and_reach_every_service_type(gateways_on, h
     with pebble(gateways_on, gateways_on.masters[2], AUTHORITY, dt.datetime.now(dt.UTC), names_are=second) as authority:
         use_authority(gateways_on, authority)
         assert asked_until(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
-    assert "CertificateObtained" in kubectl.out("describe", "gateway", "second")
+    kubectl.until(("describe", "gateway", "second"), lambda text: "CertificateObtained" in text)
     assert ask(second, "a.lab")[0] == 404

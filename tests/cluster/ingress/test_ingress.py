@@ -87,18 +87,19 @@ def test_status_reports_a_proxy_that_rejects_its_configuration(ingress_on: Clust
         "no proxy serves HTTPS", lambda: w1.run(["ss", "-Hltn", "sport = :443"]).stdout, holds=lambda ports: not ports
     )
     with https_port_taken(w1):
-        create_certificate(kubectl, "one", "one.lab")
-        kubectl("create", "ingress", "web", "--rule=one.lab/*=a:http,tls=one")
+        # No other test uses this host, because the last good configuration may still have a previous test's hosts.
+        create_certificate(kubectl, "rejected", "rejected.lab")
+        kubectl("create", "ingress", "web", "--rule=rejected.lab/*=a:http,tls=rejected")
         (problem,) = until("status tells", refusals, holds=bool, seconds=60)
-        until("/metrics tells", lambda: kubectl.out("get", "--raw", "/metrics"), holds=lambda it: REFUSAL in it)
+        kubectl.until(("get", "--raw", "/metrics"), lambda metrics: REFUSAL in metrics)
         w1.power_off()
     w1.boot()
     with https_port_taken(w1):
         ingress_on.mend()
-        asked_until(w1.ip, "one.lab", status=404)  # the last good configuration, which has no such host
+        asked_until(w1.ip, "rejected.lab", status=404)  # the last good configuration, which has no such host
     assert problem["hurts"] == "node w1" and "(Address already in use) for [0.0.0.0:443]" in problem["cause"]
     assert problem["remedy"] == "ss -ltnp  # stop the process that is using the port"
-    asked_until(w1.ip, "one.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
+    asked_until(w1.ip, "rejected.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
     until("status no longer tells", refusals, holds=lambda found: not found, seconds=60)
 
 
@@ -122,7 +123,12 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
 
 def test_node_uses_caddy_until_haproxy_is_installed(ingress_on: Cluster, kubectl: Program) -> None:
     def served_by(program: str, lacking: list[str]) -> None:
-        until(program, lambda: proxy_on(ingress_on, "w1"), holds=lambda it: it.get("name") == program and it["ready"])
+        until(
+            f"{program} is ready on w1",
+            lambda: proxy_on(ingress_on, "w1"),
+            holds=lambda status: status.get("name") == program and status["ready"],
+            seconds=90,
+        )
         asked_until(w1.ip, "a.lab", "/healthz")
         assert without_haproxy(ingress_on.api) == lacking
 
@@ -154,7 +160,7 @@ def test_acme_certificate_is_stored_and_served_by_every_node(ingress_on: Cluster
                 asked_until(worker.ip, host, "/healthz", trust=authority.issuer)
     made = json.loads(kubectl.out("get", "secret", "acme-tls", "-o", "json"))
     assert made["type"] == "kubernetes.io/tls" and made["metadata"]["annotations"]["orchestr8.io/acme"]
-    assert "CertificateObtained" in kubectl.out("get", "events")
+    kubectl.until(("get", "events"), lambda text: "CertificateObtained" in text)
     challenges = "/api/v1/namespaces/kube-system/configmaps/orchestr8-ingress-challenges"
     with pytest.raises(Refused, match="404"):
         ingress_on.api.get(challenges)
