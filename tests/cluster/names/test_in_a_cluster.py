@@ -46,8 +46,9 @@ def look_up(cluster: Cluster, name: str, kind: str = "a") -> set[str]:
     return {part.strip() for each in output for part in each if part}
 
 
-def fetch(cluster: Cluster, address: str) -> bool:
-    command = ("exec", "-n", "names", "client", "--", "timeout", "2", "wget", "-q", "-O", "-")
+def fetch(cluster: Cluster, address: str, *, seconds: int = 2) -> bool:
+    """Return whether ``client`` reaches the address. A request that must succeed needs a longer timeout."""
+    command = ("exec", "-n", "names", "client", "--", "timeout", str(seconds), "wget", "-q", "-O", "-")
     return "ok" in cluster.kubectl(*command, f"http://{address}:8080/healthz", check=False)
 
 
@@ -104,7 +105,7 @@ def policy(name: str, **spec: Any) -> dict[str, Any]:
 
 def test_policy_applies_to_running_new_and_relabelled_pods(cluster: Cluster, pods: Space) -> None:
     web = _ip(pods, "web")
-    assert fetch(cluster, web)
+    assert fetch(cluster, web, seconds=20)
     pods.create(policy("deny", podSelector={"matchLabels": {"app": "web"}}))
     until("the client is kept out", lambda: fetch(cluster, web), holds=lambda through: not through)
     listed = cluster.kubectl("get", "networkpolicy", "-n", pods.name)
@@ -116,7 +117,7 @@ def test_policy_applies_to_running_new_and_relabelled_pods(cluster: Cluster, pod
     until("the client is let in by its label", lambda: fetch(cluster, web), holds=bool)
     pods.create(pod("new", web_container(), nodeSelector={"kubernetes.io/hostname": "w2"}))
     pods.pod_when("new", "is live: probes of its own node pass", is_live)
-    assert fetch(cluster, _ip(pods, "new"))
+    assert fetch(cluster, _ip(pods, "new"), seconds=20)
     cluster.kubectl("label", "pod", "-n", pods.name, "client", "role-")
     until("the client is kept out again", lambda: fetch(cluster, web), holds=lambda through: not through)
     assert not fetch(cluster, _ip(pods, "new"))

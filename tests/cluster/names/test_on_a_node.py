@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,6 +19,7 @@ from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.worker.agent.pods.sandbox_spec import ClusterDns, resolv_conf
 from orchestr8.worker.dns.base import ADDRESS
+from tests.cluster.api import until
 from tests.cluster.conftest import MakeLab
 from tests.cluster.lab import Host, HostProcess, Lab
 from tests.cluster.names import server, upstream
@@ -41,7 +41,7 @@ DIRECTLY = """
 import sys, dns.message, dns.query
 message = dns.message.make_query(sys.argv[2], "A", use_edns=0)
 try:
-    reply = getattr(dns.query, sys.argv[1])(message, "169.254.1.1", timeout=2)
+    reply = getattr(dns.query, sys.argv[1])(message, "169.254.1.1", timeout=int(sys.argv[3]))
     print(len(reply.answer[0]) if reply.answer else 0, "TC" in str(reply.flags and reply.to_text()))
 except Exception as error:
     print(type(error).__name__)
@@ -74,7 +74,7 @@ class Program:
         self.process.stdin.close()
         with self.process.stdout as rest:
             lines = rest.read().decode().split("\n")
-        self.process.wait(timeout=5)
+        self.process.wait(timeout=30)
         return [line for line in lines if line]
 
 
@@ -117,9 +117,15 @@ class Node:
         self.pod.say(name)
         return self.pod.line()
 
-    def directly(self, transport: str, name: str, *inside: str, host: str = "w1") -> str:
-        argv = [*inside, sys.executable, "-c", DIRECTLY, transport, name]
+    def directly(self, transport: str, name: str, *inside: str, host: str = "w1", seconds: int = 20) -> str:
+        argv = [*inside, sys.executable, "-c", DIRECTLY, transport, name, str(seconds)]
         return self.lab[host].run(argv).stdout.strip()
+
+    def datagrams_sent(self) -> int:
+        """Return how many UDP datagrams the pod has sent."""
+        lines = Path(f"/proc/{self.pod.process.inner_pid}/net/snmp").read_text().splitlines()
+        names, values = (line.split() for line in lines if line.startswith("Udp:"))
+        return int(values[names.index("OutDatagrams")])
 
 
 @pytest.fixture(scope="module")
@@ -150,8 +156,8 @@ def test_node_can_query_but_a_neighbour_cannot(node: Node) -> None:
         assert node.directly("udp", "api.default.svc.cluster.local").startswith("1 ")
         assert node.directly("tcp", "api.default.svc.cluster.local").startswith("1 ")
         node.w2.run(["ip", "route", "add", f"{ADDRESS}/32", "via", node.w1.ip])
-        assert node.directly("udp", "api.default.svc.cluster.local", host="w2") == "Timeout"
-        assert node.directly("tcp", "api.default.svc.cluster.local", host="w2") == "Timeout"
+        assert node.directly("udp", "api.default.svc.cluster.local", host="w2", seconds=2) == "Timeout"
+        assert node.directly("tcp", "api.default.svc.cluster.local", host="w2", seconds=2) == "Timeout"
         node.w2.run(["ip", "route", "delete", f"{ADDRESS}/32"])
 
 
@@ -165,9 +171,8 @@ def test_external_names_are_cached_and_a_dead_upstream_is_skipped(node: Node) ->
 
 
 def test_query_during_a_restart_is_delayed_not_refused(node: Node) -> None:
+    before = node.datagrams_sent()
     node.pod.say("api.default.svc.cluster.local")
-    time.sleep(0.5)  # let the query go out while no server is listening
-    began = time.monotonic()
+    until("the query is sent while no server is listening", node.datagrams_sent, holds=lambda sent: sent > before)
     with node.served():
         assert node.pod.line() == "10.96.0.5 fd00:96::5"
-    assert time.monotonic() - began > 1, "did not test: the question came after the gap"

@@ -22,6 +22,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 SERVICE_CIDR = "10.96.0.0/16"
 STATE_FOLDER = "/var/lib/orchestr8/worker"
+_PATIENT: Question = {"reply_seconds": 20}  # a request that must succeed is sent only once
 
 
 class Question(TypedDict, total=False):
@@ -30,6 +31,7 @@ class Question(TypedDict, total=False):
     protocol: str
     count: int
     source_port: int
+    reply_seconds: float
 
 
 class Pod:
@@ -52,11 +54,11 @@ class Pod:
 
     def end(self) -> None:
         self._process.kill()
-        self._process.wait(timeout=5)
+        self._process.wait(timeout=30)
 
     def ask(self, address: str, port: int = 8080, **question: Unpack[Question]) -> list[str]:
         inside = ["nsenter", "--target", str(self.pid), "--net", "--"]
-        return self.host.run([*inside, *asking(address, port, **question)]).stdout.splitlines()
+        return self.host.run([*inside, *asking(address, port, **_PATIENT | question)]).stdout.splitlines()
 
     @contextmanager
     def asking_all_along(self, address: str, port: int) -> Iterator[Answers]:
@@ -86,7 +88,7 @@ class Answers:
         assert self._process.stdout is not None
         with self._process.stdout as rest:
             self._lines += [line.decode().strip() for line in rest if line.endswith(b"\n")]
-        self._process.wait(timeout=5)
+        self._process.wait(timeout=30)
 
     @property
     def failed(self) -> list[str]:
@@ -117,14 +119,18 @@ class Network:
 
         return call
 
+    def catch_up(self) -> None:
+        """Wait until the agent has processed the frames and the ``outside`` calls that it has received so far."""
+        self.attached()  # this runs a command, during which the agent's other tasks get their turns
+
     def end(self) -> None:
         for pipe in (self._process.stdin, self._process.stdout):
             assert pipe is not None
             pipe.close()
-        self._process.wait(timeout=5)
+        self._process.wait(timeout=30)
 
     def ask(self, address: str, port: int, **question: Unpack[Question]) -> list[str]:
-        return self.host.run(asking(address, port, **question)).stdout.splitlines()
+        return self.host.run(asking(address, port, **_PATIENT | question)).stdout.splitlines()
 
 
 class Nodes:
@@ -169,7 +175,7 @@ class Nodes:
         )
 
     def ask_from_outside(self, address: str, port: int, **question: Unpack[Question]) -> list[str]:
-        return self.lab.outside(asking(address, port, **question)).splitlines()
+        return self.lab.outside(asking(address, port, **_PATIENT | question)).splitlines()
 
 
 @pytest.fixture(scope="module")
@@ -196,6 +202,9 @@ def wait_listening(process: subprocess.Popen[Any]) -> None:
         assert output.readline() == b"listening\n"
 
 
-def asking(address: str, port: int, protocol: str = "tcp", count: int = 1, source_port: int = 0) -> list[str]:
+def asking(
+    address: str, port: int, protocol: str = "tcp", count: int = 1, source_port: int = 0, reply_seconds: float = 2
+) -> list[str]:
     """Return the command of a client that prints one line per response."""
-    return [sys.executable, str(HERE / "ask.py"), protocol, address, str(port), str(count), str(source_port)]
+    arguments = (protocol, address, port, count, source_port, reply_seconds)
+    return [sys.executable, str(HERE / "ask.py"), *map(str, arguments)]

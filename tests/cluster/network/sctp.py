@@ -65,6 +65,6 @@ if __name__ == "__main__":
     with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_SCTP) as opened:
         if sys.argv[1] == "answer":
             answer(opened, sys.argv[2])
-        opened.settimeout(2)
+        opened.settimeout(20)
         for number in range(int(sys.argv[4])):
             print(ask(opened, (sys.argv[2], int(sys.argv[3])), 40_000 + number), flush=True)

@@ -31,7 +31,7 @@ def names(host: Host, nodes: Nodes) -> list[str]:
     wait_listening(server)
     answers = nodes.a.ask("169.254.1.1", 53, protocol="udp")
     server.kill()
-    server.wait(timeout=5)
+    server.wait(timeout=30)
     return answers
 
 

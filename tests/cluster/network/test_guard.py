@@ -25,7 +25,7 @@ def servers(nodes: Nodes) -> Iterator[None]:
     yield
     for each in running:
         each.kill()
-        each.wait(timeout=5)
+        each.wait(timeout=30)
     nodes.w1.sync_policies(PodPolicies())
     nodes.lab["w1"].run(["ip", "route", "delete", METADATA])
     nodes.lab["w2"].run(["ip", "addr", "delete", f"{METADATA}/32", "dev", "lo"])

@@ -33,7 +33,7 @@ def test_nodes_reach_every_pod_and_pods_reach_every_node(nodes: Nodes) -> None:
     assert nodes.a.ask(nodes.w2.node_ip) == ["w2 10.70.1.5"]
     assert nodes.c.ask(nodes.w2.node_ip) == ["w2 10.70.2.5"]
     server.kill()
-    server.wait(timeout=5)
+    server.wait(timeout=30)
 
 
 def test_attach_is_idempotent(nodes: Nodes) -> None:

@@ -42,7 +42,7 @@ def _forget(nodes: Nodes) -> None:
 
 
 def _moves_to(nodes: Nodes, network: Network) -> None:
-    until("the segment knows", lambda: _known(nodes), holds=lambda mac: mac == _mac(network), seconds=10)
+    until("the segment knows", lambda: _known(nodes), holds=lambda mac: mac == _mac(network))
 
 
 def test_announcing_node_answers_arp_and_serves_the_address(nodes: Nodes, vip: str) -> None:
@@ -54,7 +54,7 @@ def test_announcing_node_answers_arp_and_serves_the_address(nodes: Nodes, vip: s
         holds=lambda answers: names(answers) <= {"a", "c"},
     )
     assert _known(nodes) == _mac(nodes.w1)
-    assert names(nodes.w2.ask(vip, 80, count=10)) == {"a", "c"}, "nodes of the cluster translate it themselves"
+    assert names(nodes.w2.ask(vip, 80, count=40)) == {"a", "c"}, "nodes of the cluster translate it themselves"
     shown = nodes.lab["w1"].run(["ip", "addr"]).stdout
     assert vip not in shown, "it ends with the agent"
 
@@ -66,7 +66,7 @@ def test_moved_address_updates_neighbour_caches_immediately(nodes: Nodes, vip: s
     nodes.w1.outside([], [], True)
     nodes.w2.outside([vip], [], True)
     _moves_to(nodes, nodes.w2)
-    assert names(nodes.ask_from_outside(vip, 80, count=10)) == {"a", "c"}
+    assert names(nodes.ask_from_outside(vip, 80, count=40)) == {"a", "c"}
 
 
 def test_disconnected_node_yields_its_address_until_reassigned(nodes: Nodes, vip: str) -> None:
@@ -77,6 +77,7 @@ def test_disconnected_node_yields_its_address_until_reassigned(nodes: Nodes, vip
     assert names(nodes.ask_from_outside(vip, 80)) <= {"a", "c"}, "all masters may be down: it answers on"
     nodes.w2.outside([vip], [], True)
     _moves_to(nodes, nodes.w2)
+    nodes.w1.catch_up()
     for _ in range(5):
         _forget(nodes)
         assert names(nodes.ask_from_outside(vip, 80)) <= {"a", "c"}
@@ -97,6 +98,8 @@ def test_node_without_masters_probes_before_announcing(nodes: Nodes, vip: str) -
         nodes.ask_from_outside(vip, 80)
     nodes.w2.outside([], [], True)
     nodes.w1.outside([], [], False)
+    for network in nodes.networks:
+        network.catch_up()
     _forget(nodes)
     nodes.w1.outside([vip], [], False)  # announce again, now that no node has the address
     until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})

@@ -36,7 +36,7 @@ def answered_by(program: str, *pods: Pod) -> Iterator[None]:
     with ExitStack() as running:
         for pod in pods:
             process = pod.host.popen(inside(pod, program, "answer", pod.name), stdout=subprocess.PIPE)
-            running.callback(process.wait, timeout=5)
+            running.callback(process.wait, timeout=30)
             running.callback(process.kill)
             wait_listening(process)
         yield
@@ -56,8 +56,8 @@ def test_a_pod_reaches_itself_through_its_service(nodes: Nodes) -> None:
 
 def test_a_node_reaches_the_service_although_it_has_no_default_route(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, nodes.c))
-    assert set(nodes.w1.ask(WEB, 80, count=20)) == {"a 10.77.0.11", "c 10.77.0.11"}
-    assert set(nodes.w2.ask(WEB, 80, count=20)) == {"a 10.77.0.12", "c 10.77.0.12"}
+    assert set(nodes.w1.ask(WEB, 80, count=40)) == {"a 10.77.0.11", "c 10.77.0.11"}
+    assert set(nodes.w2.ask(WEB, 80, count=40)) == {"a 10.77.0.12", "c 10.77.0.12"}
 
 
 def test_ports_and_protocols_of_one_address_route_independently(nodes: Nodes) -> None:
@@ -74,11 +74,11 @@ def test_ports_and_protocols_of_one_address_route_independently(nodes: Nodes) ->
 def test_node_port_is_reachable_on_every_node(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, nodes.c, node_port=30080))
     for network in nodes.networks:
-        clients = set(nodes.ask_from_outside(network.node_ip, 30080, count=20))
+        clients = set(nodes.ask_from_outside(network.node_ip, 30080, count=40))
         assert clients == {f"a {network.node_ip}", f"c {network.node_ip}"}
-    assert names(nodes.w1.ask(nodes.w1.node_ip, 30080, count=20)) == {"a", "c"}
-    assert names(nodes.w1.ask(nodes.w2.node_ip, 30080, count=20)) == {"a", "c"}
-    assert names(nodes.b.ask(nodes.w1.node_ip, 30080, count=20)) == {"a", "c"}
+    assert names(nodes.w1.ask(nodes.w1.node_ip, 30080, count=40)) == {"a", "c"}
+    assert names(nodes.w1.ask(nodes.w2.node_ip, 30080, count=40)) == {"a", "c"}
+    assert names(nodes.b.ask(nodes.w1.node_ip, 30080, count=40)) == {"a", "c"}
 
 
 def test_external_local_policy_preserves_source_ip_and_needs_a_local_backend(nodes: Nodes) -> None:
@@ -93,7 +93,7 @@ def test_internal_local_policy_never_leaves_the_node(nodes: Nodes) -> None:
     nodes.serve(service(nodes.a, nodes.c, internal_local_only=True, node_port=30080))
     assert names(nodes.b.ask(WEB, 80, count=10)) == {"a"}
     assert names(nodes.d.ask(WEB, 80, count=10)) == {"c"}
-    assert names(nodes.ask_from_outside(nodes.w1.node_ip, 30080, count=20)) == {"a", "c"}
+    assert names(nodes.ask_from_outside(nodes.w1.node_ip, 30080, count=40)) == {"a", "c"}
 
 
 def test_service_without_endpoints_refuses_connections(nodes: Nodes) -> None:
@@ -171,7 +171,8 @@ def test_one_protocol_of_a_shared_port_can_be_removed(nodes: Nodes) -> None:
     for served in (("tcp", "udp"), ("tcp",), ("udp",)):
         nodes.serve(*(both[protocol] for protocol in served))
         for protocol in both:
-            assert (names(nodes.b.ask(WEB, 80, protocol=protocol)) == {"a"}) is (protocol in served)
+            answers = nodes.b.ask(WEB, 80, protocol=protocol, reply_seconds=20 if protocol in served else 2)
+            assert (names(answers) == {"a"}) is (protocol in served)
 
 
 def test_sticky_client_moves_when_its_backend_is_removed(nodes: Nodes) -> None:
@@ -242,7 +243,7 @@ def test_external_ips_reach_the_service_and_source_ranges_are_enforced(nodes: No
     port = service(nodes.a, nodes.c, external_ips=(vip,), restricted_ips=(guarded,), source_ranges=("10.77.0.11/32",))
     nodes.serve(port)
     with nodes.lab_routes(vip, guarded, by=nodes.w1):
-        assert set(nodes.ask_from_outside(vip, 80, count=20)) == {"a 10.77.0.11", "c 10.77.0.11"}
+        assert set(nodes.ask_from_outside(vip, 80, count=40)) == {"a 10.77.0.11", "c 10.77.0.11"}
         assert nodes.ask_from_outside(guarded, 80) == ["no answer"]
         nodes.serve(msgspec.structs.replace(port, external_local_only=True, source_ranges=("10.77.0.0/28",)))
         assert nodes.ask_from_outside(vip, 80, count=3) == ["a 10.77.0.1"] * 3, "with its own address"

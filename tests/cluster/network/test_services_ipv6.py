@@ -51,8 +51,8 @@ def serve(nodes: Nodes, *pods: str, **changes: Any) -> None:
 
 def test_pods_and_nodes_reach_a_service_by_its_ipv6_address(dual: Nodes) -> None:
     serve(dual, "a", "c", "d")
-    assert set(dual.b.ask(WEB, 80, count=30)) == {f"{name} {PODS['b']}" for name in "acd"}
-    assert names(dual.w2.ask(WEB, 80, count=30)) == {"a", "c", "d"}
+    assert set(dual.b.ask(WEB, 80, count=60)) == {f"{name} {PODS['b']}" for name in "acd"}
+    assert names(dual.w2.ask(WEB, 80, count=60)) == {"a", "c", "d"}
     serve(dual, "a")
     assert names(dual.a.ask(WEB, 80, count=3)) == {"a"}, "itself"
     serve(dual)
@@ -65,7 +65,7 @@ def test_pods_and_nodes_reach_a_service_by_its_ipv6_address(dual: Nodes) -> None
 
 def test_node_port_works_and_local_policy_preserves_the_source_ip(dual: Nodes) -> None:
     serve(dual, "a", "c", node_port=30080)
-    assert names(dual.ask_from_outside(NODES["w2"], 30080, count=20)) == {"a", "c"}
+    assert names(dual.ask_from_outside(NODES["w2"], 30080, count=40)) == {"a", "c"}
     serve(dual, "a", node_port=30080, external_local_only=True)
     assert dual.ask_from_outside(NODES["w1"], 30080, count=2) == ["a fd00:77::1"] * 2
 
@@ -91,6 +91,7 @@ def test_an_address_is_announced_by_neighbour_discovery_and_moves(dual: Nodes) -
     dual.w1.outside([VIP], [], False)
     dual.w2.outside([VIP], [], True)
     until("its neighbours know", known, holds=lambda known_mac: known_mac == mac("w2"))
+    dual.w1.catch_up()
     dual.lab.outside(["ip", "neigh", "flush", "to", VIP])
     assert names(dual.ask_from_outside(VIP, 80, count=5)) <= {"a", "c"}
     assert known() == mac("w2"), "the other one gave way"

@@ -61,7 +61,7 @@ class Prober:
             assert pipe is not None
             pipe.close()
         self._process.kill()
-        self._process.wait(timeout=5)
+        self._process.wait(timeout=30)
 
 
 class Nine:

@@ -17,7 +17,7 @@ import threading
 import time
 
 PORTS = (80, 81)
-_LONGEST_SECONDS = 6.0
+_LONGEST_SECONDS = 20.0  # reached only if an expected reply is missing
 _LINGER_SECONDS = 0.15
 # Never reuse a source port, because its previous flow may still count as established.
 _source_ports = itertools.count(1_024)

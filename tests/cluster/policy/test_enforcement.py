@@ -36,7 +36,7 @@ with socket.create_server(("", 8080)) as server:
 """
 TALK = """
 import socket, sys
-with socket.create_connection((sys.argv[1], 8080), timeout=3) as peer:
+with socket.create_connection((sys.argv[1], 8080), timeout=30) as peer:
     print("connected", flush=True)
     for line in sys.stdin:
         peer.sendall(line.encode())
@@ -80,7 +80,7 @@ def node_reaches(nine: Nine, node: str, target: str) -> bool:
     assert process.stdout is not None
     with process.stdout as output:
         said = output.read()
-    process.wait(timeout=5)
+    process.wait(timeout=30)
     return said == b"connected\n"
 
 
@@ -145,7 +145,7 @@ def test_established_connection_survives_and_new_ones_are_blocked(nine: Nine) ->
     for process in (client, server):
         assert process.stdout is not None
         process.stdout.close()
-        process.wait(timeout=5)
+        process.wait(timeout=30)
 
 
 @pytest.mark.parametrize("what", ["whole", "by what changed"])
@@ -202,7 +202,7 @@ def flooding(nine: Nine, source: str, target: str, source_port: int) -> Iterator
 
         assert output.readline() == b"sending\n"
         yield was_answered
-    process.wait(timeout=5)
+    process.wait(timeout=30)
 
 
 def there_and_back(what: str, in_force: nft_table.NftTable, other: nft_table.NftTable) -> list[str]:

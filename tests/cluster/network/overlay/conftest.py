@@ -131,7 +131,7 @@ class Far:
         yield counts
         process.stdin.close()
         counts.update(json.loads(process.stdout.readline()))
-        process.wait(timeout=5)
+        process.wait(timeout=30)
         process.stdout.close()
 
 
