@@ -12,9 +12,11 @@ from tests.cluster.api import Refused, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import deployment, service
 from tests.cluster.space import Space, space
+from tests.cluster.traffic import answering
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 POOL = "10.77.0.200-10.77.0.219"
+PATIENTLY = ("--max-time", "20")  # options of ``who`` for a request that must succeed
 # Like many servers, this one exits on SIGTERM and refuses later requests. It has no preStop hook.
 ABRUPT = {"command": ["sh", "-c", "httpd -f -p 8080 -h /www & trap 'kill $!; exit 0' TERM; wait"], "lifecycle": {}}
 
@@ -85,10 +87,25 @@ def web(cluster: Cluster, here: Space) -> Space:
     def placed() -> set[str]:
         return {pod["spec"]["nodeName"] for pod in here.live_pods("web", 2)}
 
+    def wait_routed() -> None:
+        """Wait for real responses, because the API still shows the old state just after a node has rebooted."""
+        for worker in cluster.workers:
+            until(
+                f"{worker.name} reaches both pods of web",
+                lambda worker=worker: (  # type: ignore[misc]
+                    {pod["metadata"]["name"] for pod in here.live_pods("web", 2)},
+                    answering(worker, here.address("web"), 6),
+                ),
+                holds=lambda names: names[0] == names[1],
+                seconds=90,
+            )
+
+    wait_routed()
     if placed() != {"w1", "w2"}:
         cluster.kubectl("rollout", "restart", "-n", here.name, "deployment/web")
         cluster.kubectl("rollout", "status", "-n", here.name, "deployment/web", "--timeout=60s")
         until("a pod runs on each worker", placed, holds=lambda nodes: nodes == {"w1", "w2"})
+        wait_routed()
     address = outside_address(here, "web")
     until("it is reached from outside", lambda: who(cluster, address), holds=bool)
     return here

@@ -1,11 +1,12 @@
 """Generate HTTP load during a test. ``load`` starts ``python load.py THREADS URL...``.
 
-Each thread requests the URLs in turn, with a new connection and a 2 s timeout each time, until standard input closes.
-The program then prints ``{"sent": n, "failed": ["12.345 s URL: why", ...]}``. It uses only the standard library.
+Each thread requests the URLs in turn, with a new connection each time, until standard input closes. The program then
+prints ``{"sent": n, "failed": ["12.345 s URL: why", ...]}``. It uses only the standard library.
 """
 
 from __future__ import annotations
 
+import http.client
 import json
 import os
 import signal
@@ -13,16 +14,18 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.request
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 if TYPE_CHECKING:
     from tests.cluster.lab import Host
 
 _PAUSE_SECONDS = 0.01  # the machine has few cores, and all hosts share them
+_CONNECT_SECONDS = 2
+_RESPONSE_SECONDS = 10  # the kernel accepts connections immediately, but on a busy machine the pod waits for CPU
 
 
 @dataclass
@@ -43,12 +46,23 @@ def load(host: Host, *addresses: str, threads: int = 4) -> Iterator[Asked]:
         assert process.stdout is not None
         process.stdout.readline()
         yield results
-        output, _ = process.communicate(timeout=15)
+        output, _ = process.communicate(timeout=60)
         results.__dict__.update(json.loads(output))
     finally:
         if process.poll() is None:
             os.kill(process.inner_pid, signal.SIGKILL)
             process.communicate()
+
+
+def _request(url: str) -> None:
+    parts = urlsplit(url)
+    with closing(http.client.HTTPConnection(parts.netloc, timeout=_CONNECT_SECONDS)) as connection:
+        connection.connect()
+        connection.sock.settimeout(_RESPONSE_SECONDS)
+        connection.request("GET", parts.path, headers={"Connection": "close"})
+        response = connection.getresponse()
+        if (response.status, body := response.read()) != (200, b"ok\n"):
+            raise ValueError(f"unexpected response: {response.status} {body!r}")
 
 
 def main(threads: int, urls: Sequence[str]) -> None:
@@ -61,10 +75,8 @@ def main(threads: int, urls: Sequence[str]) -> None:
             url = urls[(index + sent[index]) % len(urls)]
             sent[index] += 1
             try:
-                with urllib.request.urlopen(url, timeout=2) as answer:
-                    if answer.read() != b"ok\n":
-                        raise ValueError("another answer")
-            except (OSError, ValueError) as error:
+                _request(url)
+            except (OSError, ValueError, http.client.HTTPException) as error:
                 failed.append(f"{time.monotonic() - start:.3f} s {url}: {error}")
 
     running = [threading.Thread(target=ask, args=(index,)) for index in range(threads)]

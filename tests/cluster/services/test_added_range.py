@@ -14,7 +14,7 @@ _ADDRESS = "10.97.0.5"
 def test_service_in_an_added_cidr_is_reachable_and_blocks_its_deletion(cluster: Cluster, here: Space) -> None:
     def conditions() -> list[tuple[str, str]]:
         ranges = (each for each in cluster.api.items(_RANGES) if each["metadata"]["name"] == "more")
-        return [(c["status"], c["reason"]) for each in ranges for c in each["status"].get("conditions", ())]
+        return [(c["status"], c["reason"]) for each in ranges for c in each.get("status", {}).get("conditions", ())]
 
     def routed() -> list[bool]:
         return [_ADDRESS in host.run(["ip", "route", "show", "proto", "88"]).stdout for host in cluster.workers]

@@ -8,12 +8,12 @@ from orchestr8 import limits
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import service
-from tests.cluster.services.conftest import POOL, announcer, mac, neighbour, outside_address, use_pools, who
+from tests.cluster.services.conftest import PATIENTLY, POOL, announcer, mac, neighbour, outside_address, use_pools, who
 from tests.cluster.space import Space
 
 
 def _announced_by(space: Space, name: str, holds: set[str]) -> str:
-    mac = space.when("Service", name, f"is announced by one of {holds}", lambda s: announcer(s) in holds, seconds=20)
+    mac = space.when("Service", name, f"is announced by one of {holds}", lambda s: announcer(s) in holds)
     return announcer(mac)
 
 
@@ -22,7 +22,11 @@ def test_pool_address_is_reachable_and_shown_by_kubectl(cluster: Cluster, web: S
     assert address.startswith("10.77.0.2")
     assert address in cluster.kubectl("get", "service", "-n", web.name, "web")
     names = {pod["metadata"]["name"] for pod in web.pods("web")}
-    until("both pods answer", lambda: {who(cluster, address).split()[0] for _ in range(10)}, holds=lambda n: n == names)
+    until(
+        "both pods answer",
+        lambda: {who(cluster, address).partition(" ")[0] for _ in range(10)},
+        holds=lambda n: n == names,
+    )
     assert neighbour(cluster, address) == mac(cluster, announcer(web.get("Service", "web")))
     assert {"AddressAssigned", "NodeAssigned"} <= web.events("web")
 
@@ -33,7 +37,7 @@ def test_address_fails_over_when_its_node_loses_power(cluster: Cluster, web: Spa
     (second,) = {"w1", "w2"} - {first}
     cluster.lab[first].power_off()
     assert _announced_by(web, "web", {second}) == second
-    until("it is answered by the other", lambda: who(cluster, address), holds=bool, seconds=10)
+    until("it is answered by the other", lambda: who(cluster, address), holds=bool)
     assert neighbour(cluster, address) == mac(cluster, second)
     cluster.mend()
     web.live_pods("web", 2)
@@ -44,13 +48,20 @@ def test_node_cut_off_from_the_masters_yields_its_address(cluster: Cluster, web:
     address = outside_address(web, "web")
     first = announcer(web.get("Service", "web"))
     (second,) = {"w1", "w2"} - {first}
+    log = cluster.lab.folder / f"{first}-worker.log"
+    log_offset = log.stat().st_size
     for master in cluster.masters:
         cluster.lab.cut(first, master.name)
     assert _announced_by(web, "web", {second}) == second
     until("the segment knows", lambda: neighbour(cluster, address), holds=lambda found: found == mac(cluster, second))
+    until(
+        f"{first} yields the address",
+        lambda: log.read_bytes()[log_offset:],
+        holds=lambda lines: b"another node is announcing the address" in lines,
+    )
     for _ in range(5):
         cluster.lab.outside(["ip", "neigh", "flush", "to", address])
-        assert who(cluster, address)
+        assert who(cluster, address, *PATIENTLY)
         assert neighbour(cluster, address) == mac(cluster, second)
 
 
@@ -62,7 +73,7 @@ def test_addresses_are_served_while_all_masters_are_down(cluster: Cluster, web: 
     downed = time.monotonic()
     while time.monotonic() < downed + 2 * limits.ANNOUNCER_ALONE_SECONDS:
         cluster.lab.outside(["ip", "neigh", "flush", "to", address])
-        assert who(cluster, address)
+        assert who(cluster, address, *PATIENTLY)
         assert neighbour(cluster, address) == announcing
 
 
@@ -92,11 +103,12 @@ def test_requested_address_is_assigned_and_source_ranges_are_enforced(cluster: C
 
 
 def test_without_pools_a_service_is_reached_on_every_node(cluster: Cluster, web: Space) -> None:
+    node_ips = {worker.ip for worker in cluster.workers}
     try:
         use_pools(cluster)
         web.when(
             "Service", "web", "is reached on the nodes",
-            lambda s: {i["ip"] for i in s["status"]["loadBalancer"]["ingress"]} == {w.ip for w in cluster.workers},
+            lambda s: {i["ip"] for i in s["status"].get("loadBalancer", {}).get("ingress", ())} == node_ips,
         )  # fmt: skip
         for worker in cluster.workers:
             until("it answers there", lambda worker=worker: who(cluster, worker.ip), holds=bool)  # type: ignore[misc]

@@ -34,8 +34,11 @@ def test_dual_stack_service_is_reachable_over_both_families(lab_of: MakeLab) -> 
             assert spec["ipFamilies"] == ["IPv4", "IPv6"]
             assert six.startswith("fd00:96::")
             assert len(here.get("Service", "single")["spec"]["clusterIPs"]) == 1
-            kinds = {part["addressType"] for part in here.objects("EndpointSlice") if _is_of(part, "web")}
-            assert kinds == {"IPv4", "IPv6"}
+            until(
+                "the Service has an EndpointSlice for each family",
+                lambda: {part["addressType"] for part in here.objects("EndpointSlice") if _is_of(part, "web")},
+                holds=lambda kinds: kinds == {"IPv4", "IPv6"},
+            )
             for worker in cluster.workers:
                 for address in (four, six):
                     until(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import pod, service, web_container
-from tests.cluster.services.conftest import SETTINGS, who
+from tests.cluster.services.conftest import PATIENTLY, SETTINGS, who
 from tests.cluster.space import Space
 from tests.cluster.traffic import answering
 
@@ -18,7 +18,7 @@ def test_host_port_reaches_the_pod_and_preserves_the_source_ip(cluster: Cluster,
     until("it answers", lambda: who(cluster, address), holds=lambda told: told == "on-host 10.77.0.1")
     here.create(pod("late", on_host, nodeName=node))  # bypasses the scheduler, to a node where the port is taken
     here.pod_when("late", "is turned away", lambda late: late["status"].get("reason") == "NodePorts")
-    assert who(cluster, address) == "on-host 10.77.0.1"
+    assert who(cluster, address, *PATIENTLY) == "on-host 10.77.0.1"
     here.delete("Pod", "late")
     here.delete("Pod", "on-host")
     until("nobody answers", lambda: who(cluster, address), holds=lambda told: not told)
@@ -38,7 +38,7 @@ def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Clust
         return host.run([*entering, *curl], check=False).stdout
 
     until("both answer", lambda: [ask(8092), ask(8093)], holds=lambda pages: pages == ["web:1\n"] * 2)
-    assert who(cluster, f"{host.ip}:8092") and not who(cluster, f"{host.ip}:8093")
+    assert who(cluster, f"{host.ip}:8092", *PATIENTLY) and not who(cluster, f"{host.ip}:8093")
 
     pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{uid}-infra"]).stdout.strip()
     in_pod = ("nsenter", f"--target={pid}", "--net")
