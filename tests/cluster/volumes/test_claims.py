@@ -56,7 +56,6 @@ def test_data_outlives_its_pod_and_the_next_pod_runs_on_that_node(cluster: Clust
         "the folder is gone from the node's disk, and the volume with it",
         lambda: (folder_on(host(cluster, home), volume), _names(cluster)),
         holds=lambda left: not left[0] and volume["metadata"]["name"] not in left[1],
-        seconds=20,
     )
 
 
@@ -125,7 +124,7 @@ def test_a_claim_in_use_is_kept_and_one_with_retain_keeps_its_data(cluster: Clus
 
 def test_claim_larger_than_any_disk_is_unschedulable(cluster: Cluster, here: Space) -> None:
     here.create(claim("huge", "900Ti"), user("waits", "huge"))
-    waiting_pod = here.pod_when("waits", "is told why it waits", lambda p: p["status"].get("conditions"))
+    waiting_pod = here.pod_when("waits", "lacks storage", lambda p: "enough free storage" in str(p["status"]))
     (condition,) = [each for each in waiting_pod["status"]["conditions"] if each["type"] == "PodScheduled"]
     assert "2 node(s) did not have enough free storage" in condition["message"]
     assert "disk 900Ti" in cluster.cli("why", "waits", "-n", here.name)
@@ -150,8 +149,9 @@ def test_read_write_once_pod_blocks_a_second_pod(cluster: Cluster, here: Space) 
     here.create(claim("alone", accessModes=["ReadWriteOncePod"]), user("first", "alone"))
     first = runs(here, "first")
     here.create(user("second", "alone"), user("forced", "alone", nodeName=first["spec"]["nodeName"]))
-    waits = here.pod_when("second", "is told why it waits", lambda p: p["status"].get("conditions"))
-    assert "in use by another pod" in str(waits["status"]["conditions"])
+    here.pod_when(
+        "second", "waits for the claim", lambda p: "in use by another pod" in str(p["status"].get("conditions"))
+    )
     event_when(here, "forced", "FailedMount", "already in use by another pod")
     ended(here, "forced", "first")
     runs(here, "second")
@@ -227,6 +227,14 @@ def test_claim_can_be_expanded(cluster: Cluster, here: Space) -> None:
 
 
 def test_each_pod_of_a_stateful_set_keeps_data_of_its_own(cluster: Cluster, here: Space) -> None:
+    def wait_for_log(name: str, expected: str) -> None:
+        """Wait for the file's contents, because a pod is ready before its script has written anything."""
+        until(
+            f"the log of {name} is {expected!r}",
+            lambda: inside(cluster, here, name, "cat /data/log", check=False),
+            holds=lambda text: text == expected,
+        )
+
     main = container("hostname >> /data/log; " + FOR_EVER, volumeMounts=[mount("data", "/data")])
     labels = {"app": "db"}
     here.create(
@@ -248,11 +256,12 @@ def test_each_pod_of_a_stateful_set_keeps_data_of_its_own(cluster: Cluster, here
         }
     )
     here.live_pods("db", 2)
+    wait_for_log("db-1", "db-1")
     first = here.get("Pod", "db-1")
     here.delete("Pod", "db-1", gracePeriodSeconds=1)
     here.pod_when("db-1", "runs again", lambda p: is_live(p) and p["metadata"]["uid"] != first["metadata"]["uid"])
-    assert inside(cluster, here, "db-1", "cat /data/log") == "db-1\ndb-1"
-    assert inside(cluster, here, "db-0", "cat /data/log") == "db-0"
+    wait_for_log("db-1", "db-1\ndb-1")
+    wait_for_log("db-0", "db-0")
     assert here.get("Pod", "db-1")["spec"]["nodeName"] == node_of(volume_of(here, "data-db-1"))
     here.delete("StatefulSet", "db")
     gone(here, "Pod", "db-0", "db-1")

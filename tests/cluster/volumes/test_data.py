@@ -73,7 +73,6 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
         "the old folder is gone from the source",
         lambda: (folder_on(host(cluster, source), before), volume_of(here, "data")["metadata"]["annotations"]),
         holds=lambda state: not state[0] and "orchestr8.io/left-on" not in state[1],
-        seconds=20,
     )
     here.create(user("moved", "data", "cat /data/f; stat -c '%u %g %a' /data/d", restartPolicy="Never"))
     assert output(cluster, here, "moved") == ["one", "7 8 2750"]
@@ -86,7 +85,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
 @pytest.mark.parametrize("dies", ["target", "source"])
 def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, cluster: Cluster, here: Space) -> None:
     name = f"torn-{dies}"
-    fill = "dd if=/dev/urandom of=/data/big bs=1M count=150 2>/dev/null; md5sum /data/big > /data/sum; sync"
+    fill = "dd if=/dev/urandom of=/data/big bs=1M count=80 2>/dev/null; md5sum /data/big > /data/sum; sync"
     here.create(claim(name, "1Gi"), user(f"fills-{dies}", name, fill, restartPolicy="Never"))
     assert output(cluster, here, f"fills-{dies}") == []
     ended(here, f"fills-{dies}")
@@ -94,6 +93,9 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
     source, target = node_of(before), other_than(cluster, node_of(before))
     victim = host(cluster, target if dies == "target" else source)
     folder = before["spec"]["local"]["path"].removesuffix("/data")
+    # Stretch the copy to 20 s, so that it cannot finish between the moment it is seen and the power cut.
+    throttle = ["tbf", "rate", "32mbit", "burst", "128kb", "latency", "100ms"]
+    host(cluster, source).run(["tc", "qdisc", "add", "dev", "eth0", "root", *throttle])
     moving = subprocess.Popen(
         cluster.lab.outside_command(
             [
@@ -113,13 +115,17 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
         stderr=subprocess.STDOUT,
         text=True,
     )
-    until(
-        "the copy has begun",
-        lambda: host(cluster, target).run(["sh", "-c", f"du -sm {folder}/incoming-* | cut -f1"], check=False).stdout,
-        holds=lambda text: text.strip().isdecimal() and int(text) >= 1,
-        seconds=20,
-    )
-    victim.power_off()
+    copied_megabytes = ["sh", "-c", f"du -sm {folder}/incoming-* | cut -f1"]
+    try:
+        until(
+            "the copy has begun",
+            lambda: host(cluster, target).run(copied_megabytes, check=False).stdout,
+            holds=lambda text: text.strip().isdecimal() and int(text) >= 1,
+        )
+        victim.power_off()
+    finally:
+        if host(cluster, source).is_on:
+            host(cluster, source).run(["tc", "qdisc", "delete", "dev", "eth0", "root"])
     said, _ = moving.communicate(timeout=60)
     assert moving.returncode != 0, said
     cluster.mend()
@@ -132,7 +138,6 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
         "nothing is left on the target",
         lambda: host(cluster, target).run(["sh", "-c", f"ls -d {folder} 2>/dev/null"], check=False).stdout,
         holds=lambda text: not text.strip(),
-        seconds=20,
     )
     ended(here, f"checks-{dies}")
     here.delete("PersistentVolumeClaim", name)

@@ -462,7 +462,11 @@ def test_files_follow_object_creation_update_and_deletion(cluster: Cluster, here
         for part, text in (("labels", 'app="follows" new="yes"'), ("annotations", 'new="yes"'))
     }
     until("the files say what the objects say", seen, holds=lambda contents: contents == wanted, seconds=60)
-    assert inside(cluster, here, "follows", "cd /v; find *-going -name data-1") == "", "not even a link is left"
+    until(  # stale links are removed after the contents have been swapped
+        "the links to the deleted keys are removed",
+        lambda: inside(cluster, here, "follows", "cd /v; find *-going -name data-1 2>&1; echo $?"),
+        holds=lambda text: text == "0",
+    )
     ended(here, "follows")
 
 

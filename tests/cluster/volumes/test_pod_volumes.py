@@ -125,7 +125,6 @@ def test_files_are_updated_atomically(cluster: Cluster, here: Space) -> None:
             cluster, here, "watches", "cat /conf/a /key/word /self/l 2>/dev/null | tr '\\n' ' '", check=False
         ),
         holds=lambda output: output.split() == ["5newtold"],
-        seconds=20,
     )
     assert inside(cluster, here, "watches", "stat -Lc %a /key/word; ls /seen") == "400"
     ended(here, "watches")
@@ -202,7 +201,8 @@ def test_sub_path_cannot_escape_the_volume_through_a_symlink(cluster: Cluster, h
     assert output(cluster, here, "fine") == ["ok"]
     for name, path in (("evil-root", "root/etc"), ("evil-up", "up")):
         event_when(here, name, "Failed", f"subPath '{path}' resolves outside its volume")
-        status = here.get("Pod", name)["status"]["containerStatuses"][0]
+        blocked = here.pod_when(name, "reports the error", lambda p: "CreateContainerConfigError" in str(p["status"]))
+        status = blocked["status"]["containerStatuses"][0]
         assert status["state"]["waiting"]["reason"] == "CreateContainerConfigError"
         assert status["restartCount"] == 0
     ended(here, "evil-root", "evil-up", "fine")
