@@ -13,7 +13,7 @@ from tests.cluster.lab.images import Image
 
 def oci(path: Path, image: Image, name: str) -> int:
     """Write an OCI archive, and return the total size of its blobs in bytes."""
-    described = {
+    descriptor = {
         "mediaType": json.loads(image.manifest)["mediaType"],
         "digest": image.digest,
         "size": len(image.manifest),
@@ -21,11 +21,11 @@ def oci(path: Path, image: Image, name: str) -> int:
     }
     files = {f"blobs/{digest.replace(':', '/')}": blob for digest, blob in image.blobs.items()}
     files[f"blobs/{image.digest.replace(':', '/')}"] = image.manifest
-    parts_bytes = sum(map(len, files.values()))
+    blob_bytes = sum(map(len, files.values()))
     files["oci-layout"] = b'{"imageLayoutVersion":"1.0.0"}'
-    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": [described]}).encode()
+    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": [descriptor]}).encode()
     _write(path, files)
-    return parts_bytes
+    return blob_bytes
 
 
 def docker(path: Path, image: Image, name: str) -> None:

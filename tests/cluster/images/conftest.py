@@ -95,7 +95,7 @@ def registry(shared_cluster: Cluster) -> Registry:
                 stderr=log,
             )
     until(
-        "both registries answer",
+        "both registries respond",
         lambda: [
             host.run(["curl", "-sk", url], check=False).returncode
             for url in (f"http://{PLAIN}/v2/", f"https://{SECURE}/v2/")
@@ -114,5 +114,5 @@ def settings(shared_cluster: Cluster) -> Iterator[Settings]:
 
 @pytest.fixture(scope="package")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "node-images") as made:
-        yield made
+    with space(shared_cluster.api, "node-images") as namespace:
+        yield namespace

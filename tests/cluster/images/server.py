@@ -30,24 +30,24 @@ USER, PASSWORD = "keeper", "secret"
 LAYERS = 7
 _LAYER_BYTES = 200_000
 _MANIFEST = "application/vnd.oci.image.manifest.v1+json"
-_ASKS = {"WWW-Authenticate": 'Basic realm="lab"'}
+_CHALLENGE = {"WWW-Authenticate": 'Basic realm="lab"'}
 _SLOW_BYTES, _SLOW_SECONDS = 8_192, 0.05
 
 
-class Shelf:
+class RegistryState:
     """The registry's state: its images, the faults that are switched off, and the request log."""
 
     def __init__(self) -> None:
-        self._made: dict[tuple[str, str], images.Image] = {}
-        self.mended: set[str] = set()
+        self._images: dict[tuple[str, str], images.Image] = {}
+        self.fixed: set[str] = set()
         self.log: list[tuple[str, str, str]] = []
         self.lock = threading.Lock()
 
     def image(self, way: str, name: str) -> images.Image | None:
         with self.lock:
-            if (way, name) not in self._made and name in _MAKERS:
-                self._made[way, name] = _MAKERS[name](way)
-            return self._made.get((way, name))
+            if (way, name) not in self._images and name in _BUILDERS:
+                self._images[way, name] = _BUILDERS[name](way)
+            return self._images.get((way, name))
 
 
 def busybox(way: str) -> images.Image:
@@ -62,12 +62,12 @@ def layered(way: str) -> images.Image:
     return images.stack("layers", "1", base, more)
 
 
-_MAKERS = {"busybox": busybox, "layers": layered}
+_BUILDERS = {"busybox": busybox, "layers": layered}
 
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    shelf: Shelf
+    state: RegistryState
 
     def do_GET(self) -> None:
         self._answer(body=True)
@@ -78,7 +78,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         _, _, what, way = self.path.split("/")
-        (self.shelf.mended.add if what == "mend" else self.shelf.mended.discard)(way)
+        (self.state.fixed.add if what == "mend" else self.state.fixed.discard)(way)
         self._send(200, b"")
 
     def log_message(self, format: str, *args: Any) -> None:
@@ -86,20 +86,20 @@ class Handler(BaseHTTPRequestHandler):
 
     def _answer(self, *, body: bool) -> None:
         if self.path == "/control/log":
-            self._send(200, json.dumps(self.shelf.log).encode())
+            self._send(200, json.dumps(self.state.log).encode())
             return
-        with self.shelf.lock:
-            self.shelf.log.append((self._user(), self.command, self.path))
+        with self.state.lock:
+            self.state.log.append((self._user(), self.command, self.path))
         parts = self.path.strip("/").split("/")
         if parts == ["v2"]:  # clients send credentials only if this endpoint challenges them
             known = self._user() == USER
-            self._send(200 if known else 401, b"{}", {} if known else _ASKS)
+            self._send(200 if known else 401, b"{}", {} if known else _CHALLENGE)
             return
         _, way, name, what, reference = parts
-        bad = way not in self.shelf.mended
-        image = self.shelf.image(way, name)
+        bad = way not in self.state.fixed
+        image = self.state.image(way, name)
         if (way == "private" and self._user() != USER) or (way == "denied" and bad):
-            self._send(401, _error("UNAUTHORIZED", "authentication required"), _ASKS)
+            self._send(401, _error("UNAUTHORIZED", "authentication required"), _CHALLENGE)
         elif way == "broken" and bad:
             self._send(500, _error("UNKNOWN", "the registry is broken today"))
         elif image is None or (way == "missing" and bad):
@@ -128,12 +128,12 @@ class Handler(BaseHTTPRequestHandler):
         elif way == "stalled":
             self.wfile.write(blob[: len(blob) // 2])
             self.wfile.flush()
-            while way not in self.shelf.mended:
+            while way not in self.state.fixed:
                 time.sleep(0.05)
             self.close_connection = True
         else:
             sent = 0
-            while sent < len(blob) and way not in self.shelf.mended:
+            while sent < len(blob) and way not in self.state.fixed:
                 piece = blob[sent : sent + (_SLOW_BYTES if sent < len(blob) // 2 else 1)]
                 self.wfile.write(piece)
                 self.wfile.flush()
@@ -163,11 +163,11 @@ def _error(code: str, message: str) -> bytes:
 
 def digest_of(way: str, name: str) -> str:
     """Return the digest under which the server serves this image."""
-    return _MAKERS[name](way).digest
+    return _BUILDERS[name](way).digest
 
 
 def main(port: str, *certificate: str) -> None:
-    Handler.shelf = Shelf()
+    Handler.state = RegistryState()
     server = ThreadingHTTPServer(("0.0.0.0", int(port)), Handler)
     server.daemon_threads = True
     if certificate:

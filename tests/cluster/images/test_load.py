@@ -32,39 +32,43 @@ def _layer_of(image: Image) -> str:
 def test_loaded_image_runs_on_every_node_and_blobs_are_sent_once(cluster: Cluster, here: Space) -> None:
     file, image = cluster.lab.folder / "oci.tar", server.layered("loaded")
     first, second = "by.hand/layers:1", "by.hand/docker:1"
-    parts_bytes = archives.oci(file, image, first)
+    blob_bytes = archives.oci(file, image, first)
     output = cluster.cli("image", "load", str(file))
-    assert received(cluster, first) == {"w1": parts_bytes, "w2": parts_bytes}, output
+    assert received(cluster, first) == {"w1": blob_bytes, "w2": blob_bytes}, output
     for node in ("w1", "w2"):
         here.create(of_image(f"loaded-{node}", first, "Never", node=node))
         running = here.pod_when(f"loaded-{node}", "runs", is_live)
         assert running["status"]["containerStatuses"][0]["imageID"] == f"by.hand/layers@{image.digest}"
     cluster.cli("image", "load", str(file))
-    assert received(cluster, first) == {"w1": parts_bytes, "w2": parts_bytes}, "it was sent again"
+    assert received(cluster, first) == {"w1": blob_bytes, "w2": blob_bytes}, "the blobs were sent again"
     archives.docker(file, server.busybox("loaded"), second)
     cluster.cli("image", "load", str(file))
     here.create(of_image("docker-form", second, "Never", node="w2"))
     here.pod_when("docker-form", "runs", is_live)
     assert "2/2" in cluster.cli("image", "list")
     for master in cluster.masters:
-        assert master.run(_BLOBS).stdout == "", f"{master.name} keeps parts of images"
+        assert master.run(_BLOBS).stdout == "", f"{master.name} stores image blobs"
 
 
 def test_offline_node_gets_the_image_later_and_remove_clears_all_nodes(cluster: Cluster, here: Space) -> None:
     file, name = cluster.lab.folder / "late.tar", "by.hand/late:1"
     cluster.kill("w2", "worker")
-    parts_bytes = archives.oci(file, server.layered("late"), name)
+    blob_bytes = archives.oci(file, server.layered("late"), name)
     cluster.cli("image", "load", str(file), "--no-wait")
-    until("w1 has it", lambda: received(cluster, name), holds=lambda bytes_by_node: "w1" in bytes_by_node)
+    until("w1 has loaded the image", lambda: received(cluster, name), holds=lambda bytes_by_node: "w1" in bytes_by_node)
     cluster.start_worker("w2")
     base = server.busybox("late")
-    new_bytes = parts_bytes - len(base.blobs[_layer_of(base)])  # the base layer is already on the nodes
+    new_bytes = blob_bytes - len(base.blobs[_layer_of(base)])  # the base layer is already on the nodes
     both = {"w1": new_bytes, "w2": new_bytes}
-    until("w2 has it, too", lambda: received(cluster, name), holds=lambda bytes_by_node: bytes_by_node == both)
+    until(
+        "w2 has loaded the image too",
+        lambda: received(cluster, name),
+        holds=lambda bytes_by_node: bytes_by_node == both,
+    )
     cluster.cli("image", "remove", name)
     for worker in cluster.workers:
         until(
-            f"{worker.name} has lost it",
+            f"{worker.name} has removed the image",
             lambda at=worker: at.run(_LISTED, check=False),
             holds=lambda result: result.returncode == 0 and name not in result.stdout,
             step=0.2,
@@ -80,7 +84,7 @@ def test_offline_node_gets_the_image_later_and_remove_clears_all_nodes(cluster: 
     cluster.cli("image", "remove", "by.hand/layers:1", "by.hand/docker:1")
     for worker in cluster.workers:
         until(
-            f"{worker.name} has no parts left",
+            f"{worker.name} has no blobs left",
             lambda at=worker: at.run(_BLOBS, check=False),  # find fails if a directory is removed while it runs
             holds=lambda result: result.returncode == 0 and not result.stdout,
         )

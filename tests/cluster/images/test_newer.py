@@ -25,7 +25,7 @@ def test_newer_image_is_reported_but_not_applied(
         put = f"curl -sf -X PUT -H 'Content-Type: {_MANIFEST}' --data-binary @- {at}/moving"
         shared_cluster.lab[REGISTRY_HOST].run(["sh", "-c", f"{get} | {put}"])
 
-    def told() -> dict[str, dict]:
+    def image_problems() -> dict[str, dict]:
         problems = shared_cluster.api.request("GET", "/orchestr8/v1/status")["problems"]
         return {each["hurts"]: each for each in problems if each["reason"] in ("NewerImage", "ImageNotChecked")}
 
@@ -50,9 +50,9 @@ def test_newer_image_is_reported_but_not_applied(
         return {each["name"]: each for each in node["status"].get("newestImages", ())}
 
     names = {each["spec"]["containers"][0]["image"] for each in pods.values()}
-    answers = until("the node has asked", newest, holds=lambda known: names <= known.keys())
+    answers = until("the node has resolved the tags", newest, holds=lambda known: names <= known.keys())
     assert answers[f"{SECURE}/private/busybox:1"]["digests"] == [digest_of("private", "busybox")]
-    problems = {name: told().get(f"pod {here.name}/{name}") for name in pods}
+    problems = {name: image_problems().get(f"pod {here.name}/{name}") for name in pods}
     assert (problems["tag-same"], problems["tag-private"], problems["tag-moved"]["reason"]) == (
         None,
         None,
@@ -62,7 +62,7 @@ def test_newer_image_is_reported_but_not_applied(
 
     _, *remedy = shlex.split(problems["tag-moved"]["remedy"], comments=True)
     shared_cluster.masters[0].run([ORCHESTR8, *remedy])
-    until("the problem is gone", told, holds=lambda now: f"pod {here.name}/tag-moved" not in now)
-    here.pod_when("tag-moved", "runs anew", lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] == 1)
+    until("the problem is gone", image_problems, holds=lambda now: f"pod {here.name}/tag-moved" not in now)
+    here.pod_when("tag-moved", "has restarted", lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] == 1)
     settings.set(registries=registries)
-    until("the node forgets", newest, holds=lambda known: not known)
+    until("the node no longer reports digests", newest, holds=lambda known: not known)

@@ -33,7 +33,7 @@ def test_each_pull_failure_is_reported_while_other_pods_start(
     for way, words in ways.items():
         fails_with(here, f"pull-{way}", *words)
         until(
-            f"an event of pull-{way} says so",
+            f"pull-{way} has an ErrImagePull event",
             lambda way=way: events(here, f"pull-{way}"),
             holds=lambda events: ("Failed", "Error: ErrImagePull") in events,
         )
@@ -47,7 +47,7 @@ def test_each_pull_failure_is_reported_while_other_pods_start(
     here.pod_when("pull-broken", "runs once the registry has recovered", is_live, seconds=120)
     registry.spoil("broken")
     here.create(of_image("cached", f"{PLAIN}/broken/layers:1"))
-    here.pod_when("cached", "runs from the image that is here", is_live)
+    here.pod_when("cached", "runs from the cached image", is_live)
     here.create(of_image("asks", f"{PLAIN}/broken/layers:1", "Always"))
     fails_with(here, "asks", "500 Internal Server Error")
 
@@ -64,7 +64,7 @@ def test_pull_fails_on_a_full_disk_and_succeeds_once_space_is_free(
     finally:
         host.run(["umount", folder])
     here.create(of_image("room", f"{PLAIN}/public/layers:1", node="w2"))
-    here.pod_when("room", "runs when there is room", is_live)
+    here.pod_when("room", "runs once space is free", is_live)
 
 
 def test_pull_secret_applies_only_to_its_pods_and_is_not_stored_on_disk(
@@ -112,7 +112,7 @@ def test_image_volume_is_read_only_and_requires_pull_access(
     once = {"volumes": [volume], "restartPolicy": "Never"}
     here.create(pod("volume", main, imagePullSecrets=[{"name": "login-of-volume"}], **once))
     here.create(pod("volume-without", main, **once))
-    here.pod_when("volume", "has done all of its script", lambda pod: pod["status"]["phase"] == "Succeeded")
+    here.pod_when("volume", "has succeeded", lambda pod: pod["status"]["phase"] == "Succeeded")
     fails_with(here, "volume-without", "private/busybox", "unauthorized")
 
 
@@ -163,7 +163,7 @@ def test_pull_by_digest_with_or_without_a_tag(here: Space, registry: Registry, s
         pod = here.pod_when(pod_name, "runs", is_live)
         assert pod["status"]["containerStatuses"][0]["imageID"] == f"{name}@{digest}"
     fails_with(here, "no-such", "manifest unknown")
-    here.pod_when("no-name", "has no image's name", lambda pod: waiting(pod)[0] == "InvalidImageName")
+    here.pod_when("no-name", "has an invalid image name", lambda pod: waiting(pod)[0] == "InvalidImageName")
 
 
 def test_pods_share_one_pull_and_show_its_progress(
@@ -210,7 +210,7 @@ def test_image_gc_keeps_used_and_manually_pulled_images(
         here.pod_when(name, "runs", is_live)
     listed = f"{NODES}/w1"
     until(
-        "the node tells what it has",
+        "the node reports its images",
         lambda: [name for image in cluster.api.get(listed)["status"]["images"] for name in image["names"]],
         holds=lambda names: {unused, used, by_hand} <= set(names),
         seconds=60,
@@ -228,7 +228,7 @@ def test_image_gc_keeps_used_and_manually_pulled_images(
     # Podman fails to list images while one is being removed.
     names = ["podman", "images", "--format", "{{.Repository}}:{{.Tag}}"]
     done = until(
-        "the unused image goes",
+        "the unused image is removed",
         lambda: host.run(names, check=False),
         holds=lambda done: done.returncode == 0 and unused not in done.stdout.split(),
         seconds=120,  # a collection that fails is repeated after a minute

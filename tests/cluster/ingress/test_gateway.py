@@ -40,7 +40,7 @@ def gateways_on(ingress_on):
             return api.items(f"/apis/{GROUP}/v1/gatewayclasses")
 
     configure(ingress_on, gateway={"enabled": True})
-    until("the class is there", classes, holds=bool)
+    until("the GatewayClass exists", classes, holds=bool)
     yield ingress_on
     configure(ingress_on, gateway=None, loadBalancer=None, ingress={"acme": None})
     until("the proxies of Gateways are gone", lambda: api.items(PODS), holds=lambda pods: not pods, seconds=40)
@@ -90,7 +90,9 @@ def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, 
     with Asking(nodes[0], "moving.lab") as asking:
         kubectl("delete", "ingress", "old")
         until(
-            "the Gateway has the host", lambda: ask(nodes[0], "moving.lab", WHO)[1], holds=lambda who: who[:2] == "b-"
+            "the Gateway serves the host",
+            lambda: ask(nodes[0], "moving.lab", WHO)[1],
+            holds=lambda who: who[:2] == "b-",
         )
     assert asking.count and not asking.failures
     with pebble(

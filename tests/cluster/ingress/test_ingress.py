@@ -63,8 +63,8 @@ def test_hosts_and_paths_route_to_services_on_every_node(ingress_on: Cluster, ku
         assert ask(worker.ip, "w.lab")[0] == 404
     shown = kubectl.out("get", "ingress", "web", "--no-headers").split()
     assert shown[:3] == ["web", "orchestr8", "a.lab,*.w.lab,a.lab"]
-    places = json.loads(kubectl.out("get", "ingress", "web", "-o", "json"))["status"]["loadBalancer"]["ingress"]
-    assert [place["ip"] for place in places] == sorted(worker.ip for worker in ingress_on.workers)
+    addresses = json.loads(kubectl.out("get", "ingress", "web", "-o", "json"))["status"]["loadBalancer"]["ingress"]
+    assert [entry["ip"] for entry in addresses] == sorted(worker.ip for worker in ingress_on.workers)
 
 
 def test_certificates_are_selected_by_sni(ingress_on: Cluster, kubectl: Program) -> None:
@@ -90,7 +90,7 @@ def test_status_reports_a_proxy_that_rejects_its_configuration(ingress_on: Clust
         # No other test uses this host, because the last good configuration may still have a previous test's hosts.
         create_certificate(kubectl, "rejected", "rejected.lab")
         kubectl("create", "ingress", "web", "--rule=rejected.lab/*=a:http,tls=rejected")
-        (problem,) = until("status tells", refusals, holds=bool, seconds=60)
+        (problem,) = until("the status reports the rejection", refusals, holds=bool, seconds=60)
         kubectl.until(("get", "--raw", "/metrics"), lambda metrics: REFUSAL in metrics)
         w1.power_off()
     w1.boot()
@@ -100,7 +100,7 @@ def test_status_reports_a_proxy_that_rejects_its_configuration(ingress_on: Clust
     assert problem["hurts"] == "node w1" and "(Address already in use) for [0.0.0.0:443]" in problem["cause"]
     assert problem["remedy"] == "ss -ltnp  # stop the process that is using the port"
     asked_until(w1.ip, "rejected.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
-    until("status no longer tells", refusals, holds=lambda found: not found, seconds=60)
+    until("the status no longer reports the rejection", refusals, holds=lambda found: not found, seconds=60)
 
 
 def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubectl: Program) -> None:
@@ -115,7 +115,7 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
                 apply(kubectl, ingress("other", (f"n{number}.lab", "/", "a")))
                 asked_until(address, f"n{number}.lab", "/healthz")
             slow.sendall(b"\r\n")
-            assert slow.recv(12) == b"HTTP/1.1 200", "the process of four changes ago still serves what it has begun"
+            assert slow.recv(12) == b"HTTP/1.1 200", "a request begun four reloads ago must complete"
         kubectl("rollout", "restart", "deployment/a")
         kubectl("rollout", "status", "deployment/a", "--timeout=40s")
     assert asking.failures == [] and asking.count > 100
@@ -158,8 +158,8 @@ def test_acme_certificate_is_stored_and_served_by_every_node(ingress_on: Cluster
         for worker in ingress_on.workers:
             for host in ("acme.lab", "www.acme.lab"):
                 asked_until(worker.ip, host, "/healthz", trust=authority.issuer)
-    made = json.loads(kubectl.out("get", "secret", "acme-tls", "-o", "json"))
-    assert made["type"] == "kubernetes.io/tls" and made["metadata"]["annotations"]["orchestr8.io/acme"]
+    secret = json.loads(kubectl.out("get", "secret", "acme-tls", "-o", "json"))
+    assert secret["type"] == "kubernetes.io/tls" and secret["metadata"]["annotations"]["orchestr8.io/acme"]
     kubectl.until(("get", "events"), lambda text: "CertificateObtained" in text)
     challenges = "/api/v1/namespaces/kube-system/configmaps/orchestr8-ingress-challenges"
     with pytest.raises(Refused, match="404"):

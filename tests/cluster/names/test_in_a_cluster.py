@@ -107,19 +107,19 @@ def test_policy_applies_to_running_new_and_relabelled_pods(cluster: Cluster, pod
     web = _ip(pods, "web")
     assert fetch(cluster, web, seconds=20)
     pods.create(policy("deny", podSelector={"matchLabels": {"app": "web"}}))
-    until("the client is kept out", lambda: fetch(cluster, web), holds=lambda through: not through)
+    until("the client is blocked", lambda: fetch(cluster, web), holds=lambda through: not through)
     listed = cluster.kubectl("get", "networkpolicy", "-n", pods.name)
     assert re.search(r"^deny\s+app=web\s+\d+s", listed, re.MULTILINE), listed
     peers = [{"podSelector": {"matchLabels": {"role": "friend"}}}]
     pods.create(policy("friends", podSelector={}, ingress=[{"from": peers, "ports": [{"port": 8080}]}]))
     assert not fetch(cluster, web)
     cluster.kubectl("label", "pod", "-n", pods.name, "client", "role=friend")
-    until("the client is let in by its label", lambda: fetch(cluster, web), holds=bool)
+    until("the client is allowed by its label", lambda: fetch(cluster, web), holds=bool)
     pods.create(pod("new", web_container(), nodeSelector={"kubernetes.io/hostname": "w2"}))
     pods.pod_when("new", "is live: probes of its own node pass", is_live)
     assert fetch(cluster, _ip(pods, "new"), seconds=20)
     cluster.kubectl("label", "pod", "-n", pods.name, "client", "role-")
-    until("the client is kept out again", lambda: fetch(cluster, web), holds=lambda through: not through)
+    until("the client is blocked again", lambda: fetch(cluster, web), holds=lambda through: not through)
     assert not fetch(cluster, _ip(pods, "new"))
 
 
@@ -140,7 +140,7 @@ def test_dns_and_policies_survive_worker_restart_without_masters(cluster: Cluste
         cluster.kill(name, "worker")
         cluster.start_worker(name)
     question = ("nslookup", "-type=a", f"web.{KUBERNETES_NAMES}")
-    until("the name is answered", lambda: inside(*question), holds=lambda text: address in text)
+    until("the name resolves", lambda: inside(*question), holds=lambda text: address in text)
     assert "ok" not in inside("timeout", "2", "wget", "-q", "-O", "-", f"http://{web}:8080/healthz")
     chains = cluster.lab["w2"].run(["nft", "list", "map", "inet", "o8policy", "ingress"]).stdout
     assert "jump i_" in chains
@@ -148,11 +148,11 @@ def test_dns_and_policies_survive_worker_restart_without_masters(cluster: Cluste
 
 def test_deleting_policies_allows_traffic_again(cluster: Cluster, pods: Space) -> None:
     cluster.kubectl("delete", "networkpolicy", "-n", pods.name, "--all")
-    until("the client is let in", lambda: fetch(cluster, _ip(pods, "web")), holds=bool)
+    until("the client is allowed", lambda: fetch(cluster, _ip(pods, "web")), holds=bool)
 
 
 def test_new_pod_resolves_a_service_on_its_first_attempt(cluster: Cluster, pods: Space) -> None:
     script = f"nslookup -type=a web.{KUBERNETES_NAMES} | grep -q 'Address: {pods.address('web')}'"
     pods.create(pod("once", container(script), restartPolicy="Never"))
-    done = pods.pod_when("once", "has ended", lambda pod: pod["status"].get("phase") in ("Succeeded", "Failed"))
+    done = pods.pod_when("once", "has finished", lambda pod: pod["status"].get("phase") in ("Succeeded", "Failed"))
     assert done["status"]["phase"] == "Succeeded"

@@ -27,7 +27,7 @@ from tests.cluster.network.conftest import ROOT, SERVICE_CIDR, Network
 
 POD_IP, POD_CIDR = "10.70.1.5", "10.70.1.0/24"
 # The program reads one name per line, and prints one line with the addresses or the error.
-ASKING = """
+RESOLVE_NAMES = """
 import socket, sys
 print("listening", flush=True)
 for line in sys.stdin:
@@ -37,7 +37,7 @@ for line in sys.stdin:
     except OSError as error:
         print("failed:", error, flush=True)
 """
-DIRECTLY = """
+QUERY_SERVER = """
 import sys, dns.message, dns.query
 message = dns.message.make_query(sys.argv[2], "A", use_edns=0)
 try:
@@ -59,7 +59,7 @@ class Program:
         assert self.process.stdout is not None
         return self.process.stdout.readline().decode().strip()
 
-    def say(self, text: str) -> None:
+    def send_line(self, text: str) -> None:
         assert self.process.stdin is not None
         self.process.stdin.write(f"{text}\n".encode())
         self.process.stdin.flush()
@@ -92,13 +92,15 @@ class Node:
         pod = Pod(metadata=ObjectMeta(name="web", namespace="default"), spec=PodSpec())
         file.write_bytes(resolv_conf(pod, "", ClusterDns(ADDRESS, OWN_DOMAIN)))
         inside = f'mount --bind {file} /etc/resolv.conf && exec "$0" "$@"'
-        self.pod = Program(self.w1, ["unshare", "--net", "--mount", "sh", "-c", inside, sys.executable, "-uc", ASKING])
+        self.pod = Program(
+            self.w1, ["unshare", "--net", "--mount", "sh", "-c", inside, sys.executable, "-uc", RESOLVE_NAMES]
+        )
         status = Path(f"/proc/{self.pod.process.inner_pid}/status").read_text()
         self.pod_pid = int(next(li for li in status.splitlines() if li.startswith("NSpid:")).split()[-1])
         self.network.attach("uid-web", self.pod_pid, [POD_IP])
 
     @contextmanager
-    def served(self, *upstreams: str) -> Iterator[Program]:
+    def dns_server(self, *upstreams: str) -> Iterator[Program]:
         names = Program(self.w1, [sys.executable, "-m", server.__name__, POD_CIDR, *upstreams])
         try:
             yield names
@@ -114,11 +116,11 @@ class Node:
             program.kill()
 
     def ask(self, name: str) -> str:
-        self.pod.say(name)
+        self.pod.send_line(name)
         return self.pod.line()
 
-    def directly(self, transport: str, name: str, *inside: str, host: str = "w1", seconds: int = 20) -> str:
-        argv = [*inside, sys.executable, "-c", DIRECTLY, transport, name, str(seconds)]
+    def query_server(self, transport: str, name: str, *inside: str, host: str = "w1", seconds: int = 20) -> str:
+        argv = [*inside, sys.executable, "-c", QUERY_SERVER, transport, name, str(seconds)]
         return self.lab[host].run(argv).stdout.strip()
 
     def datagrams_sent(self) -> int:
@@ -131,15 +133,15 @@ class Node:
 @pytest.fixture(scope="module")
 def node(session_lab_of: MakeLab) -> Iterator[Node]:
     with session_lab_of("w1", "w2") as lab:
-        made = Node(lab)
-        yield made
-        made.pod.kill()
-        made.network.end()
+        node = Node(lab)
+        yield node
+        node.pod.kill()
+        node.network.end()
 
 
 @pytest.mark.conformance("DNS, PQDN for services")
 def test_short_and_full_names_resolve_in_both_ip_families(node: Node) -> None:
-    with node.served():
+    with node.dns_server():
         for name in ("api", "api.default", "api.default.svc", "api.default.svc.cluster.local"):
             assert node.ask(name) == "10.96.0.5 fd00:96::5"
         assert node.ask("many-7.many") == "10.70.9.7"
@@ -147,22 +149,22 @@ def test_short_and_full_names_resolve_in_both_ip_families(node: Node) -> None:
 
 
 def test_large_response_falls_back_to_tcp(node: Node) -> None:
-    with node.served():
+    with node.dns_server():
         assert len(node.ask("many.default.svc.cluster.local").split()) == server.MANY
 
 
 def test_node_can_query_but_a_neighbour_cannot(node: Node) -> None:
-    with node.served():
-        assert node.directly("udp", "api.default.svc.cluster.local").startswith("1 ")
-        assert node.directly("tcp", "api.default.svc.cluster.local").startswith("1 ")
+    with node.dns_server():
+        assert node.query_server("udp", "api.default.svc.cluster.local").startswith("1 ")
+        assert node.query_server("tcp", "api.default.svc.cluster.local").startswith("1 ")
         node.w2.run(["ip", "route", "add", f"{ADDRESS}/32", "via", node.w1.ip])
-        assert node.directly("udp", "api.default.svc.cluster.local", host="w2", seconds=2) == "Timeout"
-        assert node.directly("tcp", "api.default.svc.cluster.local", host="w2", seconds=2) == "Timeout"
+        assert node.query_server("udp", "api.default.svc.cluster.local", host="w2", seconds=2) == "Timeout"
+        assert node.query_server("tcp", "api.default.svc.cluster.local", host="w2", seconds=2) == "Timeout"
         node.w2.run(["ip", "route", "delete", f"{ADDRESS}/32"])
 
 
 def test_external_names_are_cached_and_a_dead_upstream_is_skipped(node: Node) -> None:
-    with node.upstream_server("10.77.0.200", "192.0.2.7") as program, node.served("10.77.0.199", "10.77.0.200"):
+    with node.upstream_server("10.77.0.200", "192.0.2.7") as program, node.dns_server("10.77.0.199", "10.77.0.200"):
         assert node.ask("www.example.com") == "192.0.2.7"
         assert node.ask("www.example.com") == "192.0.2.7"
         assert node.ask("nobody.example.com").startswith("failed: [Errno -")
@@ -172,7 +174,7 @@ def test_external_names_are_cached_and_a_dead_upstream_is_skipped(node: Node) ->
 
 def test_query_during_a_restart_is_delayed_not_refused(node: Node) -> None:
     before = node.datagrams_sent()
-    node.pod.say("api.default.svc.cluster.local")
+    node.pod.send_line("api.default.svc.cluster.local")
     until("the query is sent while no server is listening", node.datagrams_sent, holds=lambda sent: sent > before)
-    with node.served():
+    with node.dns_server():
         assert node.pod.line() == "10.96.0.5 fd00:96::5"

@@ -12,16 +12,16 @@ from tests.cluster.firewalls import DOCKER, UFW, rules
 from tests.cluster.lab import Host
 from tests.cluster.network.conftest import Nodes, wait_listening
 
-DOOR = {"protocol": "tcp", "port": 7443, "purpose": "the master on this host"}
+MASTER_PORT = {"protocol": "tcp", "port": 7443, "purpose": "the master on this host"}
 
 
-def tend(nodes: Nodes, *doors: object) -> list[str]:
+def check_hosts(nodes: Nodes, *ports: object) -> list[str]:
     """Run the host check on each node, and return the first node's messages."""
-    first, _ = [[each["message"] for each in network.check_host(list(doors))] for network in nodes.networks]
+    first, _ = [[each["message"] for each in network.check_host(list(ports))] for network in nodes.networks]
     return first
 
 
-def names(host: Host, nodes: Nodes) -> list[str]:
+def dns_responses(host: Host, nodes: Nodes) -> list[str]:
     """Run a stand-in for cluster DNS, and return the responses that a pod gets from it."""
     script = (
         "import socket as s; a = s.socket(s.AF_INET, s.SOCK_DGRAM); a.bind(('169.254.1.1', 53));"
@@ -46,23 +46,23 @@ def test_pods_and_services_work_behind_a_default_deny_firewall(nodes: Nodes, com
         ProxyPort(name="a/dns", protocol="udp", port=53, node_port=53, backends=backends),
     )
     hosts = [nodes.lab["w1"], nodes.lab["w2"]]
-    assert tend(nodes, DOOR) == []
-    assert "ORCHESTR8" not in hosts[0].run(["iptables", "-S"]).stdout, "nothing is added where nothing is dropped"
+    assert check_hosts(nodes, MASTER_PORT) == []
+    assert "ORCHESTR8" not in hosts[0].run(["iptables", "-S"]).stdout, "no rules are needed without a firewall"
     with rules(hosts, DOCKER, *UFW, command=command):
-        (closed,) = tend(nodes, DOOR)
+        (closed,) = check_hosts(nodes, MASTER_PORT)
         assert f"{command} -I INPUT -p tcp --dport 7443 -j ACCEPT" in closed
         assert nodes.a.ask(nodes.c.ip) == ["c 10.70.1.5"]
         assert nodes.a.ask("10.96.0.20", 80) == ["c 10.70.1.5"]
-        assert names(hosts[0], nodes) == ["here"]
+        assert dns_responses(hosts[0], nodes) == ["here"]
         assert nodes.ask_from_outside(nodes.w1.node_ip, 30080) == [f"c {nodes.w1.node_ip}"]
         for host in hosts:  # simulate a restart of the firewall
             host.run([command, "-F"])
         assert nodes.a.ask(nodes.c.ip) == ["no answer"]
-        tend(nodes)
+        check_hosts(nodes)
         assert nodes.a.ask(nodes.c.ip) == ["c 10.70.1.5"]
         hosts[0].run([command, "-I", "INPUT", "-p", "tcp", "--dport", "7443", "-j", "ACCEPT"])
-        assert tend(nodes, DOOR) == []
-    assert tend(nodes) == []
+        assert check_hosts(nodes, MASTER_PORT) == []
+    assert check_hosts(nodes) == []
     assert "ORCHESTR8" not in hosts[0].run([command, "-S"]).stdout
 
 
@@ -76,13 +76,13 @@ def test_nft_firewall_is_reported_with_working_fix_commands(nodes: Nodes) -> Non
         }"""
     host.run(["nft", "-f", "-"], input=own_rules)
     try:
-        message = tend(nodes)
+        message = check_hosts(nodes)
         assert len(message) == 2 and nodes.a.ask(nodes.b.ip) == ["no answer"]
         for each in message:
             commands = each.partition(". Next: ")[2]
             host.run(["sh", "-ec", commands])
-        assert tend(nodes) == []
+        assert check_hosts(nodes) == []
         assert nodes.a.ask(nodes.b.ip) == ["b 10.70.1.5"]
-        assert names(host, nodes) == ["here"]
+        assert dns_responses(host, nodes) == ["here"]
     finally:
         host.run(["nft", "delete", "table", "inet", "filter"])

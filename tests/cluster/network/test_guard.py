@@ -31,26 +31,26 @@ def servers(nodes: Nodes) -> Iterator[None]:
     nodes.lab["w2"].run(["ip", "addr", "delete", f"{METADATA}/32", "dev", "lo"])
 
 
-def answers(said: list[str]) -> bool:
-    return bool(said) and not said[0].startswith(("error", "no answer"))
+def succeeded(responses: list[str]) -> bool:
+    return bool(responses) and not responses[0].startswith(("error", "no answer"))
 
 
 def test_metadata_address_is_reachable_only_from_the_host(nodes: Nodes) -> None:
     nodes.w1.sync_policies(PodPolicies())
     nodes.lab["w1"].run(["nft", "delete", "table", "inet", "o8policy"])
-    assert answers(nodes.a.ask(METADATA)), "did not test: there is no way to it"
+    assert succeeded(nodes.a.ask(METADATA)), "precondition: the address must be reachable without the rules"
     nodes.w1.sync_policies(PodPolicies())
-    assert not answers(nodes.a.ask(METADATA))
-    assert answers(nodes.w1.ask(METADATA, 8080))
-    assert answers(nodes.a.ask(nodes.w2.node_ip))
+    assert not succeeded(nodes.a.ask(METADATA))
+    assert succeeded(nodes.w1.ask(METADATA, 8080))
+    assert succeeded(nodes.a.ask(nodes.w2.node_ip))
 
 
 def test_pods_cannot_reach_the_masters_rpc_port(nodes: Nodes) -> None:
     w1, w2 = nodes.w1.node_ip, nodes.w2.node_ip
     nodes.w1.sync_policies(PodPolicies())
-    assert answers(nodes.a.ask(w1)) and answers(nodes.a.ask(w2)) and answers(nodes.a.ask("169.254.1.1"))
+    assert succeeded(nodes.a.ask(w1)) and succeeded(nodes.a.ask(w2)) and succeeded(nodes.a.ask("169.254.1.1"))
     masters = tuple(PolicyPeer((ip,), (8080,)) for ip in (w1, w2))
     nodes.w1.sync_policies(PodPolicies(masters=masters, own_ports=(8080,)))
-    assert not any(answers(nodes.a.ask(ip)) for ip in (w1, w2, "169.254.1.1"))
-    assert answers(nodes.w1.ask(w1, 8080)) and answers(nodes.w1.ask(w2, 8080))
-    assert answers(nodes.a.ask(nodes.c.ip)), "the port is open elsewhere"
+    assert not any(succeeded(nodes.a.ask(ip)) for ip in (w1, w2, "169.254.1.1"))
+    assert succeeded(nodes.w1.ask(w1, 8080)) and succeeded(nodes.w1.ask(w2, 8080))
+    assert succeeded(nodes.a.ask(nodes.c.ip)), "the port is open elsewhere"

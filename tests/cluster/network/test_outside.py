@@ -23,7 +23,7 @@ def vip(nodes: Nodes) -> Iterator[str]:
     yield VIP
     for network in nodes.networks:
         network.outside([], [], True)
-    _forget(nodes)
+    _flush_neighbour(nodes)
 
 
 def _mac(network: Network) -> str:
@@ -31,79 +31,97 @@ def _mac(network: Network) -> str:
     return str(link["address"])
 
 
-def _known(nodes: Nodes, address: str = VIP) -> str:
+def _cached_mac(nodes: Nodes, address: str = VIP) -> str:
     """Return the MAC that a host on the segment has for the address."""
     listed = json.loads(nodes.lab.outside(["ip", "-j", "neigh", "show", address]) or "[]")
     return next((str(each["lladdr"]) for each in listed if "lladdr" in each), "")
 
 
-def _forget(nodes: Nodes) -> None:
+def _flush_neighbour(nodes: Nodes) -> None:
     nodes.lab.outside(["ip", "neigh", "flush", "to", VIP])
 
 
-def _moves_to(nodes: Nodes, network: Network) -> None:
-    until("the segment knows", lambda: _known(nodes), holds=lambda mac: mac == _mac(network))
+def _wait_for_move(nodes: Nodes, network: Network) -> None:
+    until("the neighbour cache has the new MAC", lambda: _cached_mac(nodes), holds=lambda mac: mac == _mac(network))
 
 
 def test_announcing_node_answers_arp_and_serves_the_address(nodes: Nodes, vip: str) -> None:
-    assert names(nodes.ask_from_outside(vip, 80)) <= {"no", "error"}, "nobody has the address"
+    assert names(nodes.ask_from_outside(vip, 80)) <= {"no", "error"}, "no node announces the address yet"
     nodes.w1.outside([vip], [], True)
     until(
-        "it is answered",
+        "the address responds",
         lambda: nodes.ask_from_outside(vip, 80),
         holds=lambda answers: names(answers) <= {"a", "c"},
     )
-    assert _known(nodes) == _mac(nodes.w1)
-    assert names(nodes.w2.ask(vip, 80, count=40)) == {"a", "c"}, "nodes of the cluster translate it themselves"
+    assert _cached_mac(nodes) == _mac(nodes.w1)
+    assert names(nodes.w2.ask(vip, 80, count=40)) == {"a", "c"}, "nodes translate the address locally"
     shown = nodes.lab["w1"].run(["ip", "addr"]).stdout
-    assert vip not in shown, "it ends with the agent"
+    assert vip not in shown, "the address must not be assigned to an interface"
 
 
 def test_moved_address_updates_neighbour_caches_immediately(nodes: Nodes, vip: str) -> None:
     nodes.w1.outside([vip], [], True)
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
-    assert _known(nodes) == _mac(nodes.w1)
+    until(
+        "the address responds",
+        lambda: nodes.ask_from_outside(vip, 80),
+        holds=lambda answers: names(answers) <= {"a", "c"},
+    )
+    assert _cached_mac(nodes) == _mac(nodes.w1)
     nodes.w1.outside([], [], True)
     nodes.w2.outside([vip], [], True)
-    _moves_to(nodes, nodes.w2)
+    _wait_for_move(nodes, nodes.w2)
     assert names(nodes.ask_from_outside(vip, 80, count=40)) == {"a", "c"}
 
 
 def test_disconnected_node_yields_its_address_until_reassigned(nodes: Nodes, vip: str) -> None:
     nodes.w1.outside([vip], [], True)
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
+    until(
+        "the address responds",
+        lambda: nodes.ask_from_outside(vip, 80),
+        holds=lambda answers: names(answers) <= {"a", "c"},
+    )
     nodes.w1.outside([vip], [], False)
-    _forget(nodes)
-    assert names(nodes.ask_from_outside(vip, 80)) <= {"a", "c"}, "all masters may be down: it answers on"
+    _flush_neighbour(nodes)
+    assert names(nodes.ask_from_outside(vip, 80)) <= {"a", "c"}, (
+        "the node must keep responding, because all masters may be down"
+    )
     nodes.w2.outside([vip], [], True)
-    _moves_to(nodes, nodes.w2)
+    _wait_for_move(nodes, nodes.w2)
     nodes.w1.catch_up()
     for _ in range(5):
-        _forget(nodes)
+        _flush_neighbour(nodes)
         assert names(nodes.ask_from_outside(vip, 80)) <= {"a", "c"}
-        assert _known(nodes) == _mac(nodes.w2), "only one of them answers"
+        assert _cached_mac(nodes) == _mac(nodes.w2), "only w2 may respond to ARP"
     nodes.w2.outside([], [], True)
     nodes.w1.outside([vip], [], True)
-    _moves_to(nodes, nodes.w1)
+    _wait_for_move(nodes, nodes.w1)
 
 
 def test_node_without_masters_probes_before_announcing(nodes: Nodes, vip: str) -> None:
     nodes.w2.outside([vip], [], True)
     nodes.lab.outside(["ip", "neigh", "flush", "to", vip])
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
+    until(
+        "the address responds",
+        lambda: nodes.ask_from_outside(vip, 80),
+        holds=lambda answers: names(answers) <= {"a", "c"},
+    )
     nodes.w1.outside([vip], [], False)
     deadline = time.monotonic() + 2
     while time.monotonic() < deadline:
-        assert _known(nodes) == _mac(nodes.w2)
+        assert _cached_mac(nodes) == _mac(nodes.w2)
         nodes.ask_from_outside(vip, 80)
     nodes.w2.outside([], [], True)
     nodes.w1.outside([], [], False)
     for network in nodes.networks:
         network.catch_up()
-    _forget(nodes)
+    _flush_neighbour(nodes)
     nodes.w1.outside([vip], [], False)  # announce again, now that no node has the address
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
-    assert _known(nodes) == _mac(nodes.w1)
+    until(
+        "the address responds",
+        lambda: nodes.ask_from_outside(vip, 80),
+        holds=lambda answers: names(answers) <= {"a", "c"},
+    )
+    assert _cached_mac(nodes) == _mac(nodes.w1)
 
 
 def test_health_check_port_reports_local_endpoints(nodes: Nodes) -> None:
@@ -119,7 +137,7 @@ def test_health_check_port_reports_local_endpoints(nodes: Nodes) -> None:
     assert code == "200"
     assert json.loads(body)["localEndpoints"] == 2
     nodes.w1.outside([], check(0), True)
-    body, code = until("it has none", health_check, holds=lambda lines: lines[-1:] != ["200"])
+    body, code = until("the health check reports no endpoints", health_check, holds=lambda lines: lines[-1:] != ["200"])
     assert code == "503"
     assert json.loads(body)["service"] == {"namespace": "default", "name": "web"}
     nodes.w1.outside([], [], True)

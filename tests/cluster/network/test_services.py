@@ -191,7 +191,9 @@ def test_udp_flow_moves_when_its_backend_is_removed(nodes: Nodes) -> None:
         nodes.serve(dns(nodes.c))
         assert names(nodes.b.ask(address, port, protocol="udp", source_port=40_000)) == {"c"}
         nodes.serve(dns(nodes.c, nodes.d))
-        assert names(nodes.b.ask(address, port, protocol="udp", source_port=40_000)) == {"c"}, "its backend lives"
+        assert names(nodes.b.ask(address, port, protocol="udp", source_port=40_000)) == {"c"}, (
+            "the flow must keep its backend"
+        )
         nodes.serve(dns(nodes.d))
         assert names(nodes.b.ask(address, port, protocol="udp", source_port=40_000)) == {"d"}
 
@@ -246,7 +248,7 @@ def test_external_ips_reach_the_service_and_source_ranges_are_enforced(nodes: No
         assert set(nodes.ask_from_outside(vip, 80, count=40)) == {"a 10.77.0.11", "c 10.77.0.11"}
         assert nodes.ask_from_outside(guarded, 80) == ["no answer"]
         nodes.serve(msgspec.structs.replace(port, external_local_only=True, source_ranges=("10.77.0.0/28",)))
-        assert nodes.ask_from_outside(vip, 80, count=3) == ["a 10.77.0.1"] * 3, "with its own address"
+        assert nodes.ask_from_outside(vip, 80, count=3) == ["a 10.77.0.1"] * 3, "the source address must be preserved"
         assert nodes.ask_from_outside(guarded, 80, count=3) == ["a 10.77.0.1"] * 3
         nodes.serve(service(external_ips=(vip,)))
         assert nodes.ask_from_outside(vip, 80) == ["error Connection refused"]

@@ -54,13 +54,13 @@ def test_pods_and_nodes_reach_a_service_by_its_ipv6_address(dual: Nodes) -> None
     assert set(dual.b.ask(WEB, 80, count=60)) == {f"{name} {PODS['b']}" for name in "acd"}
     assert names(dual.w2.ask(WEB, 80, count=60)) == {"a", "c", "d"}
     serve(dual, "a")
-    assert names(dual.a.ask(WEB, 80, count=3)) == {"a"}, "itself"
+    assert names(dual.a.ask(WEB, 80, count=3)) == {"a"}, "a pod must reach itself"
     serve(dual)
     assert dual.a.ask(WEB, 80) == ["error Connection refused"]
     serve(dual, "c", protocol="udp")
     assert names(dual.a.ask(WEB, 80, protocol="udp", source_port=40_001)) == {"c"}
     serve(dual, "d", protocol="udp")
-    assert names(dual.a.ask(WEB, 80, protocol="udp", source_port=40_001)) == {"d"}, "the old flow is forgotten"
+    assert names(dual.a.ask(WEB, 80, protocol="udp", source_port=40_001)) == {"d"}, "the old flow must be removed"
 
 
 def test_node_port_works_and_local_policy_preserves_the_source_ip(dual: Nodes) -> None:
@@ -86,12 +86,16 @@ def test_an_address_is_announced_by_neighbour_discovery_and_moves(dual: Nodes) -
 
     serve(dual, "a", "c", external_ips=(VIP,))
     dual.w1.outside([VIP], [], True)
-    until("it is answered", lambda: dual.ask_from_outside(VIP, 80), holds=lambda answers: names(answers) <= {"a", "c"})
+    until(
+        "the address responds",
+        lambda: dual.ask_from_outside(VIP, 80),
+        holds=lambda answers: names(answers) <= {"a", "c"},
+    )
     assert known() == mac("w1")
     dual.w1.outside([VIP], [], False)
     dual.w2.outside([VIP], [], True)
-    until("its neighbours know", known, holds=lambda known_mac: known_mac == mac("w2"))
+    until("the neighbour cache has the new MAC", known, holds=lambda known_mac: known_mac == mac("w2"))
     dual.w1.catch_up()
     dual.lab.outside(["ip", "neigh", "flush", "to", VIP])
     assert names(dual.ask_from_outside(VIP, 80, count=5)) <= {"a", "c"}
-    assert known() == mac("w2"), "the other one gave way"
+    assert known() == mac("w2"), "w1 must have yielded the address"

@@ -134,6 +134,6 @@ class Nine:
 @pytest.fixture(scope="module")
 def nine(session_lab_of: MakeLab) -> Iterator[Nine]:
     with session_lab_of(*NODES) as lab:
-        made = Nine(lab)
-        yield made
-        made.end()
+        pods = Nine(lab)
+        yield pods
+        pods.end()

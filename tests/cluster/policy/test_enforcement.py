@@ -27,14 +27,14 @@ CONNECT = """
 import socket, sys
 with socket.create_connection((sys.argv[1], 80), timeout=2): print("connected")
 """
-STAND = """
+ECHO_SERVER = """
 import socket, sys
 with socket.create_server(("", 8080)) as server:
     print("listening", flush=True)
     with server.accept()[0] as client:
         while data := client.recv(100): client.sendall(data)
 """
-TALK = """
+ECHO_CLIENT = """
 import socket, sys
 with socket.create_connection((sys.argv[1], 8080), timeout=30) as peer:
     print("connected", flush=True)
@@ -79,14 +79,14 @@ def node_reaches(nine: Nine, node: str, target: str) -> bool:
     process = nine.lab[node].popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     assert process.stdout is not None
     with process.stdout as output:
-        said = output.read()
+        printed = output.read()
     process.wait(timeout=30)
-    return said == b"connected\n"
+    return printed == b"connected\n"
 
 
 def test_a_node_always_reaches_its_own_pods_but_not_those_of_others(nine: Nine) -> None:
     nine.apply(*DENY_ALL)
-    assert node_reaches(nine, "w1", address(nine, "x/a")), "probes"
+    assert node_reaches(nine, "w1", address(nine, "x/a")), "the node's probes must pass"
     assert not node_reaches(nine, "w2", address(nine, "x/a"))
     nine.apply(at(ingress=(come(block(f"{nine.lab['w2'].ip}/32")),)))
     assert node_reaches(nine, "w2", address(nine, "x/a"))
@@ -128,10 +128,10 @@ def test_a_pod_reaches_itself_through_its_service_whatever_the_policies(nine: Ni
 
 def test_established_connection_survives_and_new_ones_are_blocked(nine: Nine) -> None:
     nine.apply()
-    server = nine.lab["w2"].popen([*inside(nine, "y/b"), sys.executable, "-c", STAND], stdout=subprocess.PIPE)
+    server = nine.lab["w2"].popen([*inside(nine, "y/b"), sys.executable, "-c", ECHO_SERVER], stdout=subprocess.PIPE)
     assert server.stdout is not None
     assert server.stdout.readline() == b"listening\n"
-    talk = [*inside(nine, "x/a"), sys.executable, "-c", TALK, address(nine, "y/b")]
+    talk = [*inside(nine, "x/a"), sys.executable, "-c", ECHO_CLIENT, address(nine, "y/b")]
     client = nine.lab["w1"].popen(talk, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert client.stdin is not None
     assert client.stdout is not None
@@ -184,7 +184,7 @@ def test_no_packet_of_a_flood_gets_through_while_a_policy_changes(nine: Nine, wh
         asking = prober(nine, "y/c")
         asking.begin([(address(nine, "x/a"), 80, "udp")], 1)  # its reply arrives after the flood's first reply
         assert asking.answered() == {0}
-        assert was_answered(), "did not test: no flood is ever answered"
+        assert was_answered(), "precondition: an allowed flood must get a reply"
 
 
 @contextmanager
@@ -232,7 +232,7 @@ def loading(nine: Nine, node: str, texts: list[str]) -> Iterator[Callable[[], No
     output = process.stdout
 
     def wait_for_round() -> None:
-        assert output.readline() == b"\n", "the loads have ended"
+        assert output.readline() == b"\n", "the reload loop exited early"
 
     wait_for_round()
     try:
@@ -241,7 +241,7 @@ def loading(nine: Nine, node: str, texts: list[str]) -> Iterator[Callable[[], No
         stop.touch()
         with output:
             output.read()
-        assert process.wait(timeout=10) == 0, "the loads went on to the end"
+        assert process.wait(timeout=10) == 0, "a reload failed"
         stop.unlink()
 
 
@@ -270,7 +270,7 @@ def test_a_new_pod_has_its_rules_before_its_network(nine: Nine) -> None:
     link.attach(new.metadata.uid, fresh.pid, ips)
     assert not reaches(nine, "x/c", ips[0] or "", expected=False)
     fresh.begin([(address(nine, "x/c"), 80, "tcp")], 1)
-    assert fresh.answered() == {0}, "did not test: it has no network at all"
+    assert fresh.answered() == {0}, "precondition: the new pod must have a network"
     fresh.end()
     link.detach(new.metadata.uid)
     link.attach(new.metadata.uid, old.pid, ips)
@@ -290,7 +290,9 @@ def test_spoofed_source_address_does_not_bypass_egress_policy(nine: Nine) -> Non
     nine.apply(at(labels(pod="a"), policy_types=OUT))
     assert not reaches(nine, "x/a", address(nine, "y/b"), expected=False)
     nine.apply()
-    assert reaches(nine, "x/a", address(nine, "y/b"), expected=True), "did not test: it leads nowhere at all"
+    assert reaches(nine, "x/a", address(nine, "y/b"), expected=True), (
+        "precondition: the address must work without a policy"
+    )
     w1.run(change)
     w1.run([*inside(nine, "x/a"), "ip", "addr", "delete", f"{other}/32", "dev", "eth0"])
     w1.run(["ip", "route", "delete", f"{other}/32"])

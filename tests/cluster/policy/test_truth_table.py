@@ -23,4 +23,4 @@ def test_truth_table_detects_a_missing_rule(nine: Nine) -> None:
     nine.lab["w1"].run(["nft", "flush", "chain", "inet", "o8policy", "c_ingress"])
     assert any("got through" in line for line in nine.mismatches())
     nine.load()
-    assert nine.mismatches() == [], "and puts it back when it is asked for again"
+    assert nine.mismatches() == [], "the next sync must restore the rule"

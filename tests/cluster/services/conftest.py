@@ -38,7 +38,7 @@ def use_pools(cluster: Cluster, *addresses: str) -> None:
 def outside_address(space: Space, name: str) -> str:
     """Wait for the Service's load balancer address, and return it."""
     found = space.when(
-        "Service", name, "is reached from outside", lambda s: s["status"].get("loadBalancer", {}).get("ingress")
+        "Service", name, "has an external address", lambda s: s["status"].get("loadBalancer", {}).get("ingress")
     )
     address: str = found["status"]["loadBalancer"]["ingress"][0]["ip"]
     return address
@@ -69,14 +69,14 @@ def mac(cluster: Cluster, name: str) -> str:
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Run ``web`` with a pod on each worker. Services of type LoadBalancer get addresses of a pool."""
-    there = bool(shared_cluster.api.items(SETTINGS))
+    had_settings = bool(shared_cluster.api.items(SETTINGS))
     use_pools(shared_cluster, POOL)
-    with space(shared_cluster.api, "services") as made:
-        made.create(deployment("web", replicas=2), service("web", type="LoadBalancer"))
-        made.live_pods("web", 2)
-        yield made
+    with space(shared_cluster.api, "services") as namespace:
+        namespace.create(deployment("web", replicas=2), service("web", type="LoadBalancer"))
+        namespace.live_pods("web", 2)
+        yield namespace
     use_pools(shared_cluster)
-    if not there:
+    if not had_settings:
         shared_cluster.api.request("DELETE", f"{SETTINGS}/cluster")
 
 
@@ -107,5 +107,5 @@ def web(cluster: Cluster, here: Space) -> Space:
         until("a pod runs on each worker", placed, holds=lambda nodes: nodes == {"w1", "w2"})
         wait_routed()
     address = outside_address(here, "web")
-    until("it is reached from outside", lambda: who(cluster, address), holds=bool)
+    until("the external address responds", lambda: who(cluster, address), holds=bool)
     return here

@@ -36,9 +36,9 @@ def test_service_in_an_added_cidr_is_reachable_and_blocks_its_deletion(cluster: 
     until("the range is ready", conditions, holds=lambda found: found == [("True", "")])
     here.create(service("added", selector={"app": "web"}, clusterIP=_ADDRESS))
     cluster.api.request("DELETE", f"{_RANGES}/more")
-    until("the range waits", conditions, holds=lambda found: found == [("False", "Terminating")])
+    until("the range is terminating", conditions, holds=lambda found: found == [("False", "Terminating")])
     until("every node has a route", routed, holds=all)
-    until("nodes and pods are answered", pages, holds=lambda found: found == ["web:1\n"] * 4)
+    until("nodes and pods reach the Service", pages, holds=lambda found: found == ["web:1\n"] * 4)
 
     here.delete("Service", "added")
     until("the range is gone", conditions, holds=lambda found: not found)

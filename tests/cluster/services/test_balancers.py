@@ -13,8 +13,8 @@ from tests.cluster.space import Space
 
 
 def _announced_by(space: Space, name: str, holds: set[str]) -> str:
-    mac = space.when("Service", name, f"is announced by one of {holds}", lambda s: announcer(s) in holds)
-    return announcer(mac)
+    announced = space.when("Service", name, f"is announced by one of {holds}", lambda s: announcer(s) in holds)
+    return announcer(announced)
 
 
 def test_pool_address_is_reachable_and_shown_by_kubectl(cluster: Cluster, web: Space) -> None:
@@ -37,11 +37,11 @@ def test_address_fails_over_when_its_node_loses_power(cluster: Cluster, web: Spa
     (second,) = {"w1", "w2"} - {first}
     cluster.lab[first].power_off()
     assert _announced_by(web, "web", {second}) == second
-    until("it is answered by the other", lambda: who(cluster, address), holds=bool)
+    until("the other node serves the address", lambda: who(cluster, address), holds=bool)
     assert neighbour(cluster, address) == mac(cluster, second)
     cluster.mend()
     web.live_pods("web", 2)
-    assert announcer(web.get("Service", "web")) == second, "an address stays where it is"
+    assert announcer(web.get("Service", "web")) == second, "the address must not move back"
 
 
 def test_node_cut_off_from_the_masters_yields_its_address(cluster: Cluster, web: Space) -> None:
@@ -53,7 +53,11 @@ def test_node_cut_off_from_the_masters_yields_its_address(cluster: Cluster, web:
     for master in cluster.masters:
         cluster.lab.cut(first, master.name)
     assert _announced_by(web, "web", {second}) == second
-    until("the segment knows", lambda: neighbour(cluster, address), holds=lambda found: found == mac(cluster, second))
+    until(
+        "the neighbour cache has the new MAC",
+        lambda: neighbour(cluster, address),
+        holds=lambda found: found == mac(cluster, second),
+    )
     until(
         f"{first} yields the address",
         lambda: log.read_bytes()[log_offset:],
@@ -82,11 +86,19 @@ def test_local_policy_preserves_source_ip_and_serves_a_health_port(cluster: Clus
     local["spec"]["selector"] = {"app": "web"}
     web.create(local)
     address = outside_address(web, "local")
-    until("the client is seen", lambda: who(cluster, address), holds=lambda told: told.endswith(" 10.77.0.1"))
+    until(
+        "the pod sees the client's address",
+        lambda: who(cluster, address),
+        holds=lambda response: response.endswith(" 10.77.0.1"),
+    )
     port = web.get("Service", "local")["spec"]["healthCheckNodePort"]
     for worker in cluster.workers:
         ask = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", f"http://{worker.ip}:{port}/"]
-        until("it has a pod", lambda ask=ask: cluster.lab.outside(ask, check=False), holds=lambda code: code == "200")  # type: ignore[misc]
+        until(
+            "the health check passes",
+            lambda ask=ask: cluster.lab.outside(ask, check=False),  # type: ignore[misc]
+            holds=lambda code: code == "200",
+        )
     web.delete("Service", "local")
 
 
@@ -95,10 +107,10 @@ def test_requested_address_is_assigned_and_source_ranges_are_enforced(cluster: C
     guarded["spec"] |= {"selector": {"app": "web"}, "loadBalancerSourceRanges": ["10.77.0.2/32"]}
     web.create(guarded)
     assert outside_address(web, "guarded") == "10.77.0.219"
-    until("it is announced", lambda: neighbour_after_asking(cluster), holds=bool)
+    until("the address is announced", lambda: neighbour_after_asking(cluster), holds=bool)
     assert who(cluster, "10.77.0.219") == ""
     web.patch("Service", "guarded", {"spec": {"loadBalancerSourceRanges": ["10.77.0.0/28"]}})
-    until("it is let in", lambda: who(cluster, "10.77.0.219"), holds=bool)
+    until("the client is allowed", lambda: who(cluster, "10.77.0.219"), holds=bool)
     web.delete("Service", "guarded")
 
 
@@ -107,11 +119,11 @@ def test_without_pools_a_service_is_reached_on_every_node(cluster: Cluster, web:
     try:
         use_pools(cluster)
         web.when(
-            "Service", "web", "is reached on the nodes",
+            "Service", "web", "has the nodes' addresses",
             lambda s: {i["ip"] for i in s["status"].get("loadBalancer", {}).get("ingress", ())} == node_ips,
         )  # fmt: skip
         for worker in cluster.workers:
-            until("it answers there", lambda worker=worker: who(cluster, worker.ip), holds=bool)  # type: ignore[misc]
+            until("the node's address responds", lambda worker=worker: who(cluster, worker.ip), holds=bool)  # type: ignore[misc]
     finally:
         use_pools(cluster, POOL)
 

@@ -15,13 +15,15 @@ def test_host_port_reaches_the_pod_and_preserves_the_source_ip(cluster: Cluster,
     here.create(pod("on-host", on_host))
     node = here.pod_when("on-host", "runs", is_live)["spec"]["nodeName"]
     address = f"{cluster.lab[node].ip}:8090"
-    until("it answers", lambda: who(cluster, address), holds=lambda told: told == "on-host 10.77.0.1")
+    until(
+        "the host port responds", lambda: who(cluster, address), holds=lambda response: response == "on-host 10.77.0.1"
+    )
     here.create(pod("late", on_host, nodeName=node))  # bypasses the scheduler, to a node where the port is taken
-    here.pod_when("late", "is turned away", lambda late: late["status"].get("reason") == "NodePorts")
+    here.pod_when("late", "is rejected", lambda late: late["status"].get("reason") == "NodePorts")
     assert who(cluster, address, *PATIENTLY) == "on-host 10.77.0.1"
     here.delete("Pod", "late")
     here.delete("Pod", "on-host")
-    until("nobody answers", lambda: who(cluster, address), holds=lambda told: not told)
+    until("the host port is closed", lambda: who(cluster, address), holds=lambda response: not response)
 
 
 def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Cluster, here: Space) -> None:
@@ -37,7 +39,7 @@ def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Clust
         curl = ["curl", "-s", "--max-time", "2", f"http://127.0.0.1:{port}/"]
         return host.run([*entering, *curl], check=False).stdout
 
-    until("both answer", lambda: [ask(8092), ask(8093)], holds=lambda pages: pages == ["web:1\n"] * 2)
+    until("both host ports respond", lambda: [ask(8092), ask(8093)], holds=lambda pages: pages == ["web:1\n"] * 2)
     assert who(cluster, f"{host.ip}:8092", *PATIENTLY) and not who(cluster, f"{host.ip}:8093")
 
     pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{uid}-infra"]).stdout.strip()
@@ -46,7 +48,7 @@ def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Clust
     host.run([*in_pod, "sh", "-c", reroute])
     with host.popen(["busybox", "httpd", "-f", "-p", "127.0.0.1:8094", "-h", "/run"]) as private:
         try:
-            until("the node's own server answers it", lambda: ask(8094), holds=bool)
+            until("the node reaches its localhost server", lambda: ask(8094), holds=bool)
             assert ask(8094, *in_pod) == ""
         finally:
             private.kill()
@@ -60,8 +62,10 @@ def test_foreign_host_ip_does_not_capture_traffic(cluster: Cluster, here: Space)
         pod("rightful", web_container(ports=ports[:1]), nodeName=other.name),
         pod("greedy", web_container(ports=ports), nodeName=own.name),
     )
-    until("one answers", lambda: who(cluster, f"{other.ip}:8091"), holds=lambda text: text.startswith("rightful "))
-    until("both answer", lambda: who(cluster, f"{own.ip}:8091"), holds=lambda text: text.startswith("greedy "))
+    until(
+        "rightful responds", lambda: who(cluster, f"{other.ip}:8091"), holds=lambda text: text.startswith("rightful ")
+    )
+    until("greedy responds", lambda: who(cluster, f"{own.ip}:8091"), holds=lambda text: text.startswith("greedy "))
     answer = own.run(["curl", "-s", "--max-time", "20", f"http://{other.ip}:8091/cgi-bin/who"]).stdout
     assert answer.startswith("rightful ")
     here.delete("Pod", "rightful")
@@ -79,7 +83,7 @@ def test_traffic_distribution_prefers_node_or_zone_and_falls_back(cluster: Clust
         for each in web.pods("web"):
             worker, name = cluster.lab[each["spec"]["nodeName"]], each["metadata"]["name"]
             until(
-                f"{worker.name} asks its own pod",
+                f"{worker.name} reaches only its own pod",
                 lambda worker=worker: answering(worker, web.address("near"), 8),  # type: ignore[misc]
                 holds=lambda found, name=name: found == {name},  # type: ignore[misc]
             )
@@ -90,7 +94,7 @@ def test_traffic_distribution_prefers_node_or_zone_and_falls_back(cluster: Clust
     web.create(only, far)
     web.pod_when("only", "runs", is_live)
     until(
-        "the other node reaches it",
+        "w2 reaches the pod on w1",
         lambda: answering(cluster.lab["w2"], web.address("far"), 4),
         holds=lambda found: found == {"only"},
     )

@@ -52,7 +52,7 @@ def has_ended(pod: Object) -> bool:
 
 def output(cluster: Cluster, here: Space, name: str) -> list[str]:
     """Wait for a pod to succeed, and return its output lines."""
-    done = here.pod_when(name, "has ended", has_ended)
+    done = here.pod_when(name, "has finished", has_ended)
     text = cluster.kubectl("logs", "-n", here.name, name)
     assert done["status"]["phase"] == "Succeeded", f"{done['status']}\n{text}"
     return text.splitlines()
@@ -109,7 +109,7 @@ def events(here: Space, name: str, reason: str) -> Sequence[str]:
 
 def event_when(here: Space, name: str, reason: str, words: str) -> None:
     until(
-        f"an event {reason} about {name} says {words!r}",
+        f"a {reason} event about {name} contains {words!r}",
         lambda: events(here, name, reason),
         holds=lambda events: any(words in each for each in events),
         seconds=30,

@@ -157,20 +157,20 @@ def test_signer_receives_the_requested_key_type_expiry_and_annotations(cluster: 
     event_when(here, "asks", "FailedMount", f"from {MESH} has not been issued yet")
     sign_until_live(here, ca.create(dt.datetime.now(dt.UTC)), "asks")
 
-    def said(file: str) -> tuple[dt.timedelta, list[str]]:
+    def lifetime_and_uris(file: str) -> tuple[dt.timedelta, list[str]]:
         certificate = x509.load_pem_x509_certificate(inside(cluster, here, "asks", f"cat /v/{file}").encode())
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
         return life, names.get_values_for_type(x509.UniformResourceIdentifier)
 
-    assert said("plain") == (dt.timedelta(hours=24), [f"spiffe://test/ns/{here.name}/sa/default"])
-    assert said("short")[0] == dt.timedelta(hours=1)
-    assert said("noted")[1] == ["spiffe://test/custom-workload"]
+    assert lifetime_and_uris("plain") == (dt.timedelta(hours=24), [f"spiffe://test/ns/{here.name}/sa/default"])
+    assert lifetime_and_uris("short")[0] == dt.timedelta(hours=1)
+    assert lifetime_and_uris("noted")[1] == ["spiffe://test/custom-workload"]
     assert inside(cluster, here, "asks", "cat /v/key /v/chain | cmp - /v/short && head -1 /v/key").endswith(
         "PRIVATE KEY-----"
     )
     ended(here, "asks")
-    until("the requests go with the pod", lambda: here.objects("PodCertificateRequest"), holds=lambda left: not left)
+    until("the requests are deleted", lambda: here.objects("PodCertificateRequest"), holds=lambda left: not left)
 
 
 @pytest.mark.conformance(
@@ -199,7 +199,7 @@ def test_two_pods_authenticate_each_other_with_mtls(cluster: Cluster, here: Spac
     sign_until_live(here, authority, "server", "client")
     ask = f"echo 'GET / HTTP/1.0' | timeout 5 /usr/bin/openssl s_client -quiet -connect server:80 {identity} 2>&1"
     until(
-        "the server tells the client who it is",
+        "the server reports the client's identity",
         lambda: inside(cluster, here, "client", ask, check=False),
         holds=lambda page: "Subject: CN=client" in page and f"URI:spiffe://test/ns/{here.name}/sa/default" in page,
     )

@@ -53,7 +53,7 @@ def test_data_outlives_its_pod_and_the_next_pod_runs_on_that_node(cluster: Clust
     here.delete("PersistentVolumeClaim", "kept")
     gone(here, "PersistentVolumeClaim", "kept")
     until(
-        "the folder is gone from the node's disk, and the volume with it",
+        "the directory and the volume are deleted",
         lambda: (folder_on(host(cluster, home), volume), _names(cluster)),
         holds=lambda left: not left[0] and volume["metadata"]["name"] not in left[1],
     )
@@ -139,8 +139,8 @@ def test_ephemeral_claim_is_created_and_deleted_with_its_pod(cluster: Cluster, h
     volume = {"name": "scratch", "ephemeral": {"volumeClaimTemplate": template}}
     here.create(pod("brief", main, volumes=[volume], restartPolicy="Never"))
     assert output(cluster, here, "brief") == ["x"]
-    made = here.get("PersistentVolumeClaim", "brief-scratch")
-    assert made["metadata"]["ownerReferences"][0]["name"] == "brief"
+    generated = here.get("PersistentVolumeClaim", "brief-scratch")
+    assert generated["metadata"]["ownerReferences"][0]["name"] == "brief"
     ended(here, "brief")
     gone(here, "PersistentVolumeClaim", "brief-scratch")
 
@@ -202,7 +202,7 @@ def test_lost_directory_is_never_replaced_by_an_empty_one(cluster: Cluster, here
     assert output(cluster, here, "before") == []
     volume = volume_of(here, "lost")
     until(
-        "the masters know that the folder was made",
+        "the volume records that its directory was created",
         lambda: volume_of(here, "lost"),
         holds=lambda v: "orchestr8.io/made" in v["metadata"]["annotations"],
     )
@@ -218,7 +218,7 @@ def test_lost_directory_is_never_replaced_by_an_empty_one(cluster: Cluster, here
 
 def test_claim_can_be_expanded(cluster: Cluster, here: Space) -> None:
     here.create(claim("growing"), user("grows", "growing", "true", restartPolicy="Never"))
-    here.pod_when("grows", "has ended", has_ended)
+    here.pod_when("grows", "has finished", has_ended)
     here.patch("PersistentVolumeClaim", "growing", {"spec": {"resources": {"requests": {"storage": "32Mi"}}}})
     here.when("PersistentVolumeClaim", "growing", "has grown", lambda c: c["status"]["capacity"] == {"storage": "32Mi"})
     event_when(here, "growing", "FileSystemResizeSuccessful", "32Mi")

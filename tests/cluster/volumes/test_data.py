@@ -39,8 +39,8 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     runs(here, "holds")
     inside(cluster, here, "holds", "echo one > /data/f; mkdir /data/d; chown 7:8 /data/d; chmod 2750 /data/d; sync")
     file = cluster.lab.folder / "data.tar"
-    said = volume(cluster, here, "backup", "data", "-o", str(file))
-    assert f"wrote {file}" in said
+    printed = volume(cluster, here, "backup", "data", "-o", str(file))
+    assert f"wrote {file}" in printed
     assert "./f" in subprocess.run(["tar", "-tf", str(file)], capture_output=True, text=True, check=True).stdout
     listed = json.loads(volume(cluster, here, "list", "-o", "json"))
     (entry,) = [each for each in listed["volumes"] if each["claim"] == "data"]
@@ -70,7 +70,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     after = volume_of(here, "data")
     assert node_of(after) == target and after["metadata"]["uid"] == before["metadata"]["uid"]
     until(
-        "the old folder is gone from the source",
+        "the old directory is removed from the source",
         lambda: (folder_on(host(cluster, source), before), volume_of(here, "data")["metadata"]["annotations"]),
         holds=lambda state: not state[0] and "orchestr8.io/left-on" not in state[1],
     )
@@ -92,7 +92,7 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
     before = volume_of(here, name)
     source, target = node_of(before), other_than(cluster, node_of(before))
     victim = host(cluster, target if dies == "target" else source)
-    folder = before["spec"]["local"]["path"].removesuffix("/data")
+    directory = before["spec"]["local"]["path"].removesuffix("/data")
     # Stretch the copy to 20 s, so that it cannot finish between the moment it is seen and the power cut.
     throttle = ["tbf", "rate", "32mbit", "burst", "128kb", "latency", "100ms"]
     host(cluster, source).run(["tc", "qdisc", "add", "dev", "eth0", "root", *throttle])
@@ -115,7 +115,7 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
         stderr=subprocess.STDOUT,
         text=True,
     )
-    copied_megabytes = ["sh", "-c", f"du -sm {folder}/incoming-* | cut -f1"]
+    copied_megabytes = ["sh", "-c", f"du -sm {directory}/incoming-* | cut -f1"]
     try:
         until(
             "the copy has begun",
@@ -126,8 +126,8 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
     finally:
         if host(cluster, source).is_on:
             host(cluster, source).run(["tc", "qdisc", "delete", "dev", "eth0", "root"])
-    said, _ = moving.communicate(timeout=60)
-    assert moving.returncode != 0, said
+    printed, _ = moving.communicate(timeout=60)
+    assert moving.returncode != 0, printed
     cluster.mend()
     after = volume_of(here, name)
     assert node_of(after) == source
@@ -136,7 +136,7 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
     assert output(cluster, here, f"checks-{dies}") == ["/data/big: OK", "big", "sum"]
     until(
         "nothing is left on the target",
-        lambda: host(cluster, target).run(["sh", "-c", f"ls -d {folder} 2>/dev/null"], check=False).stdout,
+        lambda: host(cluster, target).run(["sh", "-c", f"ls -d {directory} 2>/dev/null"], check=False).stdout,
         holds=lambda text: not text.strip(),
     )
     ended(here, f"checks-{dies}")

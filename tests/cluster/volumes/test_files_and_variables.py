@@ -45,7 +45,7 @@ def volume(where: str, kind: str, source: str, **fields: Any) -> Object:
     return {"projected": {**mode, "sources": [{field: {name: source, **fields}}]}}
 
 
-def told_of_itself(where: str, items: list[Object], **fields: Any) -> Object:
+def downward_api(where: str, items: list[Object], **fields: Any) -> Object:
     """Return a downward API volume source."""
     if where == "plain":
         return {"downwardAPI": {"items": items, **fields}}
@@ -61,8 +61,15 @@ def size(of: str) -> Object:
 
 
 SIZED = ("limits.cpu", "limits.memory", "requests.cpu", "requests.memory")
-ITSELF = [{"path": "name", "mode": 0o400, **field("metadata.name")}, *({"path": of, **size(of)} for of in SIZED)]
-ALL = [{"configMap": {"name": "given"}}, {"secret": {"name": "given", "items": AT}}, {"downwardAPI": {"items": ITSELF}}]
+DOWNWARD_ITEMS = [
+    {"path": "name", "mode": 0o400, **field("metadata.name")},
+    *({"path": of, **size(of)} for of in SIZED),
+]
+ALL = [
+    {"configMap": {"name": "given"}},
+    {"secret": {"name": "given", "items": AT}},
+    {"downwardAPI": {"items": DOWNWARD_ITEMS}},
+]
 VOLUMES: dict[str, Object] = {
     **{
         f"{where}-{kind}-{form}": volume(where, kind, "given", **fields)
@@ -70,8 +77,11 @@ VOLUMES: dict[str, Object] = {
         for kind in ("map", "key")
         for form, fields in FORMS.items()
     },
-    **{f"{where}-self": told_of_itself(where, ITSELF) for where in ("plain", "projected")},
-    **{f"{where}-self-mode": told_of_itself(where, ITSELF[1:], defaultMode=0o400) for where in ("plain", "projected")},
+    **{f"{where}-self": downward_api(where, DOWNWARD_ITEMS) for where in ("plain", "projected")},
+    **{
+        f"{where}-self-mode": downward_api(where, DOWNWARD_ITEMS[1:], defaultMode=0o400)
+        for where in ("plain", "projected")
+    },
     "projected-all": {"projected": {"sources": ALL}},
     "disk": {"emptyDir": {}},
     "memory": {"emptyDir": {"medium": "Memory"}},
@@ -121,7 +131,7 @@ SCRIPT = textwrap.dedent("""
 
 
 @pytest.fixture(scope="module")
-def said(shared_cluster: Cluster, here: Space) -> Iterator[dict[str, list[str]]]:
+def outputs(shared_cluster: Cluster, here: Space) -> Iterator[dict[str, list[str]]]:
     """Yield the output lines of each pod."""
     elsewhere = "/api/v1/namespaces/default/secrets"
     here.api.request("POST", elsewhere, secret("given", **{"data-1": "of another namespace"}))
@@ -343,8 +353,8 @@ def said(shared_cluster: Cluster, here: Space) -> Iterator[dict[str, list[str]]]
         param("root", "key-data-1=value-1", marks=conformance("Secrets, pod environment from source")),
     ],
 )
-def test_pod_sees_the_expected_file_or_variable(said: dict[str, list[str]], who: str, line: str) -> None:
-    assert line in said[who]
+def test_pod_sees_the_expected_file_or_variable(outputs: dict[str, list[str]], who: str, line: str) -> None:
+    assert line in outputs[who]
 
 
 @pytest.mark.conformance(
@@ -356,19 +366,19 @@ def test_pod_sees_the_expected_file_or_variable(said: dict[str, list[str]], who:
     "Secrets Volume, mapping multiple volume paths",
 )
 def test_multiple_volumes_and_projections_do_not_conflict(
-    said: dict[str, list[str]],
+    outputs: dict[str, list[str]],
 ) -> None:
     for where in ("plain", "projected"):
         for kind in ("map", "key"):
             for place in ("whole/data-1", "items/path/to/data-2"):
-                assert f"{where}-{kind}-{place} 644 value-1" in said["root"]
+                assert f"{where}-{kind}-{place} 644 value-1" in outputs["root"]
     files = ["data-1 644 value-1", "path/to/data-2 644 value-1", "name 400 root", "limits.cpu 644 1250"]
-    assert {f"projected-all/{file}" for file in files} <= set(said["root"])
+    assert {f"projected-all/{file}" for file in files} <= set(outputs["root"])
 
 
 @pytest.mark.conformance("Kubelet, managed etc hosts")
-def test_hosts_file_is_managed_unless_the_pod_mounts_its_own(said: dict[str, list[str]]) -> None:
-    assert "hosts 1" in said["user"] and "hosts 0" in said["group"]
+def test_hosts_file_is_managed_unless_the_pod_mounts_its_own(outputs: dict[str, list[str]]) -> None:
+    assert "hosts 1" in outputs["user"] and "hosts 0" in outputs["group"]
 
 
 def variables(lines: list[str]) -> Mapping[str, str]:
@@ -378,9 +388,9 @@ def variables(lines: list[str]) -> Mapping[str, str]:
 @pytest.mark.conformance(
     "ConfigMap, from environment field with various prefixes", "Secrets, pod environment from source (prefixes)"
 )
-def test_variable_names_may_start_with_digits_and_symbols(said: dict[str, list[str]]) -> None:
+def test_variable_names_may_start_with_digits_and_symbols(outputs: dict[str, list[str]]) -> None:
     names = {f"{prefix}{kind}-data-1" for prefix in PREFIXES for kind in ("map", "key")}
-    assert names <= variables(said["root"]).keys()
+    assert names <= variables(outputs["root"]).keys()
 
 
 @pytest.mark.conformance(
@@ -390,8 +400,8 @@ def test_variable_names_may_start_with_digits_and_symbols(said: dict[str, list[s
     "DownwardAPI, environment for hostIPs",
     "DownwardAPI, environment for name, namespace and ip",
 )
-def test_downward_api_variables_describe_the_pod_and_node(here: Space, said: dict[str, list[str]]) -> None:
-    root_pod, environment = here.get("Pod", "root"), variables(said["root"])
+def test_downward_api_variables_describe_the_pod_and_node(here: Space, outputs: dict[str, list[str]]) -> None:
+    root_pod, environment = here.get("Pod", "root"), variables(outputs["root"])
     for part in ("metadata", "status"):
         for name in (name for name in environment if name.startswith(f"{part}.") and name != "status.hostIPs"):
             assert environment[name] == root_pod[part][name.partition(".")[2]]
@@ -406,13 +416,15 @@ def test_downward_api_variables_describe_the_pod_and_node(here: Space, said: dic
     "Projected Volume, DownwardAPI, CPU limit, node allocatable",
     "Projected Volume, DownwardAPI, memory limit, node allocatable",
 )
-def test_missing_limits_default_to_node_allocatable(cluster: Cluster, here: Space, said: dict[str, list[str]]) -> None:
+def test_missing_limits_default_to_node_allocatable(
+    cluster: Cluster, here: Space, outputs: dict[str, list[str]]
+) -> None:
     node = cluster.api.get(f"{NODES}/{here.get('Pod', 'user')['spec']['nodeName']}")["status"]["allocatable"]
     for of, unit in SIZES.items():
         most = -(-quantity.nanos(node[of]) // quantity.nanos(unit))
-        assert variables(said["user"])[f"limits.{of}"] == str(most)
+        assert variables(outputs["user"])[f"limits.{of}"] == str(most)
         for where in ("plain", "projected"):
-            assert f"{where}-self/limits.{of} 644 {most}" in said["user"]
+            assert f"{where}-self/limits.{of} 644 {most}" in outputs["user"]
 
 
 @pytest.mark.conformance(
@@ -428,30 +440,30 @@ def test_missing_limits_default_to_node_allocatable(cluster: Cluster, here: Spac
     "Secrets Volume, create, update and delete",
 )
 def test_files_follow_object_creation_update_and_deletion(cluster: Cluster, here: Space) -> None:
-    made = {"ConfigMap": config_map, "Secret": secret}
-    here.create(*(make(name, **{"data-1": "old"}) for make in made.values() for name in ("changing", "going")))
+    builders = {"ConfigMap": config_map, "Secret": secret}
+    here.create(*(make(name, **{"data-1": "old"}) for make in builders.values() for name in ("changing", "going")))
     itself = [{"path": part, **field(f"metadata.{part}")} for part in ("labels", "annotations")]
     sources = {
         f"{where}-{kind}-{name}": volume(where, kind, name, optional=True)
         for where in ("plain", "projected")
         for kind in ("map", "key")
         for name in ("coming", "changing", "going")
-    } | {f"{where}-self": told_of_itself(where, itself) for where in ("plain", "projected")}
+    } | {f"{where}-self": downward_api(where, itself) for where in ("plain", "projected")}
     main = container(volumeMounts=[mount(name, f"/v/{name}") for name in sources])
     volumes = [{"name": name, **source} for name, source in sources.items()]
     here.create(pod("follows", main, volumes=volumes))
     runs(here, "follows")
 
-    def seen() -> dict[str, str]:
+    def read_files() -> dict[str, str]:
         script = "cd /v; for f in */data-1 */labels */annotations; do echo $f $(cat $f); done"
         lines = inside(cluster, here, "follows", script, check=False).splitlines()
         return dict(line.split(" ", 1) for line in lines if " " in line)
 
-    before = seen()
+    before = read_files()
     assert sorted(name for name, text in before.items() if text == "old") == sorted(
         f"{name}/data-1" for name in sources if name.endswith(("changing", "going"))
     )
-    for kind, make in made.items():
+    for kind, make in builders.items():
         here.create(make("coming", **{"data-1": "new"}))
         here.patch(kind, "changing", make("changing", **{"data-1": "new"}))
         here.delete(kind, "going")
@@ -461,7 +473,7 @@ def test_files_follow_object_creation_update_and_deletion(cluster: Cluster, here
         for where in ("plain", "projected")
         for part, text in (("labels", 'app="follows" new="yes"'), ("annotations", 'new="yes"'))
     }
-    until("the files say what the objects say", seen, holds=lambda contents: contents == wanted, seconds=60)
+    until("the files match the objects", read_files, holds=lambda contents: contents == wanted, seconds=60)
     until(  # stale links are removed after the contents have been swapped
         "the links to the deleted keys are removed",
         lambda: inside(cluster, here, "follows", "cd /v; find *-going -name data-1 2>&1; echo $?"),
@@ -474,10 +486,10 @@ def test_files_follow_object_creation_update_and_deletion(cluster: Cluster, here
 def test_pod_with_an_invalid_sub_path_runs_once_it_is_fixed(cluster: Cluster, here: Space) -> None:
     where = {"name": "WHERE", "valueFrom": field("metadata.annotations['where']")}
     main = container(env=[where], volumeMounts=[mount("scratch", "/here", subPathExpr="$(WHERE)")])
-    made = pod("mended", main, volumes=[{"name": "scratch", "emptyDir": {}}])
-    made["metadata"]["annotations"] = {"where": "/absolute"}
-    here.create(made)
-    here.pod_when("mended", "is held", lambda pod: "CreateContainerConfigError" in str(pod["status"]))
+    manifest = pod("mended", main, volumes=[{"name": "scratch", "emptyDir": {}}])
+    manifest["metadata"]["annotations"] = {"where": "/absolute"}
+    here.create(manifest)
+    here.pod_when("mended", "reports the error", lambda pod: "CreateContainerConfigError" in str(pod["status"]))
     here.patch("Pod", "mended", {"metadata": {"annotations": {"where": "folder"}}})
     runs(here, "mended")
     ended(here, "mended")

@@ -120,7 +120,7 @@ def test_files_are_updated_atomically(cluster: Cluster, here: Space) -> None:
     here.patch("Secret", "turned", secret("turned", word="new"))
     here.patch("Pod", "watches", {"metadata": {"labels": {"x": "told"}}})
     until(
-        "the files say what the objects say",
+        "the files match the objects",
         lambda: inside(
             cluster, here, "watches", "cat /conf/a /key/word /self/l 2>/dev/null | tr '\\n' ' '", check=False
         ),
@@ -277,7 +277,7 @@ def test_unsupported_volume_or_sysctl_is_reported_and_blocks_the_pod(cluster: Cl
     )
     assert "Warning: spec.volumes[0].fc: not supported" in output and "created" in output
     words = "unsupported volume source"
-    here.pod_when("refused", "says why it waits", lambda waiting: words in json.dumps(waiting["status"]))
+    here.pod_when("refused", "reports the unsupported volume", lambda waiting: words in json.dumps(waiting["status"]))
     here.delete("Pod", "refused")
     tuned = {"sysctls": [{"name": "net.core.somaxconn", "value": "1024"}]}
     here.create(pod("tuned", securityContext=tuned))

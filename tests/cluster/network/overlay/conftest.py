@@ -93,21 +93,21 @@ class Far:
         for node in self.nodes:
             node.network.attach(f"uid-{node.name}", node.pod.pid, [node.pod.ip, node.pod_v6])
 
-    def record(self, wish: OverlaySpec) -> None:
+    def record(self, spec: OverlaySpec) -> None:
         """Sync each node once with its own and the other's last report."""
         for node, other in ((self.a, self.b), (self.b, self.a)):
-            node.report = node.network.sync_routes([other.route()], wish)
+            node.report = node.network.sync_routes([other.route()], spec)
 
-    def settle(self, wish: OverlaySpec) -> None:
-        def look() -> list[dict[str, Any]]:
-            self.record(wish)
+    def settle(self, spec: OverlaySpec) -> None:
+        def sync_and_report() -> list[dict[str, Any]]:
+            self.record(spec)
             return [node.report for node in self.nodes]
 
         until(
-            f"both nodes are done with {wish}", look,
+            f"both nodes have applied {spec}", sync_and_report,
             holds=lambda reports: all(
-                not report["pending"] and not report["unreachable"] and report["mode"] == wish.mode
-                and (wish.mode != "wireguard" or report["settled_generation"] == wish.generation)
+                not report["pending"] and not report["unreachable"] and report["mode"] == spec.mode
+                and (spec.mode != "wireguard" or report["settled_generation"] == spec.generation)
                 for report in reports
             ),
         )  # fmt: skip

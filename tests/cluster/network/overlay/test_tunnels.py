@@ -53,13 +53,13 @@ def test_vxlan_follows_a_node_address_change(far: Far) -> None:
 
 def test_external_changes_to_vxlan_are_reverted(far: Far) -> None:
     far.settle(VXLAN)
-    for harm in (
+    for command in (
         "ip link delete o8vx", "ip link set o8vx down", "ip link set o8vx mtu 1300",
         "ip neigh flush dev o8vx nud permanent",
         "bridge fdb delete 02:08:0a:46:02:00 dev o8vx self", f"ip route delete {far.b.pod_cidrs[0]}",
         "ip rule delete priority 8800",
     ):  # fmt: skip
-        far.a.host.run(harm.split())
+        far.a.host.run(command.split())
         far.settle(VXLAN)
         far.assert_pods_talk()
     assert "mtu 1450" in far.a.shown("link", "show", "o8vx")
@@ -167,8 +167,8 @@ def test_external_changes_to_wireguard_are_reverted(far: Far) -> None:
     far.settle(ROTATED)
     (link,) = far.a.host.run(["wg", "show", "interfaces"]).stdout.split()
     foreign = far.b.report["keys"][0]["public_key"]
-    for harm in (f"ip link delete {link}", f"wg set {link} peer {foreign} remove", "ip rule delete priority 8800"):
-        far.a.host.run(harm.split())
+    for command in (f"ip link delete {link}", f"wg set {link} peer {foreign} remove", "ip rule delete priority 8800"):
+        far.a.host.run(command.split())
         far.settle(ROTATED)
         far.assert_pods_talk()
 
