@@ -50,9 +50,15 @@ class Settings:
         self._api = api
 
     def set(self, **spec: Any) -> None:
-        self.clear()
+        """Replace the settings in one write, so that the nodes never fall back to the defaults in between."""
         body = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
-        self._api.request("POST", _SETTINGS, {**body, "spec": spec})
+        try:
+            self._api.request("POST", _SETTINGS, {**body, "spec": spec})
+        except Refused as refused:
+            if refused.code != 409:
+                raise
+            patch = [{"op": "add", "path": "/spec", "value": spec}]
+            self._api.request("PATCH", f"{_SETTINGS}/cluster", patch, media_type="application/json-patch+json")
 
     def clear(self) -> None:
         try:
@@ -89,7 +95,7 @@ def registry(shared_cluster: Cluster) -> Registry:
                 stderr=log,
             )
     until(
-        "both registries answer",
+        "both registries respond",
         lambda: [
             host.run(["curl", "-sk", url], check=False).returncode
             for url in (f"http://{PLAIN}/v2/", f"https://{SECURE}/v2/")
@@ -108,5 +114,5 @@ def settings(shared_cluster: Cluster) -> Iterator[Settings]:
 
 @pytest.fixture(scope="package")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "node-images") as made:
-        yield made
+    with space(shared_cluster.api, "node-images") as namespace:
+        yield namespace

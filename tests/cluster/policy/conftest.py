@@ -61,7 +61,7 @@ class Prober:
             assert pipe is not None
             pipe.close()
         self._process.kill()
-        self._process.wait(timeout=5)
+        self._process.wait(timeout=30)
 
 
 class Nine:
@@ -134,6 +134,6 @@ class Nine:
 @pytest.fixture(scope="module")
 def nine(session_lab_of: MakeLab) -> Iterator[Nine]:
     with session_lab_of(*NODES) as lab:
-        made = Nine(lab)
-        yield made
-        made.end()
+        pods = Nine(lab)
+        yield pods
+        pods.end()

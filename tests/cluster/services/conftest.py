@@ -12,9 +12,11 @@ from tests.cluster.api import Refused, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import deployment, service
 from tests.cluster.space import Space, space
+from tests.cluster.traffic import answering
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 POOL = "10.77.0.200-10.77.0.219"
+PATIENTLY = ("--max-time", "20")  # options of ``who`` for a request that must succeed
 # Like many servers, this one exits on SIGTERM and refuses later requests. It has no preStop hook.
 ABRUPT = {"command": ["sh", "-c", "httpd -f -p 8080 -h /www & trap 'kill $!; exit 0' TERM; wait"], "lifecycle": {}}
 
@@ -36,7 +38,7 @@ def use_pools(cluster: Cluster, *addresses: str) -> None:
 def outside_address(space: Space, name: str) -> str:
     """Wait for the Service's load balancer address, and return it."""
     found = space.when(
-        "Service", name, "is reached from outside", lambda s: s["status"].get("loadBalancer", {}).get("ingress")
+        "Service", name, "has an external address", lambda s: s["status"].get("loadBalancer", {}).get("ingress")
     )
     address: str = found["status"]["loadBalancer"]["ingress"][0]["ip"]
     return address
@@ -67,14 +69,14 @@ def mac(cluster: Cluster, name: str) -> str:
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Run ``web`` with a pod on each worker. Services of type LoadBalancer get addresses of a pool."""
-    there = bool(shared_cluster.api.items(SETTINGS))
+    had_settings = bool(shared_cluster.api.items(SETTINGS))
     use_pools(shared_cluster, POOL)
-    with space(shared_cluster.api, "services") as made:
-        made.create(deployment("web", replicas=2), service("web", type="LoadBalancer"))
-        made.live_pods("web", 2)
-        yield made
+    with space(shared_cluster.api, "services") as namespace:
+        namespace.create(deployment("web", replicas=2), service("web", type="LoadBalancer"))
+        namespace.live_pods("web", 2)
+        yield namespace
     use_pools(shared_cluster)
-    if not there:
+    if not had_settings:
         shared_cluster.api.request("DELETE", f"{SETTINGS}/cluster")
 
 
@@ -85,10 +87,25 @@ def web(cluster: Cluster, here: Space) -> Space:
     def placed() -> set[str]:
         return {pod["spec"]["nodeName"] for pod in here.live_pods("web", 2)}
 
+    def wait_routed() -> None:
+        """Wait for real responses, because the API still shows the old state just after a node has rebooted."""
+        for worker in cluster.workers:
+            until(
+                f"{worker.name} reaches both pods of web",
+                lambda worker=worker: (  # type: ignore[misc]
+                    {pod["metadata"]["name"] for pod in here.live_pods("web", 2)},
+                    answering(worker, here.address("web"), 6),
+                ),
+                holds=lambda names: names[0] == names[1],
+                seconds=90,
+            )
+
+    wait_routed()
     if placed() != {"w1", "w2"}:
         cluster.kubectl("rollout", "restart", "-n", here.name, "deployment/web")
         cluster.kubectl("rollout", "status", "-n", here.name, "deployment/web", "--timeout=60s")
         until("a pod runs on each worker", placed, holds=lambda nodes: nodes == {"w1", "w2"})
+        wait_routed()
     address = outside_address(here, "web")
-    until("it is reached from outside", lambda: who(cluster, address), holds=bool)
+    until("the external address responds", lambda: who(cluster, address), holds=bool)
     return here

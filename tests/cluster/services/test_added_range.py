@@ -14,7 +14,7 @@ _ADDRESS = "10.97.0.5"
 def test_service_in_an_added_cidr_is_reachable_and_blocks_its_deletion(cluster: Cluster, here: Space) -> None:
     def conditions() -> list[tuple[str, str]]:
         ranges = (each for each in cluster.api.items(_RANGES) if each["metadata"]["name"] == "more")
-        return [(c["status"], c["reason"]) for each in ranges for c in each["status"].get("conditions", ())]
+        return [(c["status"], c["reason"]) for each in ranges for c in each.get("status", {}).get("conditions", ())]
 
     def routed() -> list[bool]:
         return [_ADDRESS in host.run(["ip", "route", "show", "proto", "88"]).stdout for host in cluster.workers]
@@ -36,9 +36,9 @@ def test_service_in_an_added_cidr_is_reachable_and_blocks_its_deletion(cluster: 
     until("the range is ready", conditions, holds=lambda found: found == [("True", "")])
     here.create(service("added", selector={"app": "web"}, clusterIP=_ADDRESS))
     cluster.api.request("DELETE", f"{_RANGES}/more")
-    until("the range waits", conditions, holds=lambda found: found == [("False", "Terminating")])
+    until("the range is terminating", conditions, holds=lambda found: found == [("False", "Terminating")])
     until("every node has a route", routed, holds=all)
-    until("nodes and pods are answered", pages, holds=lambda found: found == ["web:1\n"] * 4)
+    until("nodes and pods reach the Service", pages, holds=lambda found: found == ["web:1\n"] * 4)
 
     here.delete("Service", "added")
     until("the range is gone", conditions, holds=lambda found: not found)

@@ -120,12 +120,11 @@ def test_files_are_updated_atomically(cluster: Cluster, here: Space) -> None:
     here.patch("Secret", "turned", secret("turned", word="new"))
     here.patch("Pod", "watches", {"metadata": {"labels": {"x": "told"}}})
     until(
-        "the files say what the objects say",
+        "the files match the objects",
         lambda: inside(
             cluster, here, "watches", "cat /conf/a /key/word /self/l 2>/dev/null | tr '\\n' ' '", check=False
         ),
         holds=lambda output: output.split() == ["5newtold"],
-        seconds=20,
     )
     assert inside(cluster, here, "watches", "stat -Lc %a /key/word; ls /seen") == "400"
     ended(here, "watches")
@@ -202,7 +201,8 @@ def test_sub_path_cannot_escape_the_volume_through_a_symlink(cluster: Cluster, h
     assert output(cluster, here, "fine") == ["ok"]
     for name, path in (("evil-root", "root/etc"), ("evil-up", "up")):
         event_when(here, name, "Failed", f"subPath '{path}' resolves outside its volume")
-        status = here.get("Pod", name)["status"]["containerStatuses"][0]
+        blocked = here.pod_when(name, "reports the error", lambda p: "CreateContainerConfigError" in str(p["status"]))
+        status = blocked["status"]["containerStatuses"][0]
         assert status["state"]["waiting"]["reason"] == "CreateContainerConfigError"
         assert status["restartCount"] == 0
     ended(here, "evil-root", "evil-up", "fine")
@@ -277,7 +277,7 @@ def test_unsupported_volume_or_sysctl_is_reported_and_blocks_the_pod(cluster: Cl
     )
     assert "Warning: spec.volumes[0].fc: not supported" in output and "created" in output
     words = "unsupported volume source"
-    here.pod_when("refused", "says why it waits", lambda waiting: words in json.dumps(waiting["status"]))
+    here.pod_when("refused", "reports the unsupported volume", lambda waiting: words in json.dumps(waiting["status"]))
     here.delete("Pod", "refused")
     tuned = {"sysctls": [{"name": "net.core.somaxconn", "value": "1024"}]}
     here.create(pod("tuned", securityContext=tuned))
